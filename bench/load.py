@@ -14,14 +14,15 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import numpy as np
 
 from bench.bare_log import read_frame
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.wire import structs_v3
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.idl import STRUCTS
 
@@ -32,7 +33,8 @@ FLEET_COLUMNS = 10
 FLEET_PARTS = 4
 BASE_MS = 1_600_000_000_000
 PLACEHOLDER_MS = 0x0102030405060708
-CALL_TIMEOUT_MS = 30_000
+CURRENT_METHODS = ("insertTablet", "insertRecords")
+"""Calls of today's official clients. The others are those of 2020."""
 
 
 @dataclass(slots=True)
@@ -70,13 +72,16 @@ def insert_frames(session: int, device: str, since_ms: int) -> Iterator[bytes]:
     return _timed("insert", request, lambda number: struct.pack(">q", since_ms + number), 8)
 
 
-def tablet_frames(session: int, device: str, since_ms: int) -> Iterator[bytes]:
+def tablet_frames(session: int, device: str, since_ms: int, method: str = "insertBatch") -> Iterator[bytes]:
     """Tablets of 1,000 rows x 10 DOUBLE, each behind the one before."""
     values = np.random.default_rng(7).normal(20, 5, (TABLET_COLUMNS, TABLET_ROWS)).astype(">f8").tobytes()
     size = 8 * TABLET_ROWS
-    request = STRUCTS["TSBatchInsertionReq"].make(
+    if method in CURRENT_METHODS:
+        make = partial(structs_v3.TSInsertTabletReq, prefixPath=device, isAligned=False)
+    else:
+        make = partial(STRUCTS["TSBatchInsertionReq"].make, deviceId=device)
+    request = make(
         sessionId=session,
-        deviceId=device,
         measurements=[f"s{number}" for number in range(TABLET_COLUMNS)],
         values=values,
         timestamps=struct.pack(">q", PLACEHOLDER_MS) * TABLET_ROWS,
@@ -84,7 +89,7 @@ def tablet_frames(session: int, device: str, since_ms: int) -> Iterator[bytes]:
         size=TABLET_ROWS,
     )
     first = np.arange(since_ms, since_ms + TABLET_ROWS, dtype=np.int64)
-    return _timed("insertBatch", request, lambda number: (first + number * TABLET_ROWS).astype(">i8").tobytes(), size)
+    return _timed(method, request, lambda number: (first + number * TABLET_ROWS).astype(">i8").tobytes(), size)
 
 
 def fleet_frames(session: int, prefix: str, since_ms: int) -> Iterator[bytes]:
@@ -99,6 +104,29 @@ def fleet_frames(session: int, prefix: str, since_ms: int) -> Iterator[bytes]:
                     measurementsList=[[f"s{number}" for number in range(FLEET_COLUMNS)]] * FLEET_ROWS,
                     valuesList=[[repr(float(value)) for value in row] for row in _fleet_values(part)],
                     timestamps=[PLACEHOLDER_MS] * FLEET_ROWS,
+                ),
+                lambda number: struct.pack(">q", since_ms + number) * FLEET_ROWS,
+                8 * FLEET_ROWS,
+            )
+            for part in range(FLEET_PARTS)
+        ]
+    )
+
+
+def record_frames(session: int, prefix: str, since_ms: int) -> Iterator[bytes]:
+    """The rows of `fleet_frames` as today's official clients send them."""
+    typed = partial(struct.Struct(">Bd").pack, DataType.DOUBLE)
+    return _round_robin(
+        [
+            _timed(
+                "insertRecords",
+                structs_v3.TSInsertRecordsReq(
+                    sessionId=session,
+                    prefixPaths=[f"{prefix}.{name}" for name in _fleet(part)],
+                    measurementsList=[[f"s{number}" for number in range(FLEET_COLUMNS)]] * FLEET_ROWS,
+                    valuesList=[b"".join(map(typed, row)) for row in _fleet_values(part)],
+                    timestamps=[PLACEHOLDER_MS] * FLEET_ROWS,
+                    isAligned=False,
                 ),
                 lambda number: struct.pack(">q", since_ms + number) * FLEET_ROWS,
                 8 * FLEET_ROWS,
@@ -155,7 +183,8 @@ def bare_frames(size: int) -> Iterator[bytes]:
 
 def _timed(method: str, request: Any, times: Callable[[int], bytes], size: int) -> Iterator[bytes]:
     # Always the same sequence number: the good answers are all the same bytes then.
-    message = Codec().encode_call("TSIService", method, (request,), seqid=1)
+    service, codec = _interface_of(method)
+    message = codec.encode_call(service, method, (request,), seqid=1)
     placeholder = (struct.pack(">q", PLACEHOLDER_MS) * (size // 8))[:size]
     head, found, tail = (struct.pack("!I", len(message)) + message).partition(placeholder)
     if not found:
@@ -166,20 +195,23 @@ def _timed(method: str, request: Any, times: Callable[[int], bytes], size: int) 
         number += 1
 
 
-def open_session(address: tuple[str, int]) -> int:
-    """A session of the default account; it outlives the connection that opened it only as long as that is open."""
-    client = ThriftClient(address, "TSIService", Codec())
-    _OPEN.append(client)
-    answer = client.call(
-        "openSession",
-        (STRUCTS["TSOpenSessionReq"].make(client_protocol=0, username="root", password="root"),),
-        CALL_TIMEOUT_MS,
-    )
-    return int(answer.sessionId)
+def _interface_of(method: str) -> tuple[str, Codec]:
+    """The service of a method, and its codec."""
+    if method in CURRENT_METHODS:
+        return "IClientRPCService", Codec(interface=structs_v3.INTERFACE)
+    return "TSIService", Codec()
 
 
-_OPEN: list[ThriftClient] = []
-"""Keeps the connections of the sessions open for as long as the process lives."""
+def _open_session(exchange: Callable[[bytes], bytes], method: str) -> int:
+    """A session of the default account, in the interface that has this method."""
+    if method in CURRENT_METHODS:
+        make = partial(structs_v3.TSOpenSessionReq, client_protocol=2, zoneId="UTC", configuration={"version": "V_1_0"})
+    else:
+        make = partial(STRUCTS["TSOpenSessionReq"].make, client_protocol=0)
+    service, codec = _interface_of(method)
+    message = codec.encode_call(service, "openSession", (make(username="root", password="root"),), seqid=1)
+    answer = exchange(struct.pack("!I", len(message)) + message)
+    return int(codec.decode_reply(answer, service, "openSession", 1).sessionId)
 
 
 def connect(order: dict[str, Any]) -> Client:
@@ -204,7 +236,7 @@ def connect(order: dict[str, Any]) -> Client:
     if kind == "bare":
         return Client(exchange, bare_frames(order["size"]), b"A")
     make, method, warm_ups = _WRITES[kind]
-    frames = make(open_session(address), order["device"], since_ms)
+    frames = make(_open_session(exchange, method), order["device"], since_ms)
     client = Client(exchange, frames, None)
     for _ in range(warm_ups):
         # Creates the series, and shows what success looks like.
@@ -216,6 +248,8 @@ _WRITES: dict[str, tuple[Callable[[int, str, int], Iterator[bytes]], str, int]] 
     "insert": (insert_frames, "insert", 1),
     "tablet": (tablet_frames, "insertBatch", 1),
     "fleet": (fleet_frames, "insertRowInBatch", FLEET_PARTS),
+    "insertTablet": (partial(tablet_frames, method="insertTablet"), "insertTablet", 2),
+    "insertRecords": (record_frames, "insertRecords", FLEET_PARTS),
 }
 
 
@@ -278,7 +312,12 @@ def _etcd_put(address: tuple[str, int]) -> Callable[[bytes], bytes]:
 
 
 def _checked(answer: bytes, method: str) -> bytes:
-    result = Codec().decode_reply(answer, "TSIService", method, 1)
+    service, codec = _interface_of(method)
+    result = codec.decode_reply(answer, service, method, 1)
+    if method in CURRENT_METHODS:
+        if result.code not in (200, 400):  # 400 is a success that recommends another node
+            raise ValueError(f"{method} was answered {result.code}: {result.message}")
+        return answer
     for status in [result] if method == "insert" else getattr(result, "statusList", None) or [result.status]:
         if status.statusType.code != 200:
             raise ValueError(f"{method} was answered {status.statusType.code}: {status.statusType.message}")
