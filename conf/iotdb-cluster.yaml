@@ -147,6 +147,9 @@ heartbeat_interval_ms: 250
 # Minimum time between two extra heartbeats that announce committed entries.
 commit_heartbeat_interval_ms: 50
 
+# How long a leader collects entries for a follower that was not needed for the last majority. 0: not at all.
+spare_append_delay_ms: 50
+
 # Minimum time without a leader before it can be replaced.
 election_timeout_min_ms: 750
 

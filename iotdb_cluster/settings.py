@@ -305,6 +305,12 @@ class Settings:
     commit_heartbeat_interval_ms: int = _setting(
         "raft", 50, "Minimum time between two extra heartbeats that announce committed entries.", _between(0, 60_000)
     )
+    spare_append_delay_ms: int = _setting(
+        "raft",
+        50,
+        "How long a leader collects entries for a follower that was not needed for the last majority. 0: not at all.",
+        _between(0, 100),
+    )
     election_timeout_min_ms: int = _setting(
         "raft", 750, "Minimum time without a leader before it can be replaced.", TIME_MS
     )

@@ -24,6 +24,7 @@ class Progress:
     __slots__ = (
         "_backoff",
         "acked_round",
+        "append_sent_ms",
         "appends",
         "catch_up_started_ms",
         "catch_up_target",
@@ -44,6 +45,7 @@ class Progress:
         "next_index",
         "retry_at_ms",
         "round_asked",
+        "spare_until_ms",
         "voter_since",
     )
 
@@ -53,6 +55,7 @@ class Progress:
         """Index of the membership that made the peer a voter; None for a learner."""
         self.match_index: LogIndex = 0
         self.appends: list[InflightCall] = []
+        self.append_sent_ms = 0
         self.heartbeat: InflightCall | None = None
         self.heartbeat_sent_ms = 0
         self.is_probing = True
@@ -61,6 +64,8 @@ class Progress:
         self.is_paused = False
         """A call failed: send no appends before `retry_at_ms`, and only after a heartbeat was answered."""
         self.retry_at_ms = now_ms
+        self.spare_until_ms: int | None = None
+        """The last quorum did not need this peer, so new entries are collected for it until then."""
         self.needs_snapshot = False
         """A snapshot is in flight: send no appends until `SnapshotSent`."""
         self.installed_index: LogIndex = 0
@@ -78,13 +83,14 @@ class Progress:
         self._backoff = 1
 
     def may_append(self, inflight_max: int) -> bool:
-        if self.is_paused or self.needs_snapshot or self.has_regressed:
+        if self.is_paused or self.needs_snapshot or self.has_regressed or self.spare_until_ms is not None:
             return False
         return len(self.appends) < (1 if self.is_probing else inflight_max)
 
-    def append_sent(self, message: AppendRequest) -> None:
+    def append_sent(self, message: AppendRequest, now_ms: int) -> None:
         """Note a sent append. Unless the leader is probing, the next one need not wait for the answer."""
         self.appends.append(InflightCall(message, self.match_index))
+        self.append_sent_ms = now_ms
         if not self.is_probing:
             self.next_index = message.entries[-1].index + 1
 

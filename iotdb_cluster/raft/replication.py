@@ -30,6 +30,7 @@ from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
 
 _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
+_PLAN = int(EntryKind.PHYSICAL_PLAN)
 
 
 class Leadership:
@@ -43,13 +44,15 @@ class Leadership:
         self._state = state
         self.progress: dict[NodeId, Progress] = {}
         self.reads = ReadQueue()
+        self._urgent_index: LogIndex = 0
+        """Entries up to here reach spare voters at once. A strong read needs them, or they are no plain writes."""
         self.transfer = LeadershipTransfer(state, self.progress)
         self._voters: frozenset[NodeId] = frozenset()
         """All voters of the newest membership. Kept, because each step asks several times."""
         self._must_step_down = False
         self._next_beat_ms = state.now_ms
-        self._next_commit_notice_ms = state.now_ms
-        """When to send a heartbeat that was delayed by `commit_heartbeat_interval_ms`."""
+        self._next_delayed_ms = state.now_ms
+        """When to send a delayed call: a new commit index, or the entries for a spare voter."""
         self.first_own_index: LogIndex = 0
         """Index of this term's first entry. Entries and reads before it must wait until it is committed."""
         # (last index, appended at) of uncommitted entries, oldest first; one pair for each millisecond.
@@ -128,6 +131,7 @@ class Leadership:
             return
         # An earlier leader may have committed anything before this term's first entry. A read must see all of it.
         index = max(self._state.commit_index, self.first_own_index)
+        self._urgent_index = max(self._urgent_index, index)
         self.reads.add(token, index, self._state.now_ms)
         self._confirm_reads()
 
@@ -142,6 +146,9 @@ class Leadership:
         if not entries:
             return ()
         state.append(entries)
+        for entry in entries:
+            if entry.kind != _PLAN:
+                self._urgent_index = entry.index
         if self._uncommitted and self._uncommitted[-1][1] == now_ms:
             self._uncommitted.pop()
         self._uncommitted.append((state.log.last_index, now_ms))
@@ -193,7 +200,10 @@ class Leadership:
         if answer.verdict is Verdict.AGREE:
             progress.note_contact(state.now_ms)
             progress.is_paused = False
-            if progress.note_match(message.entries[-1].index):
+            index = message.entries[-1].index
+            if self._is_spare(peer, progress, index):
+                progress.spare_until_ms = progress.append_sent_ms + state.settings.spare_append_delay_ms
+            if progress.note_match(index):
                 self._note_catching_up(progress)
                 self.commit()
         elif answer.verdict is Verdict.LOG_MISMATCH and message.prev.index > 0:
@@ -204,6 +214,10 @@ class Leadership:
                 progress.note_mismatch(call, state.log)
         else:
             progress.note_append_failed(message, state.now_ms, state.settings.heartbeat_interval_ms)
+
+    def _is_spare(self, peer: NodeId, progress: Progress, index: LogIndex) -> bool:
+        """True if a voter answers an append that a quorum held without it."""
+        return not progress.is_probing and self._is_voter(peer) and index <= self._state.commit_index
 
     def heartbeat_answered(self, peer: NodeId, message: Heartbeat, answer: HeartbeatAnswer) -> None:
         """AGREE confirms this leader for the reads of `message.round` and earlier rounds.
@@ -254,6 +268,8 @@ class Leadership:
             return
         if isinstance(message, AppendRequest) and progress.take_append(message) is not None:
             progress.note_append_failed(message, self._state.now_ms, self._state.settings.heartbeat_interval_ms)
+            for other in self.progress.values():
+                other.spare_until_ms = None  # the next quorum may need it
         elif isinstance(message, Heartbeat) and progress.take_heartbeat(message) is not None:
             progress.heartbeat_failed = True
 
@@ -300,6 +316,8 @@ class Leadership:
         They must also be durable here, because this member must find all applied entries in its log after a restart.
         """
         state = self._state
+        if state.durable_index <= state.commit_index:
+            return
         index = min(self._quorum_index(), state.durable_index)
         if index <= state.commit_index:
             return
@@ -330,7 +348,7 @@ class Leadership:
         return min(index, self._majority_index(membership.outgoing)) if membership.outgoing else index
 
     def _majority_index(self, voters: frozenset[NodeId]) -> LogIndex:
-        held = sorted(self._held_by(voter) for voter in voters)
+        held = sorted(map(self._held_by, voters))
         return held[(len(held) - 1) // 2]
 
     def _held_by(self, voter: NodeId) -> LogIndex:
@@ -363,7 +381,7 @@ class Leadership:
 
     @property
     def next_beat_ms(self) -> int:
-        return min(self._next_beat_ms, self._next_commit_notice_ms)
+        return min(self._next_beat_ms, self._next_delayed_ms)
 
     def has_contact(self, within_ms: int) -> bool:
         """True if a quorum answered within that time."""
@@ -395,9 +413,11 @@ class Leadership:
         self.transfer.advance()
         heartbeat: Heartbeat | None = None
         requests: dict[tuple[LogIndex, LogIndex], AppendRequest] = {}
-        self._next_commit_notice_ms = self._next_beat_ms
+        self._next_delayed_ms = self._next_beat_ms
         interval_ms = self._state.settings.commit_heartbeat_interval_ms
         for peer, progress in self.progress.items():
+            if progress.spare_until_ms is not None:
+                self._delay_appends(progress, progress.spare_until_ms)
             self._send_appends(peer, progress, requests)
             asked_round = self.reads.asked_round if self._is_voter(peer) else 0
             state = self._state
@@ -405,13 +425,30 @@ class Leadership:
             if due_at_ms is None:
                 continue
             if due_at_ms > state.now_ms:
-                self._next_commit_notice_ms = min(self._next_commit_notice_ms, due_at_ms)
+                self._next_delayed_ms = min(self._next_delayed_ms, due_at_ms)
             else:
                 if heartbeat is None:
                     heartbeat = Heartbeat(state.term, state.me, state.commit_index, self.reads.round)
                     self.reads.heartbeat_sent()
                 progress.heartbeat_sent(heartbeat, state.now_ms)
                 state.emit(Send(peer, heartbeat))
+
+    def _delay_appends(self, progress: Progress, until_ms: int) -> None:
+        """Collect entries for a spare voter, so that one call and one sync carry many of them.
+
+        The delay ends early if somebody may wait for this voter, or if its next call is full.
+        """
+        state, settings = self._state, self._state.settings
+        if (
+            state.now_ms >= until_ms
+            or self.transfer.is_under_way
+            or progress.match_index < self._urgent_index
+            or state.log.last_index - progress.match_index >= settings.append_max_entries
+            or state.log.bytes_behind(progress.match_index) >= settings.append_max_bytes
+        ):
+            progress.spare_until_ms = None
+        elif progress.next_index <= state.log.last_index:
+            self._next_delayed_ms = min(self._next_delayed_ms, until_ms)
 
     def _is_voter(self, peer: NodeId) -> bool:
         return peer in self._voters
@@ -442,7 +479,7 @@ class Leadership:
                 )
                 request = AppendRequest(self._state.term, log.id_at(progress.next_index - 1), entries)
                 requests[progress.next_index, last] = request
-            progress.append_sent(request)
+            progress.append_sent(request, self._state.now_ms)
             self._state.emit(Send(peer, request))
 
     def end(self) -> None:

@@ -19,4 +19,6 @@ class RaftSettings:
     uncommitted_max_entries: int = 100_000
     inflight_appends_max: int = 1
     """Append calls in flight to one peer. Entries that arrive meanwhile share the next call."""
+    spare_append_delay_ms: int = 50
+    """How long entries are collected for a voter that the last quorum did not need; 0 sends them at once."""
     transfer_timeout_ms: int = 1_500

@@ -49,6 +49,7 @@ FOUNDING = EntryId(0, 1)
 SETTINGS = RaftSettings(
     heartbeat_interval_ms=100,
     commit_heartbeat_interval_ms=0,
+    spare_append_delay_ms=0,
     election_timeout_min_ms=500,
     election_timeout_max_ms=1_000,
     transfer_timeout_ms=1_000,

@@ -136,9 +136,11 @@ def _draw_settings(random: Random) -> RaftSettings:
     heartbeat_ms = random.choice([20, 50, 100])
     election_min_ms = heartbeat_ms * random.choice([2, 3, 5])
     election_max_ms = random.choice([election_min_ms * 3 // 2, election_min_ms * 2])
+    delay_ms = random.choice([0, 5, heartbeat_ms // 2])
     return RaftSettings(
         heartbeat_interval_ms=heartbeat_ms,
-        commit_heartbeat_interval_ms=random.choice([0, 5, heartbeat_ms // 2]),
+        commit_heartbeat_interval_ms=delay_ms,
+        spare_append_delay_ms=delay_ms,
         election_timeout_min_ms=election_min_ms,
         election_timeout_max_ms=election_max_ms,
         leader_stall_timeout_ms=election_max_ms * random.choice([2, 4]),
