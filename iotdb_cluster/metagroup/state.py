@@ -5,7 +5,7 @@ entry can't be applied, every node gets the same error as its outcome.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TypeVar
@@ -126,6 +126,19 @@ class MetaState:
                 return path
             path = path.rpartition(".")[0]
         return None
+
+    def storage_group_runs(self, devices: Sequence[str]) -> Iterator[tuple[str | None, int, int]]:
+        """Divide sorted devices by storage group, without a look at each: the group, its first position and the end.
+
+        A storage group may come more than once. Each device without one comes alone, with None.
+        """
+        low = 0
+        while low < len(devices):
+            owner = self.storage_group_of(devices[low])
+            # "/" is the character after ".". Other paths may lie between a storage group and those below it.
+            high = low + 1 if owner in (None, devices[low]) else bisect_left(devices, f"{owner}/", low)
+            yield owner, low, high
+            low = high
 
     def storage_groups_below(self, path: str) -> tuple[str, ...]:
         prefix = path + "."

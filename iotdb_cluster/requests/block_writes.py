@@ -65,9 +65,8 @@ class BlockWrites:
             return [(owner, given)]
         places: dict[str, list[int]] = {}
         unknown: list[int] = []
-        for place, device in enumerate(devices):
-            owner = state.storage_group_of(device)
-            (unknown if owner is None else places.setdefault(owner, [])).append(place)
+        for owner, low, high in state.storage_group_runs(devices):
+            (unknown if owner is None else places.setdefault(owner, [])).extend(range(low, high))
         if unknown:
             # They may have been created by another node. To create one above them would be refused.
             await self._cluster.catch_up(deadline)
@@ -114,6 +113,8 @@ class BlockWrites:
         for at, outcome in enumerate(outcomes):
             if isinstance(outcome, SlotMoving | StorageGroupUnknown):
                 again.setdefault(parts[at][0], []).append(at)
+        if not again:
+            return outcomes
 
         async def send_again(members: Sequence[int]) -> list[Outcome]:
             # One after the other, because they may have rows of the same device.

@@ -17,7 +17,7 @@ from iotdb_cluster.requests.row_blocks import RowBlocks
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions, WrongLogin
 from iotdb_cluster.requests.statements import Statements
 from iotdb_cluster.requests.writes import Writes
-from iotdb_cluster.timeseries.blocks import ENDS, counts_of
+from iotdb_cluster.timeseries.blocks import ENDS
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.time_zones import normalised
 
@@ -103,18 +103,17 @@ class Clients:
         """The node where the next write to a device is faster, for each written part of a request. None: this node."""
         found: list[Address | None] = [None] * rows.count
         for each in rows.blocks:
-            leaders = [self._other_leader(device) for device in each.block.devices]
-            if any(leaders):
-                counts = counts_of(np.frombuffer(each.block.row_ends, ENDS)).tolist()
-                by_row = (leader for leader, count in zip(leaders, counts, strict=True) for _ in range(count))
-                for row, leader in zip(each.rows.tolist(), by_row, strict=True):
-                    found[row] = leader
+            ends = np.frombuffer(each.block.row_ends, ENDS)
+            for storage_group, low, high in self.node.cluster.state.storage_group_runs(each.block.devices):
+                leader = None if storage_group is None else self._other_leader(storage_group)
+                if leader is not None:
+                    for part in set(each.rows[ends[low - 1] if low else 0 : ends[high - 1]].tolist()):
+                        found[part] = leader
         return found
 
-    def _other_leader(self, device: str) -> Address | None:
-        """The client address of the node that took the last write to a device's group. None if it was this node."""
-        group = self.writes.known_group_of(device)
-        leader = None if group is None else self.node.reach.last_leader(group)
+    def _other_leader(self, storage_group: str) -> Address | None:
+        """The client address of the node that took the last write to a storage group. None if it was this node."""
+        leader = self.node.reach.last_leader(self.node.cluster.group_of_storage_group(storage_group))
         context = self.node.context
         if leader is None or leader == context.me.identifier:
             return None

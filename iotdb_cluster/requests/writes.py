@@ -89,7 +89,7 @@ class Writes:
 
     async def _insert(self, device: str, plan: bytes, deadline: Deadline) -> None:
         async def attempt() -> None:
-            group = self.known_group_of(device)
+            group = self._known_group_of(device)
             if group is None:
                 group = await self.group_of(device, deadline, made_for=plan)
             await self._reach.one(group, plan, deadline)
@@ -105,7 +105,7 @@ class Writes:
             refusal = with_ttl(error, state.storage_group_of(device) or "", state)
             raise refusal or error from error
 
-    def known_group_of(self, device: str) -> GroupId | None:
+    def _known_group_of(self, device: str) -> GroupId | None:
         """As `ClusterView.group_of`, from memory if the same was asked before."""
         state = self._cluster.ready_state()
         known_in, groups = self._groups_of

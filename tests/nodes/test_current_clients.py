@@ -558,6 +558,18 @@ def test_a_client_is_sent_to_the_leader_of_its_device_and_python_is_not(trio, ne
     assert by_port[leader] is trio[redirects.index(None)]
 
 
+def test_each_row_is_sent_to_the_leader_of_its_own_storage_group(trio, new_name):
+    groups = [new_name() for _ in range(6)]
+    devices = [f"{group}.{name}" for name in "bab" for group in groups]
+    for node in trio:
+        with current_session(node) as session:
+            alone = [session.insert(device, 1, s=(INT32, 1)).redirectNode for device in devices]
+            count = len(devices)
+            rows = IDL.TSInsertRecordsReq(0, devices, [["s"]] * count, [packed_value(INT32, 2)] * count, [2] * count)
+            parts = session.client.insertRecords(rows).subStatus
+            assert alone == ([each.redirectNode for each in parts] if parts else [None] * count)
+
+
 def test_a_client_that_names_no_version_is_not_redirected(trio, new_name):
     """The clients of Go and Rust name none. Go's ignores redirects; Rust's takes their code for an error."""
     device = f"{new_name()}.d"

@@ -1,0 +1,22 @@
+"""Sorted devices are divided by storage group without a look at each one."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from iotdb_cluster.metagroup.state import MetaState
+
+STATE = MetaState(storage_groups=("root.a", "root.a-b", "root.a0", "root.b.a"))
+DEVICES = st.lists(st.sampled_from(["a", "a-b", "a/", "a0", "b"]), min_size=1, max_size=3).map(
+    lambda names: ".".join(["root", *names])
+)
+
+
+@given(st.sets(DEVICES, min_size=20).map(sorted))
+def test_each_device_is_in_a_run_of_its_storage_group(devices: list[str]) -> None:
+    found = [(device, owner) for owner, low, high in STATE.storage_group_runs(devices) for device in devices[low:high]]
+    assert [(device, STATE.storage_group_of(device)) for device in devices] == found
+
+
+def test_a_fleet_is_one_run() -> None:
+    devices = sorted(f"root.a.d{number}" for number in range(1_000))
+    assert [("root.a", 0, 1_000)] == list(STATE.storage_group_runs(devices))
