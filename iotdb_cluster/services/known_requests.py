@@ -4,14 +4,18 @@ Most clients repeat them in every interval, byte for byte. For a repeated reques
 """
 
 import struct
+from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Generic, TypeVar
 
 from iotdb_cluster.wire.idl import Kind
 
 K = TypeVar("K")
 
-_MOST_REQUESTS = 16
+_MOST_REQUESTS = 256
+_TOTAL_BYTES = 8 * 1024 * 1024
+"""Limits of the cache. Collectors take turns, so a cache that is too small for all of them serves none."""
 _MOST_BYTES = 512 * 1024
 """Maximum size of the devices and measurements of one request. Larger ones are decoded each time."""
 _LENGTH_BYTES = 4
@@ -40,7 +44,9 @@ class KnownRequests(Generic[K]):
     def keep(self, lists: bytes, value: K) -> None:
         """Cache a value for devices and measurements with these bytes."""
         if len(lists) <= _MOST_BYTES:
-            self._known = ((lists, value), *self._known[: _MOST_REQUESTS - 1])
+            known = ((lists, value), *self._known[: _MOST_REQUESTS - 1])
+            totals = list(accumulate(len(key) for key, _ in known))
+            self._known = known[: bisect_right(totals, _TOTAL_BYTES)]
 
 
 def size_of_lists(devices: Sequence[str], measurements: Sequence[Sequence[str]]) -> int:

@@ -189,14 +189,14 @@ def test_the_limit_on_elements_is_the_same_for_a_request_that_is_known() -> None
 
 def test_what_is_kept_of_requests_is_bounded() -> None:
     codec = current_codec(Limits())
-    for number in range(40):
+    for number in range(300):
         read(frame([(f"root.sg.d{number}", 1, ["s"], [(DataType.INT32, 1)])]), codec)
     reader = codec._methods[SERVICE][METHOD.encode()].read_args
     assert isinstance(reader, RecordBatchReader)
-    assert 16 == len(reader._known._known)
+    assert 256 == len(reader._known._known)
     names = [f"{number:0200}" for number in range(4_000)]
     read(frame([("root.sg.d", 1, names, [(DataType.BOOLEAN, True)] * len(names))]), codec)
-    assert 16 == len(reader._known._known) and all(len(key) < 1000 for key, _ in reader._known._known)
+    assert 256 == len(reader._known._known) and all(len(key) < 1000 for key, _ in reader._known._known)
 
 
 # -- tablets -----------------------------------------------------------------------------------------------------------

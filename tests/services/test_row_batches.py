@@ -150,14 +150,14 @@ def test_the_limit_on_elements_is_the_same_for_a_request_that_is_known() -> None
 
 def test_what_is_kept_of_requests_is_bounded() -> None:
     codec = node_codec(Limits())
-    for number in range(40):
+    for number in range(300):
         read(frame(request([(f"root.sg.d{number}", 1, ["s"], ["1"])])), codec)
     reader = codec._methods[SERVICE][METHOD.encode()].read_args
     assert isinstance(reader, row_batches.RowBatchReader)
-    assert 16 == len(reader._known._known)
+    assert 256 == len(reader._known._known)
     names = [f"{number:0200}" for number in range(4_000)]
     read(frame(request([("root.sg.d", 1, names, ["1"] * len(names))])), codec)
-    assert 16 == len(reader._known._known) and all(len(key) < 1000 for key, _ in reader._known._known)
+    assert 256 == len(reader._known._known) and all(len(key) < 1000 for key, _ in reader._known._known)
 
 
 def test_a_thousand_sets_of_measurements_make_no_wide_block() -> None:
