@@ -92,7 +92,7 @@ class Pending(Generic[T]):
         waiter = threading.Lock()
         waiter.acquire()
 
-        def wake(_: Pending[T]) -> None:
+        def wake(_: object) -> None:
             waiter.release()
 
         self.add_done_callback(wake)

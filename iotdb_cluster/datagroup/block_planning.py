@@ -5,7 +5,7 @@ and all replicas contain values of the right types only.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 
 import numpy as np
@@ -23,11 +23,12 @@ from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import check_device, check_measurement, series_path
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import DataType, Measurement, default_measurement
+from iotdb_cluster.types.values import value
 
 Positions = NDArray[np.intp]
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class PreparedBlock:
     """A block that is ready for the log, and the rows that were refused."""
 

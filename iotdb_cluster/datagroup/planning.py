@@ -43,6 +43,7 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
 )
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema, default_measurement
+from iotdb_cluster.types.values import value
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.INSERT: paths.check_device,
@@ -66,7 +67,7 @@ def check_target(kind: PlanKind, path: str) -> None:
     _CHECKS[kind](path)
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class PlannedBlock:
     """A block in a batch. `position` is that of its payload, or None if no row is left."""
 

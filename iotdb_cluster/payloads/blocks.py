@@ -4,6 +4,7 @@ Most clients send the same devices and measurements in every interval. One part 
 So a repeated layout is found in a cache and need not be decoded again.
 """
 
+import struct
 from collections.abc import Sequence
 from functools import lru_cache
 from itertools import pairwise
@@ -21,6 +22,8 @@ _WHAT = "block"
 _KIND = PlanKind.BLOCK.to_bytes()
 _UNTYPED = 255
 _ENDS = np.dtype("<i4")
+_AFTER_NAME = struct.Struct(">B?i")
+"""The head of a column goes on with its type, whether it has `present` bits, and the number of properties."""
 _ALIGNMENT = 8
 """Numbers are read in place. That is fastest if their offset is a multiple of their width."""
 
@@ -59,8 +62,9 @@ def encode_block(plan: BlockPlan) -> bytes:
         if column.present is not None:
             values.append(column.present)
     for each in values:
-        padding = -size % _ALIGNMENT
-        parts += (bytes(padding), each)
+        if padding := -size % _ALIGNMENT:
+            parts.append(bytes(padding))
+        parts.append(each)
         size += padding + len(each)
     return b"".join(parts)
 
@@ -69,9 +73,10 @@ def _encode_layout(block: Block) -> bytes:
     parts: list[Packed] = [i32(block.rows), i32(len(block.devices)), block.row_ends, text("\n".join(block.devices))]
     parts.append(i32(len(block.columns)))
     for column in block.columns:
-        kind = _UNTYPED if column.data_type is None else int(column.data_type)
-        parts += (text(column.name), bytes((kind, column.present is not None)), i32(len(column.props)))
-        parts += (text(part) for pair in column.props for part in pair)
+        name, kind = column.name.encode(), _UNTYPED if column.data_type is None else column.data_type
+        parts += (len(name).to_bytes(4), name, _AFTER_NAME.pack(kind, column.present is not None, len(column.props)))
+        for pair in column.props:
+            parts += map(text, pair)
     parts.append(bytes((block.is_current,)))
     return b"".join(parts)
 
@@ -109,7 +114,8 @@ def read_block(reader: PayloadReader) -> BlockPlan:
 
 
 def _aligned(reader: PayloadReader, width: int) -> memoryview:
-    reader.take(-reader.at % _ALIGNMENT)
+    if padding := -reader.at % _ALIGNMENT:
+        reader.take(padding)
     return reader.view(width)
 
 

@@ -19,6 +19,7 @@ from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.values import value
 
 Positions = NDArray[np.int64]
 Refusals = list[tuple[RequestError, Sequence[int]]]
@@ -51,7 +52,7 @@ RowKind = Sequence[RowColumn] | RequestError
 """The columns of rows in the order of their values, or what refuses them. Rows without columns are left out."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class PlacedBlock:
     """A block, and where in the request its rows stood."""
 
@@ -66,7 +67,7 @@ class PlacedBlock:
         return PlacedBlock(chosen_rows(self.block, rows), self.rows[rows])
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class RowBlocks:
     """The rows of a request: blocks, and those that can be none. A device's rows are in their order, block by block."""
 

@@ -12,6 +12,9 @@ from iotdb_cluster.wire.header import Protocol as ThriftProtocol
 from iotdb_cluster.wire.limits import Limits
 from iotdb_cluster.wire.scanner import MessageScanner
 
+FIRST_READ_MAX_BYTES = 256 * 1024
+"""A connection that waits for a message reserves at most so much memory."""
+
 HEAD_BYTES = 512
 """How much of a refused message is kept to identify its call."""
 
@@ -58,15 +61,17 @@ class MessageRefused(ClusterError):
 class ReceiveBuffer:
     """Receives from a blocking socket and buffers surplus bytes."""
 
-    __slots__ = ("_socket", "buffer")
+    __slots__ = ("_socket", "buffer", "read_bytes")
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
         self.buffer = b""
+        self.read_bytes = FIRST_READ_BYTES
+        """How much `fill` asks for."""
 
     def fill(self) -> bool:
         """Wait without a limit for more bytes. False if the other side has ended."""
-        received = self._socket.recv(FIRST_READ_BYTES)
+        received = self._socket.recv(self.read_bytes)
         self.buffer += received
         return bool(received)
 
@@ -143,6 +148,8 @@ class FramedMessages:
         end = 4 + length
         if not 0 < length <= self._max_bytes:
             raise self._refusal(length)
+        # The next message is usually similar. Then one system call receives it.
+        incoming.read_bytes = min(end + FIRST_READ_BYTES, FIRST_READ_MAX_BYTES)
         if len(buffer) < end:
             # Drop the length first: cutting it off later would copy the whole message.
             incoming.buffer = buffer[4:]

@@ -1,7 +1,8 @@
 """Converts tablets of current clients to blocks. A tablet has rows of one device, with their values by column."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from array import array
+from collections.abc import Sequence
+from functools import lru_cache
 from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
@@ -12,9 +13,10 @@ from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.records import TYPES, columns_of
 from iotdb_cluster.requests.row_blocks import PlacedBlock, Refusals, RowBlocks, RowColumn, parts_by_block
 from iotdb_cluster.services.values_v0 import column_end
-from iotdb_cluster.timeseries.blocks import ENDS, ColumnKey, DeviceRows, block_of
-from iotdb_cluster.timeseries.frames import Column, Mask
-from iotdb_cluster.timeseries.values import PACKED_TIME, Times, Values, blank, native, unpacked_column
+from iotdb_cluster.timeseries.blocks import ENDS, ColumnKey, DeviceRows, block_of, chosen_rows, packed_texts, rows_of
+from iotdb_cluster.timeseries.frames import Column
+from iotdb_cluster.timeseries.values import blank, unpacked_column
+from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.paths import check_device, stored_path
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 
@@ -30,43 +32,47 @@ class Tablet(NamedTuple):
     values: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class _Rows:
-    """The rows of a tablet; `kind` has its columns in their order."""
+class _Shape(NamedTuple):
+    """What follows from the measurements and types of a tablet. Clients repeat them."""
 
-    device: str
-    times: Times
-    kind: Sequence[RowColumn]
-    columns: Mapping[ColumnKey, Column]
+    columns: Sequence[RowColumn]
+    runs: Sequence[tuple[DataType, Sequence[str]]]
+    """The names of neighbours of the same type. One operation converts them all."""
+
+
+_TYPE_CODES = {1: "B", 4: "I", 8: "Q"}
+"""Types of `array`, by their width."""
+
+_KEPT_SHAPES = 256
+_KEPT_SHAPE_CHARACTERS = 4_096
+"""Shapes with longer names in all are not cached."""
 
 
 def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBlocks:
     """The tablets of a request as blocks. All rows of a tablet have the position of the tablet."""
     refusals: Refusals = []
-    found: list[_Rows] = []
-    positions: list[int] = []
+    found: list[PlacedBlock] = []
+    kinds: list[Sequence[RowColumn]] = []
     for position, tablet in enumerate(tablets):
         try:
-            rows = _read(tablet, is_aligned=is_aligned)
+            block, shape = _read(tablet, is_aligned=is_aligned)
         except RequestError as refusal:
             refusals.append((refusal, [position]))
             continue
-        if len(rows.times) and rows.columns:
-            found.append(rows)
-            positions.append(position)
-    by_device: dict[str, list[int]] = {}
-    for at, rows in enumerate(found):
-        by_device.setdefault(rows.device, []).append(at)
-    counts = [len(rows.times) for rows in found]
-    blocks: list[PlacedBlock] = []
-    for parts in parts_by_block(by_device, counts, range(len(found)), [rows.kind for rows in found]):
-        members = [at for own in parts.values() for at in own]
-        blocks.append(_stacked([found[at] for at in members], [positions[at] for at in members]))
-    return RowBlocks(len(tablets), blocks, refusals)
+        if block.rows and block.columns:
+            found.append(PlacedBlock(block, np.frombuffer(position.to_bytes(8, "little") * block.rows, "<i8")))
+            kinds.append(shape.columns)
+    if len(found) > 1:
+        by_device: dict[str, list[int]] = {}
+        for at, each in enumerate(found):
+            by_device.setdefault(each.block.devices[0], []).append(at)
+        shared = parts_by_block(by_device, [each.block.rows for each in found], range(len(found)), kinds)
+        found = [_stacked([found[at] for own in parts.values() for at in own]) for parts in shared]
+    return RowBlocks(len(tablets), found, refusals)
 
 
-def _read(tablet: Tablet, *, is_aligned: bool) -> _Rows:
-    """Decode a tablet; raises `RequestError` if it is invalid."""
+def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, _Shape]:
+    """Decode a tablet, without rows that have no value; raises `RequestError` if it is invalid."""
     device = stored_path(tablet.device)
     check_device(device)
     rows, measurements, types = tablet.rows, tablet.measurements, tablet.types
@@ -74,31 +80,64 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> _Rows:
         raise MalformedInput(f"{device}: {len(tablet.times)} bytes of times for {rows} rows")
     if len(types) != len(measurements) or not TYPES.keys() >= set(types):
         raise MalformedInput(f"{device}: the types {types} for {len(measurements)} measurements")
-    kind = columns_of(measurements, types, is_aligned=is_aligned)
-    if isinstance(kind, RequestError):
-        raise kind
-    values, end = memoryview(tablet.values), 0
-    arrays: dict[ColumnKey, Values] = {}
-    # One operation converts all neighbours of the same type. Each one hands the interpreter lock to other threads.
-    for data_type, group in groupby(kind, attrgetter("data_type")):
-        names = [column.name for column in group]
-        if data_type is DataType.TEXT:
+    is_small = sum(map(len, measurements)) <= _KEPT_SHAPE_CHARACTERS
+    shape = (_kept_shape if is_small else _shape)(tuple(measurements), tuple(types), is_aligned)
+    values, end = _values(tablet.values, shape, rows)
+    has_bitmaps = end < len(tablet.values)
+    bits = _present(measurements, rows, tablet.values[end:]) if has_bitmaps else [None] * len(values)
+    columns = [
+        BlockColumn(name, data_type, own, present, props)
+        for (name, data_type, props), own, present in zip(shape.columns, values, bits, strict=True)
+    ]
+    block = Block((device,), rows.to_bytes(4, "little"), _little_endian(tablet.times, 8), tuple(columns), True)
+    if rows and None not in bits:
+        block = chosen_rows(block, np.flatnonzero(rows_of(block).has_value()))
+    return block, shape
+
+
+def _shape(measurements: tuple[str, ...], types: tuple[int, ...], is_aligned: bool) -> _Shape:
+    columns = columns_of(measurements, types, is_aligned=is_aligned)
+    if isinstance(columns, RequestError):
+        raise columns
+    runs = groupby(columns, attrgetter("data_type"))
+    return _Shape(columns, [(data_type, [column.name for column in run]) for data_type, run in runs])
+
+
+_kept_shape = lru_cache(_KEPT_SHAPES)(_shape)
+
+
+def _values(data: bytes, shape: _Shape, rows: int) -> tuple[list[Packed], int]:
+    """The values of each column as a block has them, and where they end in `data`."""
+    view, end = memoryview(data), 0
+    found: list[Packed] = []
+    for data_type, names in shape.runs:
+        width = WIDTH_BYTES.get(data_type)
+        if width is None:
             for name in names:
-                begin, end = end, column_end(tablet.values, end, data_type, rows)
-                arrays[name, data_type] = unpacked_column(values[begin:end], data_type, rows, name)
+                begin, end = end, column_end(data, end, data_type, rows)
+                found.append(packed_texts(unpacked_column(view[begin:end], data_type, rows, name).tolist()))
             continue
-        begin, end = end, end + WIDTH_BYTES[data_type] * rows * len(names)
-        found = unpacked_column(values[begin:end], data_type, rows * len(names), ", ".join(names))
-        for name, own in zip(names, native(found, data_type).reshape(len(names), rows), strict=True):
-            arrays[name, data_type] = own
-    masks = _masks(measurements, rows, tablet.values[end:]) if end < len(values) else [None] * len(kind)
-    columns = {key: Column(found, mask) for (key, found), mask in zip(arrays.items(), masks, strict=True)}
-    return _Rows(device, np.frombuffer(tablet.times, PACKED_TIME), kind, columns)
+        size = width * rows
+        begin, end = end, end + size * len(names)
+        if end > len(data):
+            wanted = f"{rows * len(names)} {data_type.name} values of {width} bytes"
+            raise MalformedInput(f"{', '.join(names)}: {len(data) - begin} bytes for {wanted}")
+        run = _little_endian(view[begin:end], width)
+        found += [run[at * size : (at + 1) * size] for at in range(len(names))]
+    return found, end
 
 
-def _masks(measurements: Sequence[str], rows: int, data: bytes) -> list[Mask | None]:
-    """A mask of the rows with a value for each column; None if all have one. Bits after the last row are ignored."""
-    masks: list[Mask | None] = []
+def _little_endian(data: Packed, width: int) -> memoryview:
+    """Convert big-endian numbers. numpy is faster, but hands the interpreter lock to another thread."""
+    numbers = array(_TYPE_CODES[width])
+    numbers.frombytes(data)
+    numbers.byteswap()
+    return memoryview(numbers).cast("B")
+
+
+def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes | None]:
+    """`BlockColumn.present` for each column, from the bitmaps of empty cells. Bits after the last row are ignored."""
+    masks: list[bytes | None] = []
     width = rows // 8 + 1
     at = 0
     for measurement in measurements:
@@ -110,39 +149,33 @@ def _masks(measurements: Sequence[str], rows: int, data: bytes) -> list[Mask | N
         if has_empty_cells != b"\x01" or at + width > len(data):
             raise MalformedInput(f"the bitmap of the empty cells of {measurement} is cut off")
         bits = np.unpackbits(np.frombuffer(data, np.uint8, width, at), count=rows, bitorder="little")
-        masks.append(bits == 0)
+        masks.append(np.packbits(bits == 0, bitorder="little").tobytes())
         at += width
     if at != len(data):
         raise MalformedInput(f"{len(data) - at} bytes behind the tablet")
     return masks
 
 
-def _stacked(parts: Sequence[_Rows], positions: Sequence[int]) -> PlacedBlock:
+def _stacked(tablets: Sequence[PlacedBlock]) -> PlacedBlock:
     """Join tablets, which are sorted by device, to one block."""
-    lengths = [len(part.times) for part in parts]
+    parts = [rows_of(each.block) for each in tablets]
     props = {
         (column.name, column.data_type): column.props
-        for part in reversed(parts)
-        for column in part.kind
+        for each in reversed(tablets)
+        for column in each.block.columns
         if column.data_type is not None
     }
     keys = dict.fromkeys(key for part in parts for key in part.columns)
     columns = {key: _joined_column(parts, key) for key in keys}
-    last = [at for at, part in enumerate(parts) if at + 1 == len(parts) or parts[at + 1].device != part.device]
-    ends = np.cumsum(lengths, dtype=ENDS)[last]
-    times = parts[0].times if len(parts) == 1 else np.concatenate([part.times for part in parts])
-    rows = DeviceRows(tuple(parts[at].device for at in last), ends, times, columns)
-    places = np.repeat(positions, lengths)
-    if all(column.valid is not None for column in columns.values()):
-        has_value = rows.has_value()
-        rows, places = rows.where(has_value), places[has_value]
-    return PlacedBlock(block_of(rows, props, is_current=True), places)
+    last = [at for at, part in enumerate(parts) if at + 1 == len(parts) or parts[at + 1].devices != part.devices]
+    ends = np.cumsum([len(part) for part in parts], dtype=ENDS)[last]
+    times = np.concatenate([part.times for part in parts])
+    rows = DeviceRows(tuple(parts[at].devices[0] for at in last), ends, times, columns)
+    return PlacedBlock(block_of(rows, props, is_current=True), np.concatenate([each.rows for each in tablets]))
 
 
-def _joined_column(parts: Sequence[_Rows], key: ColumnKey) -> Column:
+def _joined_column(parts: Sequence[DeviceRows], key: ColumnKey) -> Column:
     """Join a column of all tablets. Tablets without it have no values there."""
-    if len(parts) == 1:
-        return parts[0].columns[key]  # still the bytes that came: they are copied once, into the block
     found = [
         part.columns.get(key) or Column(blank(len(part.times), key[1]), np.zeros(len(part.times), np.bool_))
         for part in parts

@@ -4,7 +4,7 @@ No function loops over rows, except for texts.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 
 import numpy as np
@@ -14,6 +14,7 @@ from iotdb_cluster.timeseries.frames import Column, Mask
 from iotdb_cluster.timeseries.values import NATIVE, TIME, Times, Values, blank, native, object_array
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
+from iotdb_cluster.types.values import value
 
 Positions = NDArray[np.intp]
 Ends = NDArray[np.int32]
@@ -23,8 +24,11 @@ ColumnKey = tuple[str, DataType]
 
 ENDS = np.dtype(np.int32)
 
+_JOINED_AT_ONCE = 1 << 20
+"""Copying so many values keeps other threads waiting for a few milliseconds."""
 
-@dataclass(frozen=True, slots=True)
+
+@value
 class DeviceRows:
     """Rows of many devices. The devices are sorted and distinct; `ends` holds the end of each device's rows.
 
@@ -364,7 +368,14 @@ def _concatenated(arrays: Sequence[Values], dtype: np.dtype[np.generic]) -> Valu
     """One native array. The byte order changes while the values are copied."""
     if len(arrays) == 1:
         return arrays[0].astype(dtype, copy=False)
-    return np.concatenate(arrays, dtype=dtype) if arrays else np.empty(0, dtype)
+    if not arrays:
+        return np.empty(0, dtype)
+    given = arrays[0].dtype
+    is_plain = not given.hasobject and all(each.dtype == given and each.flags.c_contiguous for each in arrays)
+    if is_plain and sum(map(len, arrays)) <= _JOINED_AT_ONCE:
+        # numpy would hand the interpreter lock to another thread for each array.
+        return np.frombuffer(bytearray().join(arrays), given).astype(dtype, copy=False)  # type: ignore[arg-type]
+    return np.concatenate(arrays, dtype=dtype)
 
 
 def _by_device(parts: list[DeviceRows]) -> list[DeviceRows]:
@@ -392,10 +403,14 @@ def _common_devices(parts: Sequence[DeviceRows]) -> tuple[tuple[str, ...], Ends]
     for part in parts:
         if part.devices is not previous:
             previous = part.devices
-            different.setdefault(previous, np.arange(len(previous), dtype=ENDS))
+            if previous not in different:
+                different[previous] = np.arange(len(previous), dtype=ENDS)
     devices = previous or ()
     if len(different) > 1:
         devices = tuple(sorted({name for names in different for name in names}))
         places = {name: place for place, name in enumerate(devices)}
         different = {names: np.fromiter(map(places.__getitem__, names), ENDS, len(names)) for names in different}
-    return devices, _concatenated([np.repeat(different[part.devices], part.counts) for part in parts], ENDS)
+    codes = _concatenated([different[part.devices] for part in parts], ENDS)
+    starts = np.cumsum([0, *map(len, parts)], dtype=ENDS)[:-1]
+    ends = _concatenated([part.ends for part in parts], ENDS) + starts.repeat([len(part.ends) for part in parts])
+    return devices, codes.repeat(counts_of(ends))

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from threading import Lock
 from typing import NamedTuple, assert_never
 
@@ -371,7 +370,7 @@ class Content:
         rows = rows_of(plan.block)
         known = self._known_layout(rows)
         # The names of devices may take more memory than their values, so blocks share them.
-        rows = replace(rows, devices=known.devices)
+        rows = DeviceRows(known.devices, rows.ends, rows.times, rows.columns)
         self._write(group, rows, rows_without_series(self.schema, rows, known.missing))
 
     def _write(self, group: StorageGroup, rows: DeviceRows, refusals: list[Refusal]) -> None:

@@ -124,9 +124,12 @@ def concerns(deletion: Deletion, storage_group: str) -> bool:
 
 def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion]) -> DeviceRows:
     """Apply the deletions whose number is above `clean` to rows."""
+    later = [deletion for deletion in deletions if deletion.number > clean]
+    if not later or not len(rows):
+        return rows
     valid: dict[ColumnKey, Mask] = {}
-    first, last = (int(rows.times.min()), int(rows.times.max())) if len(rows) else (0, 0)
-    for deletion in deletions:
+    first, last = int(rows.times.min()), int(rows.times.max())
+    for deletion in later:
         if not deletion.hides_in(clean, first, last):
             continue
         for begin, end, measurement in matching_devices(rows.devices, Pattern.parse(deletion.path)):

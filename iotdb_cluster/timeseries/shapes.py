@@ -74,11 +74,10 @@ def missing_series(schema: SchemaTree, rows: DeviceRows) -> MissingSeries:
 
 def values_without_series(rows: DeviceRows, missing: MissingSeries) -> Iterator[tuple[ColumnKey, int]]:
     """The columns and devices that have values, but no series."""
-    begins = rows.ends - rows.counts
     for key, places in missing.items():
         valid = rows.columns[key].valid
         if valid is not None:
-            places = places[np.logical_or.reduceat(valid, begins)[places]]
+            places = places[np.logical_or.reduceat(valid, rows.ends - rows.counts)[places]]
         for place in places.tolist():
             yield key, place
 

@@ -1,14 +1,13 @@
 """Blocks: rows of many devices of one storage group, stored by column."""
 
-from dataclasses import dataclass
-
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 Packed = bytes | memoryview
 """Values without gaps. A view shares the received bytes."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class BlockColumn:
     """One measurement of a block.
 
@@ -25,7 +24,7 @@ class BlockColumn:
     props: tuple[tuple[str, str], ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Block:
     """Rows of many devices. Each row has a time and a value in at least one column.
 

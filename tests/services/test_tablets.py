@@ -36,3 +36,14 @@ def test_neighbours_of_one_type_are_columns_of_their_own():
         (data_type, rows.columns[name, data_type].values.tolist())
         for name, (data_type, _) in zip(names, columns, strict=True)
     ]
+
+
+def test_rows_without_any_value_are_left_out():
+    def with_empty_rows(bits: int) -> Tablet:
+        values = struct.pack(">3i", 1, 2, 3) + bytes((1, bits))
+        return Tablet("root.g.d", ["s"], [INT32], 3, struct.pack(">3q", 5, 6, 7), values)
+
+    (found,) = blocks_of_tablets([with_empty_rows(0b111), with_empty_rows(0b010)], is_aligned=False).blocks
+    rows = rows_of(found.block)
+    assert ([5, 7], [1, 3]) == (rows.times.tolist(), rows.columns["s", INT32].values.tolist())
+    assert [1, 1] == found.rows.tolist()
