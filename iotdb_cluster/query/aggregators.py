@@ -1,7 +1,6 @@
 """Aggregators compute partial aggregates of series, block by block. `AggregateRows` makes rows of them."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 import numpy as np
@@ -17,6 +16,7 @@ from iotdb_cluster.timeseries.frames import Points
 from iotdb_cluster.timeseries.pieces import WholePart
 from iotdb_cluster.timeseries.values import TIME, Value, array_of
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 Wanted = Mapping[int, frozenset[Function]]
 """The functions to compute for each series, by its position in a selection."""
@@ -173,7 +173,7 @@ def _split(rows: Rows, last: int) -> tuple[Rows, Rows]:
     return rows.slice(0, count), rows.slice(count, len(rows))
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class AggregateColumn:
     """An aggregate function of the series at a position of a selection."""
 

@@ -33,9 +33,10 @@ from iotdb_cluster.timeseries.group_reader import (
 from iotdb_cluster.timeseries.values import Times, Values
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class WantedSeries:
     """A series at a position of a selection, and the functions to compute."""
 

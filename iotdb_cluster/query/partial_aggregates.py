@@ -16,6 +16,7 @@ from iotdb_cluster.timeseries.frames import Column, Mask, Points
 from iotdb_cluster.timeseries.pieces import KEPT_ROWS, WholePart
 from iotdb_cluster.timeseries.values import TIME, Times, Values, blank
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 NUMERIC = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
 LAST_TIME = 2**63 - 1
@@ -323,7 +324,7 @@ class PartialAggregates:
         return self.partials[name]
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class SeriesAggregates:
     """The partial aggregates of one series in the arrays of several ones."""
 

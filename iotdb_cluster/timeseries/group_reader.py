@@ -5,7 +5,6 @@ This is possible for devices whose rows lie in one source at any time. The other
 
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
 from typing import Any, Protocol
@@ -23,6 +22,7 @@ from iotdb_cluster.timeseries.sealed_reader import FileAccess, FileReader, ReadC
 from iotdb_cluster.timeseries.storage_group import GroupView
 from iotdb_cluster.timeseries.values import TIME, Times, native
 from iotdb_cluster.types.paths import Pattern, is_prefix, nodes_of
+from iotdb_cluster.types.values import value
 
 Positions = NDArray[np.int64]
 
@@ -206,7 +206,7 @@ class BlockSource:
         return None
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Chunk:
     """Parts of some devices in one chunk of a source."""
 
@@ -297,7 +297,8 @@ class GroupReader:
             return _NO_PARTS
         parts[:, SOURCE] = number
         parts[:, DEVICE] = places[parts[:, DEVICE]]
-        np.clip(parts[:, FIRST:], low, high, out=parts[:, FIRST:])
+        if low > source.min_time or high < source.max_time:
+            np.clip(parts[:, FIRST:], low, high, out=parts[:, FIRST:])
         to_merge[places[source.unsorted(devices)]] = True
         if len(spans) > 1:
             to_merge[parts[:, DEVICE]] = True
