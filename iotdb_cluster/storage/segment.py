@@ -9,10 +9,11 @@ only a mark.
 """
 
 import struct
-import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
+
+from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.errors import Corruption, StartRefused
 from iotdb_cluster.types.values import value
@@ -71,7 +72,7 @@ class SegmentHeader:
             self.needed_from,
             0,
         )[:-4]
-        return fields + zlib.crc32(fields).to_bytes(4, "big")
+        return fields + crc32(fields).to_bytes(4, "big")
 
     @cached_property
     def checksum(self) -> int:
@@ -113,7 +114,7 @@ def batch_room() -> bytes:
 
 def seal_batch(data: bytearray, header: SegmentHeader, end: SegmentEnd, *, durable_to: int, needed_from: int) -> int:
     """Fill in the header of the batch in `data`, which will be written at `end`. Return its checksum."""
-    body_checksum = zlib.crc32(memoryview(data)[BATCH_HEADER_BYTES:])
+    body_checksum = crc32(memoryview(data)[BATCH_HEADER_BYTES:])
     _BATCH.pack_into(
         data,
         0,
@@ -127,7 +128,7 @@ def seal_batch(data: bytearray, header: SegmentHeader, end: SegmentEnd, *, durab
         body_checksum,
         0,
     )
-    checksum = zlib.crc32(memoryview(data)[: BATCH_HEADER_BYTES - 4], header.checksum)
+    checksum = crc32(memoryview(data)[: BATCH_HEADER_BYTES - 4], header.checksum)
     data[BATCH_HEADER_BYTES - 4 : BATCH_HEADER_BYTES] = checksum.to_bytes(4, "big")
     return checksum
 
@@ -160,7 +161,7 @@ def _read_header(path: str, data: bytes, sequence: int) -> SegmentHeader:
     if len(data) < SEGMENT_HEADER_BYTES:
         raise Corruption(path, len(data), "the segment's header is cut off")
     magic, version, found, length, chain, needed_from, checksum = _SEGMENT.unpack_from(data)
-    if magic != _SEGMENT_MAGIC or checksum != zlib.crc32(data[: SEGMENT_HEADER_BYTES - 4]):
+    if magic != _SEGMENT_MAGIC or checksum != crc32(data[: SEGMENT_HEADER_BYTES - 4]):
         raise Corruption(path, 0, "the segment's header is damaged")
     if version != FORMAT_VERSION:
         raise StartRefused(f"{path} has log format {version}, this program reads format {FORMAT_VERSION}")
@@ -179,7 +180,7 @@ def _read_batch(data: bytes, header: SegmentHeader, end: SegmentEnd) -> Batch | 
         return "a batch does not continue the one before it"
     if batch.end > len(data):
         return "a batch is cut off"
-    if zlib.crc32(memoryview(data)[batch.start : batch.end]) != body_checksum:
+    if crc32(memoryview(data)[batch.start : batch.end]) != body_checksum:
         return "the checksum of a batch is wrong"
     return batch
 
@@ -192,7 +193,7 @@ def _read_batch_header(data: bytes, header: SegmentHeader, position: int) -> Bat
     magic, sequence, own_position, length, durable_to, needed_from, _, _, checksum = _BATCH.unpack_from(data, position)
     if (magic, sequence, own_position) != (_BATCH_MAGIC, header.sequence, position):
         return None
-    if checksum != zlib.crc32(memoryview(data)[position : start - 4], header.checksum):
+    if checksum != crc32(memoryview(data)[position : start - 4], header.checksum):
         return None
     return Batch(position, start, start + length, durable_to, needed_from, checksum)
 

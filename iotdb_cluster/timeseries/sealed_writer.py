@@ -1,7 +1,6 @@
 """Writes sorted rows of devices to a sealed file, which is a durable Parquet file."""
 
 import hashlib
-import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -9,6 +8,7 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
+from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.errors import MalformedInput, StorageFailure
 from iotdb_cluster.timeseries.arrow_arrays import NotUtf8, column_to_arrow, devices_to_arrow, times_to_arrow
@@ -74,9 +74,9 @@ class Checksums:
             filled = self.size % CHECK_BLOCK_BYTES
             piece = view[: CHECK_BLOCK_BYTES - filled]
             if filled:
-                self._blocks[-1] = zlib.crc32(piece, self._blocks[-1])
+                self._blocks[-1] = crc32(piece, self._blocks[-1])
             else:
-                self._blocks.append(zlib.crc32(piece))
+                self._blocks.append(crc32(piece))
             self.size += len(piece)
             view = view[len(piece) :]
 
