@@ -5,7 +5,7 @@ it is the same on every member that has applied it. A replica that could be open
 pulled. One that could not does not vote, acknowledge or serve until then.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 import structlog
@@ -57,7 +57,6 @@ class DamagedGroup:
     """
 
     damage: Corruption
-    others: frozenset[NodeId]
     recovered: RecoveredGroup | None
     store: GroupStore | None = None
     attempts: int = 0
@@ -71,7 +70,11 @@ class NotClosed(Busy):
 class RepairController:
     """`run` is driven by a thread of its own."""
 
-    def __init__(self, context: Context, groups: DataGroups, maker: GroupMaker) -> None:
+    def __init__(
+        self, context: Context, groups: DataGroups, maker: GroupMaker, post_context: Callable[[], None]
+    ) -> None:
+        """`post_context` tells all data groups what their votes depend on."""
+        self._post_context = post_context
         self._context = context
         self._groups = groups
         self._maker = maker
@@ -88,11 +91,14 @@ class RepairController:
     def _add_damaged(
         self, group: GroupId, membership: Membership | None, damage: Corruption, recovered: RecoveredGroup | None
     ) -> bool:
-        others = frozenset() if membership is None else membership.all_voters - {self._context.me.identifier}
+        others = self._other_voters(membership)
         if others:
-            log.error("data_group_damaged", group=group, damage=str(damage), pulled_from=sorted(others))
-            self._damaged[group] = DamagedGroup(damage, others, recovered)
+            log.error("data_group_damaged", group=group, damage=str(damage), pulled_from=others)
+            self._damaged[group] = DamagedGroup(damage, recovered)
         return bool(others)
+
+    def _other_voters(self, membership: Membership | None) -> list[NodeId]:
+        return [] if membership is None else sorted(membership.all_voters - {self._context.me.identifier})
 
     def is_damaged(self, group: GroupId) -> bool:
         return group in self._damaged
@@ -124,9 +130,10 @@ class RepairController:
         """Repair the groups in which a check or a read has found damage."""
         for member in self._groups:
             damage = member.store.damage
-            if damage is None or member.group in self._damaged or damage.path in self._hopeless:
+            if damage is None or member.group in self._damaged:
                 continue
-            if not self._add_damaged(member.group, member.raft.membership, damage, None):
+            is_added = self._add_damaged(member.group, member.raft.membership, damage, None)
+            if not is_added and damage.path not in self._hopeless:
                 self._hopeless.add(damage.path)
                 log.error("data_file_damaged", group=member.group, damage=str(damage), reads="fail if they need it")
 
@@ -134,13 +141,24 @@ class RepairController:
         clock = self._context.clock
         for group in sorted(self._damaged):
             damaged = self._damaged[group]
-            if clock.now_ms() >= damaged.retry_at_ms and not await self._repair_from_any(group, damaged):
+            if clock.now_ms() < damaged.retry_at_ms:
+                continue
+            if await self._repair_from_any(group, damaged):
+                self._context.disk.remove_folder(f"{PULLED_FOLDER}/{group}")
+            else:
                 damaged.retry_at_ms = clock.now_ms() + backoff_ms(damaged.attempts, REPAIR_AGAIN_MS, REPAIR_MAX_MS)
                 damaged.attempts += 1
 
     async def _repair_from_any(self, group: GroupId, damaged: DamagedGroup) -> bool:
         """Ask one member after the other. True if the group is no longer damaged."""
-        for identifier in sorted(damaged.others):
+        if damaged.recovered is not None:
+            membership = log_of(damaged.recovered).membership
+        elif (member := self._groups.get(group)) is not None:
+            membership = member.raft.membership  # it may have changed since the last attempt
+        else:
+            del self._damaged[group]  # this node has left the group
+            return True
+        for identifier in self._other_voters(membership):
             source = self._context.directory.find(identifier)
             if source is None:
                 continue
@@ -155,7 +173,6 @@ class RepairController:
                 if isinstance(error, NotClosed):
                     return False
             if group not in self._damaged:
-                self._context.disk.remove_folder(f"{PULLED_FOLDER}/{group}")
                 return True
         return False
 
@@ -244,6 +261,7 @@ class RepairController:
         recovered = self._damaged.pop(group).recovered
         assert recovered is not None, "the replica was closed"
         self._groups.add(self._maker.recovered_data_group(header, recovered, store))
+        self._post_context()
 
 
 def _needed_index(recovered: RecoveredGroup) -> LogIndex:

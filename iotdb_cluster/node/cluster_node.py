@@ -111,9 +111,9 @@ class ClusterNode:
         shared = self.context, self.cluster, self.groups
         self.copies = CopyController(*shared, self.offered_files, moves or MoveSettings())
         self._maker = self._group_maker(store_settings)
-        self._repairs = RepairController(self.context, self.groups, self._maker)
+        self._repairs = RepairController(self.context, self.groups, self._maker, lambda: self._replicas.post_context())
         self._expiry = ExpiryController(*shared)
-        self._replicas = ReplicaController(*shared, self._maker, self._repairs.is_damaged)
+        self._replicas: ReplicaController = ReplicaController(*shared, self._maker, self._repairs.is_damaged)
         self._control = ControlLoop(*shared, self._replicas, self.copies, moves, self.readers, self.offered_files)
         self.waits_for: dict[str, str] = {}
         self._end: Pending[None] = Pending()

@@ -1,8 +1,8 @@
 """Reads sealed files: checksums, the index, and the points of a series in one part."""
 
-import zlib
 from collections import OrderedDict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import takewhile
 from threading import Lock
@@ -10,6 +10,7 @@ from typing import Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
+from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, StorageFailure
 from iotdb_cluster.timeseries.arrow_arrays import column_from_arrow
@@ -56,7 +57,7 @@ def verified_blocks(disk: Disk, path: str, file: SealedFile, first: int = 0) -> 
         for number, expected in enumerate(file.block_checks[first:], first):
             start = number * CHECK_BLOCK_BYTES
             end = min(start + CHECK_BLOCK_BYTES, size)
-            if zlib.crc32(_bytes(disk, path, start, end - start)) != expected:
+            if crc32(_bytes(disk, path, start, end - start)) != expected:
                 raise Corruption(path, start, f"the checksum of bytes {start} to {end} is wrong", WAY_OUT)
             yield
     except FileNotFoundError as error:
@@ -178,7 +179,7 @@ class FileReader:
         position, data_type = self.index.columns[measurement]
         if data_type not in _INTEGERS or part.rows != self.index.row_groups[part.row_group]:
             return None
-        with self._access.opened.borrow(self._path) as parquet:
+        with self._parquet() as parquet:
             statistics = parquet.metadata.row_group(part.row_group).column(position).statistics
             return (statistics.min, statistics.max) if statistics is not None and statistics.has_min_max else None
 
@@ -252,10 +253,16 @@ class FileReader:
         return [column_from_arrow(table.column(at), of_type) for at, of_type in enumerate(types)]
 
     def _read(self, row_group: int, positions: list[int]) -> Any:
+        with self._parquet() as parquet:
+            return parquet.reader.read_row_group(row_group, column_indices=positions, use_threads=False)
+
+    @contextmanager
+    def _parquet(self) -> Iterator[Any]:
+        """The opened file. Raise `FileDamaged` if it cannot be read because of damage."""
         opened = self._access.opened
         try:
             with opened.borrow(self._path) as parquet:
-                return parquet.reader.read_row_group(row_group, column_indices=positions, use_threads=False)
+                yield parquet
         except (pa.ArrowException, OSError):
             # Only checksums tell a damaged file from other errors, such as too little memory.
             try:

@@ -272,8 +272,8 @@ class GroupStore(StoreReads):
         if any(self._moves.is_unnamed(file.folder_path) for file, _ in files):
             return ()
         damaged = self._place.health.damaged
-        newest = max((file.version for file, _ in files if file.folder_path in damaged), default=0)
-        return tuple(entry for entry in files if entry[0].version > newest) if newest else files
+        newest = max((file.version for file, _ in files if file.folder_path in damaged), default=None)
+        return files if newest is None else tuple(entry for entry in files if entry[0].version > newest)
 
     def _allow_larger_merges(self) -> None:
         self._merge_max_cells = min(2 * self._merge_max_cells, self._place.settings.compacted_max_cells)

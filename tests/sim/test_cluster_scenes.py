@@ -236,6 +236,8 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(
     scene.run_until(
         lambda: None if f"damaged/{files[0]}" in victim.disk.files() else "not repaired", 60_000, "the repair"
     )
+    scene.settle()
+    assert victim.node.groups.get(group).raft._state.knows_meta, "its votes depend on the removed nodes"
     scene.write_everywhere()
     scene.check_everything()
     assert starts == victim.starts - 1, "it stopped before the restart of `check_everything`"

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from iotdb_cluster.controllers import repair
 from iotdb_cluster.payloads.roster import replicas_payload
 from iotdb_cluster.replication.waiting import Proposal
 from iotdb_cluster.types.identity import META_GROUP, NodeId
@@ -176,3 +177,18 @@ def test_a_new_node_with_another_setting_takes_the_value_of_the_cluster() -> Non
     assert {2} == sizes(scene)
     assert NodeId(newcomer.node.context.me.identifier) in scene.table.identifiers  # type: ignore[union-attr]
     scene.check_everything()
+
+
+def test_damage_that_was_found_without_another_replica_is_repaired_once_there_is_one() -> None:
+    scene = MovingScene(**FEW, replica_num=1, log_keep_entries=10).boot()
+    for _ in range(15):
+        scene.write_everywhere()
+    scene.settle()
+    victim, member = next(
+        (node, member) for node in scene.nodes for member in node.node.groups if member.store.snapshot().files
+    )
+    member.store.note_damage(member.store.snapshot().files[0].folder_path, "a bad sector")
+    scene.run_ms(2 * repair.IDLE_MS)
+    assert member.store.damage is not None
+    set_replicas(scene, 3)
+    scene.until(lambda: any(name.startswith("damaged/") for name in victim.disk.files()))

@@ -492,3 +492,20 @@ def test_a_power_cut_at_any_step_of_a_move_leaves_what_the_log_says(source: Side
         assert [] == side.store.staged_moves()
         assert side.files() == side.named()
     assert at > 60
+
+
+def test_a_damaged_file_that_came_by_a_move_is_not_compacted_again_and_again() -> None:
+    source, target = Side("data/1"), Side("data/2")
+    source.write(SetStorageGroupPlan("root.a"), create("root.a.d.s", I))
+    source.write(tablet("root.a.d", {"s": (I, list(range(9)))}, list(range(9))))
+    content = offered(source, "root.a")
+    pull(source, target, content)
+    target.enter(installing(content))
+    target.receive(source.model, ("root.a",))
+    target.enter(ending)
+    target.seal()
+    target.write(DeletePlan(7, "root.a.d.s"))
+    target.seal()
+    (path,) = target.named()
+    target.store.note_damage(path, "a bad sector")
+    assert not target.compact()
