@@ -9,6 +9,7 @@ GROUP_SEEDS = {
 }
 
 CLUSTER_SEEDS = {
+    92: "syncs of a slow disk went on after the faults had ended, and used up the time to converge",
     149: "readers were counted as left open before they had been idle for long enough",
     217: "the same",
     406: "the same",

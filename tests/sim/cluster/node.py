@@ -466,6 +466,11 @@ class SimNode:
     def slow_disk(self, factor: int) -> None:
         self.disk_factor = factor
 
+    @property
+    def busy_ms(self) -> int:
+        """How long the last turn still lasts."""
+        return max(0, self._busy_until_us - self.hardware.scheduler.now_us) // MS if self.is_alive else 0
+
     def fill_disk(self) -> None:
         self.disk.capacity_bytes = self.disk.used_bytes + (1 << 20)
 

@@ -372,6 +372,10 @@ class World:
             node.disk.forget_troubles()
             node.may_fail = 0
             node.start()
+        # All syncs of a turn get their duration when it begins. So a slow disk ends only with that turn.
+        if (busy_ms := max(node.busy_ms for node in self.nodes)) > self.short_ms:
+            self.trace.note("world", "waits for a slow disk", busy_ms)
+            self.run_ms(busy_ms)
         self.run_until(self._damage, REPAIR_LIMIT_MS + CONVERGE_TIMEOUTS * self.short_ms, "a file is damaged")
 
     def _damage(self) -> str | None:
