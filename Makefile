@@ -66,7 +66,7 @@ test-quick: $(VENV)/.has-test
 	$(PYTEST) -m "not process and not long" -n 2 --dist loadgroup --no-loadscope-reorder
 
 test-seeds: $(VENV)/.has-test
-	nice -n 19 $(BIN)/python -m tests.sim --short --cluster-seeds 10 --group-seeds 400
+	nice -n 19 $(BIN)/python -m tests.sim --short --cluster-seeds 11 --group-seeds 400
 
 lint: $(VENV)/.has-test
 	$(BIN)/ruff format --check .
@@ -92,8 +92,9 @@ sim-long: $(VENV)/.has-test
 	$(BIN)/python -m tests.sim --long
 	$(BIN)/python -m tests.sim --bugs
 
-# Two halves, so that neither takes long: the second one has the tests in which nodes join and leave, and slots move.
-CHANGES := $(addprefix tests/process/test_,changes_in_moves.py membership.py moves.py replicas.py while_one_leaves.py)
+# Two halves, so that neither takes long: the second one has the tests in which nodes join, leave and return, and slots move.
+CHANGES := $(addprefix tests/process/test_,changes_in_moves.py membership.py moves.py replicas.py returns.py rolling_restart.py \
+  background_nodes.py while_one_leaves.py)
 
 test-process: $(VENV)/.has-test
 	$(PYTEST) -m "process and not long" --durations=15 tests/process $(addprefix --ignore=,$(CHANGES))
