@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from bench.iotdb_page import iotdb_section
 from bench.moves_page import moves_section
 from bench.peers_page import peers_section
 
@@ -48,7 +49,12 @@ def write_page(folder: Path) -> None:
 
 def as_page(folder: Path) -> str:
     """Markdown of the figures in a folder: those of `python -m bench`, and of the others that were measured."""
-    parts = {"results.json": _own_section, "moves.json": moves_section, "peers.json": peers_section}
+    parts = {
+        "results.json": _own_section,
+        "moves.json": moves_section,
+        "peers.json": peers_section,
+        "iotdb.json": iotdb_section,
+    }
     return "".join(
         section(json.loads((folder / name).read_text(encoding="utf-8")))
         for name, section in parts.items()

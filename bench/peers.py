@@ -71,7 +71,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _measure(options: argparse.Namespace, folder: Path, jar: Path) -> dict[str, Any]:
     with ExitStack() as running:
-        one, three = (_cluster(folder / f"nodes{count}", count, running) for count in (1, 3))
+        one, three = (running_cluster(folder / f"nodes{count}", count, running) for count in (1, 3))
         influx = running.enter_context(influxdb(folder / "influxdb"))
         quest = running.enter_context(questdb(folder / "questdb", jar))
         put = running.enter_context(etcd(folder / "etcd"))
@@ -83,22 +83,22 @@ def _measure(options: argparse.Namespace, folder: Path, jar: Path) -> dict[str, 
             "3 nodes, insert_table": _orders("table", three),
             "QuestDB": _lines("/write?precision=ms", quest),
         }
-        tablets = {"1 node": _to_leaders("tablet", one), "3 nodes": _to_leaders("tablet", three)}
-        rows = {"3 nodes": _to_leaders("insert", three), "etcd": lambda _: {"kind": "etcd", "port": put, "device": "k"}}
+        tablets = {"1 node": to_leaders("tablet", one), "3 nodes": to_leaders("tablet", three)}
+        rows = {"3 nodes": to_leaders("insert", three), "etcd": lambda _: {"kind": "etcd", "port": put, "device": "k"}}
         return {
             "rounds": ROUNDS,
-            "fleet_1": _beside(systems, 1, options.seconds, FLEET_ROWS),
-            "fleet_4": _beside(systems, 4, options.seconds, FLEET_ROWS),
-            "tablets_4": _beside(tablets, 4, options.seconds, FLEET_ROWS),
-            "rows_1": _beside(rows, 1, options.seconds, 1),
-            "rows_32": _beside(rows, 32, options.seconds, 1),
+            "fleet_1": beside(systems, 1, options.seconds, FLEET_ROWS),
+            "fleet_4": beside(systems, 4, options.seconds, FLEET_ROWS),
+            "tablets_4": beside(tablets, 4, options.seconds, FLEET_ROWS),
+            "rows_1": beside(rows, 1, options.seconds, 1),
+            "rows_32": beside(rows, 32, options.seconds, 1),
             "first_request_ms": _first_request_ms(three),
-            "steady": _steady(_cluster(folder / "steady", 3, running), options.steady_seconds),
-            "day": _queries(_cluster(folder / "day", 1, running), quest, options.seconds),
+            "steady": _steady(running_cluster(folder / "steady", 3, running), options.steady_seconds),
+            "day": _queries(running_cluster(folder / "day", 1, running), quest, options.seconds),
         }
 
 
-def _cluster(folder: Path, count: int, running: ExitStack) -> LocalCluster:
+def running_cluster(folder: Path, count: int, running: ExitStack) -> LocalCluster:
     cluster = LocalCluster.open(folder, node_count=count, ask=ask_report)
     running.callback(cluster.stop)
     cluster.start()
@@ -114,7 +114,7 @@ def _orders(kind: str, cluster: LocalCluster) -> Orders:
     return order
 
 
-def _to_leaders(kind: str, cluster: LocalCluster) -> Orders:
+def to_leaders(kind: str, cluster: LocalCluster) -> Orders:
     """Each client is connected to the node that leads the group of its device, as with `Session(direct=True)`."""
     leaders = settled_leaders(cluster)
 
@@ -129,7 +129,7 @@ def _lines(path: str, port: int) -> Orders:
     return lambda number: {"kind": "line", "port": port, "path": path, "device": f"fleet{number}"}
 
 
-def _beside(systems: dict[str, Orders], clients: int, seconds: float, rows: int) -> dict[str, Any]:
+def beside(systems: dict[str, Orders], clients: int, seconds: float, rows: int) -> dict[str, Any]:
     """Rows a second and latencies of each system: the round with the median rate."""
     rounds: dict[str, list[Rate]] = {name: [] for name in systems}
     for _ in range(ROUNDS):
@@ -241,12 +241,12 @@ def _queries(cluster: LocalCluster, questdb_port: int, seconds: float) -> dict[s
         }
 
         def asked(query: str) -> float:
-            return _median_ms(lambda: list(session.query(query, fetch_size=10_000)))
+            return median_ms(lambda: list(session.query(query, fetch_size=10_000)))
 
         found = {
             what: {
                 "1 node": asked(ours),
-                "QuestDB": _median_ms(lambda theirs=theirs: _ask_questdb(questdb_port, theirs)),
+                "QuestDB": median_ms(lambda theirs=theirs: _ask_questdb(questdb_port, theirs)),
             }
             for what, (ours, theirs) in pairs.items()
         }
@@ -260,7 +260,7 @@ def _queries(cluster: LocalCluster, questdb_port: int, seconds: float) -> dict[s
     return {"queries_ms": found, "bytes_per_point": round(size / (values.size * DEVICES), 1)}
 
 
-def _median_ms(work: Callable[[], object]) -> float:
+def median_ms(work: Callable[[], object]) -> float:
     """The time of a query that a dashboard repeats: both servers become faster with the first dozens."""
     times = []
     for _ in range(50):

@@ -1,6 +1,6 @@
 """The section of the figures page about other databases (`bench.peers`)."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 HEAD = """
@@ -10,9 +10,9 @@ Made by `make bench-peers`, which also writes `bench/peers.json`. All servers an
 server is under load at a time, once the others have finished their background work. Each figure is the median of
 {rounds} rounds that take turns. A request of the first table brings a row of 10 DOUBLE for each of 1,000 devices, of
 4,000 in all: as `insertRowInBatch`, `Session.insert_table` or line protocol. Clients that write single rows, keys or
-tablets are connected to the leader. Every acknowledged row is durable, on three nodes in three copies; QuestDB does not
-sync. Queries are asked again while the fleet writes at half of the rate that one client reaches. They may then take
-twice as long.
+tablets are connected to the leader. Every acknowledged row is durable, on a majority of three copies with three nodes;
+QuestDB does not sync. Queries are asked again while the fleet writes at half of the rate that one client reaches. They
+may then take twice as long.
 
 Measured {measured_at} with version {version}: {cores} cores ({machine}), CPython {python}, which adds a million
 numbers in {python_ms} ms.
@@ -36,12 +36,13 @@ RATIOS = (
 def peers_section(peers: dict[str, Any]) -> str:
     """Markdown of what `python -m bench.peers` measured."""
     return HEAD.format(rounds=peers["rounds"], **peers["about"]) + "".join(
-        line + "\n" for line in (*_rates(peers), *_ratios(peers), *_rest(peers))
+        line + "\n" for line in (*rate_lines(peers, TABLES), *ratio_lines(peers, RATIOS), *_rest(peers))
     )
 
 
-def _rates(peers: dict[str, Any]) -> Iterator[str]:
-    for title, cases in TABLES:
+def rate_lines(peers: dict[str, Any], tables: Iterable[tuple[str, dict[str, str]]]) -> Iterator[str]:
+    """Tables of rates. Each has a title, and the key of the figures for each column."""
+    for title, cases in tables:
         yield f"\n| {title}: rows/s, p50 / p99 ms | {' | '.join(cases)} |"
         yield "|---" * (len(cases) + 1) + "|"
         for system in peers[next(iter(cases.values()))]:
@@ -50,9 +51,10 @@ def _rates(peers: dict[str, Any]) -> Iterator[str]:
             yield f"| {system} | {' | '.join(cells)} |"
 
 
-def _ratios(peers: dict[str, Any]) -> Iterator[str]:
+def ratio_lines(peers: dict[str, Any], ratios: Iterable[tuple[str, Iterable[str], str, str, str]]) -> Iterator[str]:
+    """A table of ratios. Each has a name, the keys of its figures, two systems and a target."""
     yield "\n| ratio of rates, by number of clients | | to reach |\n|---|---|---|"
-    for name, cases, ours, theirs, to_reach in RATIOS:
+    for name, cases, ours, theirs, to_reach in ratios:
         found = (peers[case][ours]["rows_per_s"] / peers[case][theirs]["rows_per_s"] for case in cases)
         yield f"| {name} | {', '.join(f'{ratio:.2f}' for ratio in found)} | {to_reach} |"
 
