@@ -19,8 +19,7 @@ def can_lead(raft: Raft, header: NodeId) -> bool:
     progress = raft.progress.get(header)
     if progress is None or header not in membership.voters or progress.has_regressed or progress.match_index == 0:
         return False
-    # Under load, a spare voter always lacks the entries that are collected for it. One call brings them.
-    return progress.spare_until_ms is not None or raft.log.bytes_behind(progress.match_index) <= CLOSE_BYTES
+    return raft.log.bytes_behind(progress.match_index) <= CLOSE_BYTES
 
 
 @dataclass(slots=True)

@@ -32,6 +32,9 @@ from iotdb_cluster.types.membership import Membership
 _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
 _PLAN = int(EntryKind.PHYSICAL_PLAN)
 
+SPARE_MAX_BYTES = 64 * 1024
+"""The most that is collected for a spare voter. Larger calls gain nothing from waiting."""
+
 
 class Leadership:
     """State of a leader during one term.
@@ -444,7 +447,7 @@ class Leadership:
             or self.transfer.is_under_way
             or progress.match_index < self._urgent_index
             or state.log.last_index - progress.match_index >= settings.append_max_entries
-            or state.log.bytes_behind(progress.match_index) >= settings.append_max_bytes
+            or state.log.bytes_behind(progress.match_index) >= min(SPARE_MAX_BYTES, settings.append_max_bytes)
         ):
             progress.spare_until_ms = None
         elif progress.next_index <= state.log.last_index:

@@ -2,11 +2,10 @@
 
 import pytest
 
-from iotdb_cluster.controllers.leadership import CLOSE_BYTES, can_lead
 from iotdb_cluster.raft.events import Propose
 from iotdb_cluster.raft.messages import AppendRequest
+from iotdb_cluster.raft.replication import SPARE_MAX_BYTES
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.identity import NodeId
 from tests.raft.group import Group
 
 DELAY_MS = 30
@@ -93,10 +92,10 @@ def test_a_step_of_a_move_ends_the_delay() -> None:
     assert [[b"b", b"install"]] == appends_to(group, 3)
 
 
-def test_a_spare_header_can_lead_although_it_lacks_the_collected_entries() -> None:
+def test_large_entries_go_to_all_voters_at_once() -> None:
     group = with_spare_3()
-    write(group, "b" * 2 * CLOSE_BYTES)
-    assert can_lead(group[1], NodeId(3))
+    group.propose(1, "b" * SPARE_MAX_BYTES)
+    assert 1 == len(appends_to(group, 3))
 
 
 def test_a_hand_over_does_not_wait_for_the_delay() -> None:
