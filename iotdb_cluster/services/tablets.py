@@ -43,7 +43,7 @@ class _Shape(NamedTuple):
 _TYPE_CODES = {1: "B", 4: "I", 8: "Q"}
 """Types of `array`, by their width."""
 
-_KEPT_SHAPES = 256
+_KEPT_SHAPES = 64
 _KEPT_SHAPE_CHARACTERS = 4_096
 """Shapes with longer names in all are not cached."""
 
