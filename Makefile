@@ -1,8 +1,8 @@
 # What a machine needs: Python 3.11 or later, make, and a package index for the first installation.
 #   make run [SCENE=name] [KEEP=1]   the main job: a cluster on real data, a node lost and back, every point compared;
 #                                    SCENE=grow-shrink: nodes that join, leave and die meanwhile
-#   make test                        what a newcomer runs: all tests but the long searches (less than 5 minutes on 2 cores)
-#   make verify                      reads only: lint (format, rules, types, layers) and test
+#   make test                        what a newcomer runs: all tests but the slow ones (less than 5 minutes on 2 cores)
+#   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
 #   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml
 #   make sim [SEED=n]                simulated clusters under faults; SEED replays one with a transcript
 #   make interop                     official clients of Apache IoTDB and InfluxDB, as far as they can be installed, and a browser
@@ -21,10 +21,11 @@ PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python
 SCENE ?= load-and-lose
 KEEP ?= 0
 PYTEST = $(BIN)/python -m pytest
+BY_FOLDER := -n 2 --dist loadgroup --no-loadscope-reorder
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
-.PHONY: help run test test-quick test-seeds lint verify fix sim random-sql sim-long test-process test-changes interop test-wheel fuzz \
+.PHONY: help run test test-slow test-slow-cases test-seeds lint verify fix sim random-sql sim-long test-process test-changes interop test-wheel fuzz \
   bench bench-queries bench-moves bench-peers clean
 
 help:
@@ -57,13 +58,16 @@ $(VENV)/.has-peers: $(VENV)/.has-test
 run: $(VENV)/.has-demo
 	$(BIN)/python -m iotdb_cluster.demo --scene $(SCENE) $(if $(filter-out 0,$(KEEP)),--keep)
 
-# Some tests wait more than they compute. The simulated clusters take what they leave of the processors: the seeds that once
-# found something, and a few more. `make sim` plays 100, and `make sim-long` all that fit into 15 minutes, from the first one on.
 test: $(VENV)/.has-test
-	@$(MAKE) --no-print-directory -j 2 test-quick test-seeds
+	$(PYTEST) -m "not slow and not process and not long" $(BY_FOLDER)
 
-test-quick: $(VENV)/.has-test
-	$(PYTEST) -m "not process and not long" -n 2 --dist loadgroup --no-loadscope-reorder
+# Some tests wait more than they compute. The simulated clusters take what they leave of the processors: the seeds that once
+# found something, and a few more. `make sim` plays 100, and `make sim-long` all that fit into 10 minutes, from the first one on.
+test-slow: $(VENV)/.has-test
+	@$(MAKE) --no-print-directory -j 2 test-slow-cases test-seeds
+
+test-slow-cases: $(VENV)/.has-test
+	$(PYTEST) -m "slow and not process and not long" $(BY_FOLDER)
 
 test-seeds: $(VENV)/.has-test
 	nice -n 19 $(BIN)/python -m tests.sim --short --cluster-seeds 11 --group-seeds 400
@@ -74,7 +78,7 @@ lint: $(VENV)/.has-test
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-verify: lint test
+verify: lint test test-slow
 
 fix: $(VENV)/.has-test
 	$(BIN)/ruff format .
@@ -106,7 +110,8 @@ interop: $(VENV)/.has-interop
 	$(PYTEST) -m "process and not long" --durations=15 tests/interop tests/gateway
 
 fuzz: $(VENV)/.has-test
-	$(PYTEST) -m long tests/wire tests/rpc tests/process tests/sim tests/models
+	$(PYTEST) -m long tests/wire tests/sim -n 2 --durations=10
+	$(PYTEST) -m long tests/rpc tests/process tests/models --durations=5
 	$(PYTEST) -m "hypothesis and not process and not long" --hypothesis-profile=fuzz -n 2 --durations=10
 
 bench: $(VENV)/.has-test

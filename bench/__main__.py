@@ -5,11 +5,9 @@ depend on the machine and its disk. Writes JSON to a file and to standard output
 """
 
 import argparse
-import json
 import shutil
 import statistics
 import sys
-import tempfile
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -17,11 +15,10 @@ from typing import Any
 
 import psutil
 
-from bench.about import about
+from bench.command import add_output_options, measure_and_write
 from bench.failover import fail_over_times_s, header_of_group
 from bench.load import TABLET_COLUMNS, TABLET_ROWS
 from bench.measure import Rate, bare_log, rate_of
-from bench.page import write_page
 from bench.reading import bare_bytes_per_s, points_per_s
 from iotdb_cluster.cli.local_cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin import ask_report
@@ -46,24 +43,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         default=FIGURES,
         help=f"measure only these writes, none of the rest: names of {', '.join(FIGURES)}, with commas between them",
     )
-    parser.add_argument("--out", type=Path, default=Path("bench/results.json"))
-    parser.add_argument("--page", action="store_true", help="write RESULTS.md beside it anew")
-    parser.add_argument(
-        "--dir", type=Path, help="folder for the data; its disk is what is measured (default: temporary)"
-    )
+    add_output_options(parser, "bench/results.json")
     options = parser.parse_args(arguments)
     if options.page and options.only != FIGURES:
         parser.error("--page shows all figures: without --only")
-    folder = Path(tempfile.mkdtemp(prefix="bench-", dir=options.dir))
-    try:
-        results = {"about": about(folder), "options": {"seconds": options.seconds}, **_measure(options, folder)}
-    finally:
-        shutil.rmtree(folder)
-    text = json.dumps(results, indent=2)
-    options.out.write_text(text + "\n", encoding="utf-8")
-    if options.page:
-        write_page(options.out.parent)
-    print(text)
+    measure_and_write(options, lambda folder: {"options": {"seconds": options.seconds}, **_measure(options, folder)})
     return 0
 
 

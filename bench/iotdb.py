@@ -5,9 +5,7 @@ official client for Python: `pip install apache-iotdb`. Writes JSON to a file an
 """
 
 import argparse
-import json
 import sys
-import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from functools import partial
@@ -19,9 +17,8 @@ from iotdb.Session import Session
 from iotdb.utils.IoTDBConstants import TSDataType
 from iotdb.utils.NumpyTablet import NumpyTablet
 
-from bench.about import about
+from bench.command import add_output_options, measure_and_write
 from bench.load import BASE_MS, FLEET_COLUMNS, FLEET_ROWS
-from bench.page import write_page
 from bench.peers import DEVICES, HOUR_MS, ROUNDS, STEP_MS, STEPS_A_DAY, beside, median_ms, running_cluster, to_leaders
 
 NAMES = [f"s{number}" for number in range(FLEET_COLUMNS)]
@@ -44,16 +41,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.iotdb", description=__doc__)
     parser.add_argument("--port", type=int, default=6667, help="where Apache IoTDB listens on 127.0.0.1")
     parser.add_argument("--seconds", type=float, default=10.0, help="length of each burst")
-    parser.add_argument("--out", type=Path, default=Path("bench/iotdb.json"))
-    parser.add_argument("--page", action="store_true", help="write RESULTS.md beside it anew")
+    add_output_options(parser, "bench/iotdb.json")
     options = parser.parse_args(arguments)
-    with tempfile.TemporaryDirectory(prefix="bench-") as folder:
-        results = {"about": about(Path(folder)), **_measure(Path(folder), options.port, options.seconds)}
-    text = json.dumps(results, indent=2)
-    options.out.write_text(text + "\n", encoding="utf-8")
-    if options.page:
-        write_page(options.out.parent)
-    print(text)
+    measure_and_write(options, lambda folder: _measure(folder, options.port, options.seconds))
     return 0
 
 

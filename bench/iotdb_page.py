@@ -14,7 +14,8 @@ that take turns. The requests are those of today's official clients, encoded in 
 client for Python, up to a DataFrame.
 
 Measured {measured_at} with version {version}: {cores} cores ({machine}), CPython {python}, which adds a million
-numbers in {python_ms} ms. One small append with fdatasync takes {fdatasync_us:g} microseconds.
+numbers in {python_ms} ms. One small append with fdatasync takes {fdatasync_us:g} microseconds. Other virtual machines
+took {stolen_percent} % of the processor time.
 """
 
 RECORDS = {"1 client": "insertRecords_1", "4 clients": "insertRecords_4"}

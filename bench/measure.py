@@ -39,12 +39,14 @@ class Rate:
         return figures
 
 
-def rate_of(clients: Sequence[dict[str, Any]], seconds: float) -> Rate:
-    """Let these clients (orders for `bench.load`) run side by side for so long, in up to four processes.
+def next_burst_ms() -> int:
+    """The first time of the next burst. As with sensors, its rows are later than those of the burst before."""
+    return BASE_MS + BURST_MS * next(_BURSTS)
 
-    As with sensors, the rows of each burst are later than those of the burst before.
-    """
-    since_ms = BASE_MS + BURST_MS * next(_BURSTS)
+
+def rate_of(clients: Sequence[dict[str, Any]], seconds: float) -> Rate:
+    """Let these clients (orders for `bench.load`) run side by side for so long, in up to four processes."""
+    since_ms = next_burst_ms()
     clients = [{"since_ms": since_ms, **client} for client in clients]
     shares = [list(clients[number::PROCESSES_MAX]) for number in range(min(PROCESSES_MAX, len(clients)))]
     processes = [_started({"clients": share, "seconds": seconds}) for share in shares]

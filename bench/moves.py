@@ -6,10 +6,8 @@ rate of copies limited as by default, once without a limit. Writes JSON to a fil
 
 import argparse
 import json
-import shutil
 import statistics
 import sys
-import tempfile
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -20,8 +18,7 @@ from typing import Any
 
 import numpy as np
 
-from bench.about import about
-from bench.page import write_page
+from bench.command import add_output_options, measure_and_write
 from bench.steady import SteadyLoad
 from iotdb_cluster.cli.local_cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin import ask_report
@@ -48,23 +45,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.moves", description=__doc__)
     parser.add_argument("--points", type=int, default=10_000_000, help="points before the node is added")
     parser.add_argument("--seconds", type=float, default=5.0, help="how long is measured before the node is added")
-    parser.add_argument("--out", type=Path, default=Path("bench/moves.json"))
-    parser.add_argument("--page", action="store_true", help="write RESULTS.md beside it anew")
-    parser.add_argument("--dir", type=Path, help="folder for the data (default: temporary)")
+    add_output_options(parser, "bench/moves.json")
     options = parser.parse_args(arguments)
-    folder = Path(tempfile.mkdtemp(prefix="bench-", dir=options.dir))
-    try:
-        results: dict[str, Any] = {"about": about(folder), "points": options.points}
-        for name, limit_mb in (("limited", LIMIT_MB), ("unlimited", NO_LIMIT_MB)):
-            results[name] = _measured(folder / name, limit_mb, options.points, options.seconds)
-    finally:
-        shutil.rmtree(folder)
-    text = json.dumps(results, indent=2)
-    options.out.write_text(text + "\n", encoding="utf-8")
-    if options.page:
-        write_page(options.out.parent)
-    print(text)
+    measure_and_write(options, lambda folder: _measure(folder, options.points, options.seconds))
     return 0
+
+
+def _measure(folder: Path, points: int, seconds: float) -> dict[str, Any]:
+    results: dict[str, Any] = {"points": points}
+    for name, limit_mb in (("limited", LIMIT_MB), ("unlimited", NO_LIMIT_MB)):
+        results[name] = _measured(folder / name, limit_mb, points, seconds)
+    return results
 
 
 def _measured(folder: Path, limit_mb: int, points: int, seconds: float) -> dict[str, Any]:

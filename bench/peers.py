@@ -6,15 +6,15 @@ every acknowledged row is durable (in QuestDB it is not). Writes JSON to a file 
 
 import argparse
 import json
-import shutil
 import statistics
 import sys
-import tempfile
 import time
 import urllib.parse
 import urllib.request
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,10 +22,9 @@ import numpy as np
 import psutil
 
 from bench.__main__ import settled_leaders
-from bench.about import about
+from bench.command import add_output_options, measure_and_write
 from bench.load import BASE_MS, FLEET_COLUMNS, FLEET_ROWS
-from bench.measure import Rate, rate_of
-from bench.page import write_page
+from bench.measure import Rate, next_burst_ms, rate_of
 from bench.peer_servers import etcd, influxdb, install, questdb
 from bench.steady import SteadyLoad
 from iotdb_cluster.cli.local_cluster import LocalCluster
@@ -51,21 +50,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.peers", description=__doc__)
     parser.add_argument("--seconds", type=float, default=5.0, help="length of each burst")
     parser.add_argument("--steady-seconds", type=float, default=60.0, help="length of the run for latency and memory")
-    parser.add_argument("--out", type=Path, default=Path("bench/peers.json"))
-    parser.add_argument("--page", action="store_true", help="write RESULTS.md beside it anew")
-    parser.add_argument("--dir", type=Path, help="folder for the data (default: temporary)")
+    add_output_options(parser, "bench/peers.json")
     options = parser.parse_args(arguments)
     jar = install()
-    folder = Path(tempfile.mkdtemp(prefix="bench-", dir=options.dir))
-    try:
-        results = {"about": about(folder), **_measure(options, folder, jar)}
-    finally:
-        shutil.rmtree(folder)
-    text = json.dumps(results, indent=2)
-    options.out.write_text(text + "\n", encoding="utf-8")
-    if options.page:
-        write_page(options.out.parent)
-    print(text)
+    measure_and_write(options, lambda folder: _measure(options, folder, jar))
     return 0
 
 
@@ -243,21 +231,31 @@ def _queries(cluster: LocalCluster, questdb_port: int, seconds: float) -> dict[s
         def asked(query: str) -> float:
             return median_ms(lambda: list(session.query(query, fetch_size=10_000)))
 
-        found = {
-            what: {
-                "1 node": asked(ours),
-                "QuestDB": median_ms(lambda theirs=theirs: _ask_questdb(questdb_port, theirs)),
-            }
-            for what, (ours, theirs) in pairs.items()
-        }
         time.sleep(max(0.0, written_at_s + LOG_REST_S - time.monotonic()))
         size = _folder_bytes(node.folder)
-        fleet = _orders("fleet", cluster)(0)
-        half = 2 / rate_of([fleet], seconds).calls_per_s
-        with SteadyLoad([fleet | {"every_s": half}], 1):
-            for what, (ours, _) in pairs.items():
-                found[what]["1 node, while a fleet writes"] = asked(ours)
+        found = _query_rounds(pairs, asked, questdb_port, _orders("fleet", cluster)(0), seconds)
     return {"queries_ms": found, "bytes_per_point": round(size / (values.size * DEVICES), 1)}
+
+
+def _query_rounds(
+    pairs: dict[str, tuple[str, str]],
+    asked: Callable[[str], float],
+    questdb_port: int,
+    fleet: dict[str, Any],
+    seconds: float,
+) -> dict[str, dict[str, float]]:
+    """Milliseconds for each pair of queries, ours and QuestDB's: the median of rounds that take turns."""
+    half = 2 / rate_of([fleet], seconds).calls_per_s
+    rounds: dict[str, dict[str, list[float]]] = {what: defaultdict(list) for what in pairs}
+    for _ in range(ROUNDS):
+        _rest()
+        for what, (ours, theirs) in pairs.items():
+            rounds[what]["1 node"].append(asked(ours))
+            rounds[what]["QuestDB"].append(median_ms(partial(_ask_questdb, questdb_port, theirs)))
+        with SteadyLoad([fleet | {"every_s": half, "since_ms": next_burst_ms()}], 1):
+            for what, (ours, _) in pairs.items():
+                rounds[what]["1 node, while a fleet writes"].append(asked(ours))
+    return {what: {name: statistics.median(times) for name, times in found.items()} for what, found in rounds.items()}
 
 
 def median_ms(work: Callable[[], object]) -> float:

@@ -15,7 +15,7 @@ QuestDB does not sync. Queries are asked again while the fleet writes at half of
 may then take twice as long.
 
 Measured {measured_at} with version {version}: {cores} cores ({machine}), CPython {python}, which adds a million
-numbers in {python_ms} ms.
+numbers in {python_ms} ms. Other virtual machines took {stolen_percent} % of the processor time.
 """
 
 TABLES = (

@@ -69,7 +69,7 @@ enable_auto_create_schema: true
 # strong: linearizable; mid: at most mid_lag_max_entries behind; weak: the data of this node.
 read_consistency: "strong"
 
-# Maximum number of log entries that a mid read may be behind.
+# Maximum number of log entries that a mid read may be behind. Beyond, it is a strong read.
 mid_lag_max_entries: 1000
 
 # Maximum number of points in one answer of a reader.
@@ -144,7 +144,7 @@ open_cluster_ports: "auto"
 # Time between two heartbeats of a leader.
 heartbeat_interval_ms: 250
 
-# Minimum time between two extra heartbeats that announce committed entries.
+# Minimum time between two extra heartbeats that announce commits. Faster writes get none.
 commit_heartbeat_interval_ms: 50
 
 # How long a leader collects entries for a follower that was not needed for the last majority. 0: not at all.

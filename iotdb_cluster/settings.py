@@ -235,7 +235,10 @@ class Settings:
         _one_of("strong", "mid", "weak"),
     )
     mid_lag_max_entries: int = _setting(
-        "clients", 1000, "Maximum number of log entries that a mid read may be behind.", COUNT
+        "clients",
+        1000,
+        "Maximum number of log entries that a mid read may be behind. Beyond, it is a strong read.",
+        COUNT,
     )
     fetch_size: int = _setting(
         "clients", 10_000, "Maximum number of points in one answer of a reader.", _between(1, 10_000_000)
@@ -303,7 +306,10 @@ class Settings:
 
     heartbeat_interval_ms: int = _setting("raft", 250, "Time between two heartbeats of a leader.", _between(1, 60_000))
     commit_heartbeat_interval_ms: int = _setting(
-        "raft", 50, "Minimum time between two extra heartbeats that announce committed entries.", _between(0, 60_000)
+        "raft",
+        50,
+        "Minimum time between two extra heartbeats that announce commits. Faster writes get none.",
+        _between(0, 60_000),
     )
     spare_append_delay_ms: int = _setting(
         "raft",

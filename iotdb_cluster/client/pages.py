@@ -13,14 +13,16 @@ from iotdb_cluster.timeseries.frames import merged_times
 from iotdb_cluster.timeseries.values import NATIVE, PACKED
 from iotdb_cluster.types.bits import every_bit
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 TIME_BYTES = 8
 LENGTH_BYTES = 4
+_SHORT_ROWS = 1_000
 
 Mask = NDArray[np.bool_]
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Column:
     """A value for each row. Rows for which `valid` is False have no value; without `valid` all rows have one."""
 
@@ -29,11 +31,11 @@ class Column:
 
     def to_list(self) -> list[Any]:
         """Python values, None where there is none. A FLOAT that was written as 4.4 is 4.4, not 4.400000095367432."""
-        is_single = self.values.dtype == np.float32
+        is_single = self.values.dtype.type is np.float32
         values: list[Any] = plain_floats(pa.array(self.values)).to_pylist() if is_single else self.values.tolist()
         if self.valid is None:
             return values
-        return [value if there else None for value, there in zip(values, self.valid.tolist(), strict=True)]
+        return [each if there else None for each, there in zip(values, self.valid.tolist(), strict=True)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,10 @@ class Page:
 
     def __len__(self) -> int:
         return len(self.times)
+
+    def select(self, places: Sequence[int]) -> "Page":
+        """The columns at these places, which may repeat."""
+        return Page(self.times, tuple(map(self.columns.__getitem__, places)))
 
 
 def plain_floats(column: Any) -> Any:
@@ -60,6 +66,9 @@ def decode_rows(data: Any, data_types: Sequence[DataType], errors: str = "replac
     times = decode_times(data.time)
     if not len(data.valueList) == len(data.bitmapList) == len(data_types):
         raise MalformedInput(f"a page of {len(data.valueList)} columns where there should be {len(data_types)}")
+    if _is_matrix(data, data_types, len(times)):
+        values = decode_values(b"".join(data.valueList), data_types[0], len(times) * len(data_types))
+        return Page(times, tuple(map(Column, values.reshape(len(data_types), len(times)))))
     columns = map(_column_for(len(times), errors), data.valueList, data.bitmapList, data_types)
     return Page(times, tuple(columns))
 
@@ -115,6 +124,17 @@ def side_by_side(series: Sequence[Page]) -> Page:
         values[at], valid[at] = column.values, True
         columns.append(Column(values, None if valid.all() else valid))
     return Page(times, tuple(columns))
+
+
+def _is_matrix(data: Any, data_types: Sequence[DataType], rows: int) -> bool:
+    """True for short columns of numbers that have one type and no gaps. One conversion is enough for all of them."""
+    return (
+        rows <= _SHORT_ROWS
+        and len(set(data_types)) == 1
+        and data_types[0] is not DataType.TEXT
+        and set(data.bitmapList) == {every_bit(rows)}
+        and len(set(map(len, data.valueList))) == 1
+    )
 
 
 def _column_for(count: int, errors: str) -> Callable[[bytes, bytes, DataType], Column]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, tzinfo
 from functools import lru_cache
 from importlib import import_module
+from itertools import count
 from typing import TYPE_CHECKING, Any, Self
 
 import numpy as np
@@ -108,20 +109,16 @@ class Result:
         self._opened = opened
         self.precision = opened.precision
         """The unit of the cluster's times."""
-        self._time = _arrow_time(self.zone, self.precision)
         self.columns: tuple[str, ...] = tuple(answer.columns)
-        self.types: tuple[DataType, ...] = tuple(DataType[name] for name in answer.dataTypeList)
+        self.types: tuple[DataType, ...] = tuple(map(DataType.__members__.__getitem__, answer.dataTypeList))
         if len(self.types) != len(self.columns):
             raise MalformedInput(f"{len(self.columns)} columns and {len(self.types)} types")
-        self._arrow_types = [
-            self._arrow_type(label, kind) for label, kind in zip(self.columns, self.types, strict=True)
-        ]
         self.has_time: bool = not answer.ignoreTimeStamp
         self.operation: str = answer.operationType or ""
         distinct = dict(zip(self.columns, self.types, strict=True))
-        place_of = {label: place for place, label in enumerate(distinct)}
+        place_of = dict(zip(distinct, count(), strict=False))
         self._distinct = tuple(distinct.values())
-        self._places = [place_of[label] for label in self.columns]
+        self._places = list(map(place_of.__getitem__, self.columns))
         self._is_aligned = answer.nonAlignQueryDataSet is None
 
     # -- reading -------------------------------------------------------------------------------------------------------
@@ -164,8 +161,8 @@ class Result:
         That also goes for the columns of `min_time` and `max_time`.
         """
         fields = [
-            pa.field(label, kind, metadata={TYPE_NAME: name})
-            for label, kind, name in zip(self.columns, self._arrow_types, self._opened.type_names, strict=True)
+            pa.field(label, self._arrow_type(label, kind), metadata={TYPE_NAME: name})
+            for label, kind, name in zip(self.columns, self.types, self._opened.type_names, strict=True)
         ]
         return pa.schema([pa.field(TIME, self._time, nullable=False), *fields] if self.has_time else fields)
 
@@ -210,6 +207,11 @@ class Result:
 
     # -- inside --------------------------------------------------------------------------------------------------------
 
+    @property
+    def _time(self) -> pa.DataType:
+        """Not needed for plain rows. The first call takes half a second, because pyarrow then imports pandas."""
+        return _arrow_time(self.zone, self.precision)
+
     def _counted(self, pages: Iterator[Page]) -> Iterator[Page]:
         rows = 0
         for page in pages:
@@ -219,7 +221,8 @@ class Result:
             yield page
 
     def _as_arrow(self, page: Page) -> pa.Table:
-        arrays = [_arrow(column, kind) for column, kind in zip(page.columns, self._arrow_types, strict=True)]
+        kinds = map(self._arrow_type, self.columns, self.types)
+        arrays = [_arrow(column, kind) for column, kind in zip(page.columns, kinds, strict=True)]
         if self.has_time:
             arrays.insert(0, pa.array(page.times, pa.int64()).cast(self._time))
         fields = [field.with_type(array.type) for field, array in zip(self.schema, arrays, strict=True)]
@@ -234,12 +237,12 @@ class Result:
             for answer in self._answers():
                 page = decode_rows(answer.queryDataSet, self._distinct, errors) if answer.queryDataSet else None
                 if page:
-                    yield Page(page.times, tuple(page.columns[place] for place in self._places))
+                    yield page.select(self._places)
             return
         parts = [decode_series(answer.nonAlignQueryDataSet, self._distinct, errors) for answer in self._answers()]
         series = [joined(pages, [kind]) for *pages, kind in zip(*parts, self._distinct, strict=True)]
         if page := side_by_side(series):
-            yield Page(page.times, tuple(page.columns[place] for place in self._places))
+            yield page.select(self._places)
 
     def _answers(self) -> Iterator[Any]:
         """All answers. The next one is requested before the present one is used."""

@@ -8,6 +8,7 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep, read_group_slots, write_group_slots
 from iotdb_cluster.payloads.reader import PayloadReader
 from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import ROOT, Pattern, nodes_of
@@ -38,7 +39,7 @@ class HeldSlots:
         self._storage_groups = storage_groups
         self.is_untouched = True
         """True while no move has changed the slots of this group."""
-        self._is_serving_device: dict[str, bool] = {}
+        self._is_serving_device: BoundedCache[str, bool] = BoundedCache(_DEVICES_MAX_COUNT)
         """Cleared when the slots or the storage groups change."""
 
     def context(self, membership: Membership) -> bytes:
@@ -115,9 +116,7 @@ class HeldSlots:
         if is_serving is None:
             owner = self.owner(device)
             is_serving = owner is not None and self.states.state_of(slot_of(owner)).is_serving
-            if len(self._is_serving_device) >= _DEVICES_MAX_COUNT:
-                self._is_serving_device.clear()
-            self._is_serving_device[device] = is_serving
+            self._is_serving_device.put(device, is_serving)
         return is_serving
 
 

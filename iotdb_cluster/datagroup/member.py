@@ -252,7 +252,8 @@ class DataGroupMember(RaftMember):
         if level == "weak":
             return
         if level == "mid":
-            lag = self.raft.known_commit_index - self.applied.index
+            # Under load, a follower receives entries long before it hears that they are committed.
+            lag = max(self.raft.known_commit_index, self.raft.last_id.index) - self.applied.index
             if lag <= self.context.settings.mid_lag_max_entries:
                 return
         await self.wait_applied(await self.read_index(deadline), deadline)

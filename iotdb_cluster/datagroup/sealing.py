@@ -22,6 +22,9 @@ AWAITED_FACTOR = 10
 AWAITED_MS = 4 * 3_600_000
 """After this time, a follower that is off counts as dead."""
 
+PHASES = 3
+"""The replicas of a group seal at this many different times."""
+
 
 class Member(snapshots.Member, Protocol):
     """The parts of a data group member that sealing needs."""
@@ -49,6 +52,8 @@ class Sealer:
         self._is_fence_up = is_fence_up
         self._job: Job | None = None
         self._is_requested = False
+        self._is_in_step = True
+        """True if the other replicas probably began their last seal at the same time, or if none has sealed yet."""
         self._waiters: list[tuple[LogIndex, Pending[None]]] = []
         self._may_compact = True
         """False after a check found nothing to compact, until the next job ends. A check reads the list of files."""
@@ -75,11 +80,15 @@ class Sealer:
         too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
         # The log also holds the points in memory. They alone must not cause a seal before memory is full.
         is_due = too_long or log_bytes >= (settings.memtable_limit_mb + settings.log_keep_mb) * MIB
+        worth_bytes = self._worth()
+        is_early = self._is_in_step and worth_bytes is not None and self._has_filled_own_share()
         if (
             self._is_requested
             or is_due
-            or store.wants_seal(has_time=not self._is_fence_up(), worth_bytes=self._worth())
+            or is_early
+            or store.wants_seal(has_time=not self._is_fence_up(), worth_bytes=worth_bytes)
         ):
+            self._is_in_step = not is_early and store.memory_bytes <= store.memtable_limit_bytes
             # Writers may wait for this seal, so it must not wait for that of another group.
             is_urgent = self._is_requested and self._is_fence_up()
             self._begin(store.begin_seal(member.applied, self._context_bytes()), is_urgent=is_urgent)
@@ -129,6 +138,19 @@ class Sealer:
                 runtime.call_soon(done)
 
         self._member.context.submit(work, is_urgent=is_urgent)
+
+    def _has_filled_own_share(self) -> bool:
+        """True if this replica should seal now, to get out of step with the others.
+
+        A seal slows a node down. All replicas get the same points, so their memories would be full at the same time.
+        """
+        member, store = self._member, self._member.store
+        filled = PHASES * store.memory_bytes // store.memtable_limit_bytes
+        membership = member.raft.membership
+        if not filled or membership is None:
+            return False
+        rank = sum([other < member.context.me.identifier for other in membership.members])
+        return filled >= PHASES - rank % PHASES
 
     def _worth(self) -> int | None:
         """How much disk a seal must free to be worth it. None if it might fill the disk, which would stop the node."""

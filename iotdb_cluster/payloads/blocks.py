@@ -6,7 +6,6 @@ So a repeated layout is found in a cache and need not be decoded again.
 
 import struct
 from collections.abc import Sequence
-from functools import lru_cache
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -15,6 +14,7 @@ import numpy as np
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.reader import PayloadReader, i32, text
 from iotdb_cluster.types.block import Block, BlockColumn, Packed, are_inside
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 
@@ -27,9 +27,10 @@ _AFTER_NAME = struct.Struct(">B?i")
 _ALIGNMENT = 8
 """Numbers are read in place. That is fastest if their offset is a multiple of their width."""
 
-_MOST_LAYOUTS = 64
+_KEPT_BYTES = 16 * 1024 * 1024
+"""The memory of all cached layouts. It holds 150 layouts of 1,000 devices, or 6,000 of one device with 10 columns."""
 _KEPT_LAYOUT_BYTES = 256 * 1024
-"""Larger layouts are not cached, so the cache stays below 16 MB of encoded layouts."""
+"""Larger layouts are not cached."""
 
 
 class _ColumnHead(NamedTuple):
@@ -38,6 +39,8 @@ class _ColumnHead(NamedTuple):
     has_present: bool
     """`present` bits follow the values."""
     props: tuple[tuple[str, str], ...]
+    width: int | None
+    """The bytes of each value; None for texts."""
 
 
 class _Layout(NamedTuple):
@@ -97,36 +100,54 @@ def decode_positions(data: bytes) -> list[int]:
 def read_block(reader: PayloadReader) -> BlockPlan:
     """Read a block plan after its kind; raises `MalformedInput`."""
     storage_group = reader.text()
-    data = reader.take(reader.i32())
-    layout = (_kept_layout if len(data) <= _KEPT_LAYOUT_BYTES else _decode_layout)(data)
+    layout = _layout_of(reader.take(reader.i32()))
     if not are_inside(layout.devices, storage_group):
         raise MalformedInput(f"{_WHAT}: a device that does not lie in {storage_group}")
-    rows = layout.rows
-    times = _aligned(reader, 8 * rows)
+    rows, data = layout.rows, memoryview(reader.data)
+    begin = reader.at + -reader.at % _ALIGNMENT
+    end = begin + 8 * rows
+    times = data[begin:end]
     columns: list[BlockColumn] = []
-    for name, data_type, has_present, props in layout.columns:
-        width = None if data_type is None else WIDTH_BYTES.get(data_type)
-        values = _read_texts(reader, name, rows) if width is None else _aligned(reader, width * rows)
-        present = _aligned(reader, (rows + 7) // 8) if has_present else None
+    # A slice beyond the end is only too short. So one check after the last column is enough.
+    for name, data_type, has_present, props, width in layout.columns:
+        begin = end + -end % _ALIGNMENT
+        end = _end_of_texts(data, begin, name, rows) if width is None else begin + width * rows
+        values, present = data[begin:end], None
+        if has_present:
+            begin = end + -end % _ALIGNMENT
+            end = begin + (rows + 7) // 8
+            present = data[begin:end]
         columns.append(BlockColumn(name, data_type, values, present, props))
+    reader.view(end - reader.at)
     block = Block(layout.devices, layout.row_ends, times, tuple(columns), layout.is_current)
     return BlockPlan(storage_group, block)
 
 
-def _aligned(reader: PayloadReader, width: int) -> memoryview:
-    if padding := -reader.at % _ALIGNMENT:
-        reader.take(padding)
-    return reader.view(width)
-
-
-def _read_texts(reader: PayloadReader, name: str, rows: int) -> memoryview:
-    """The end offsets of the texts, followed by the texts."""
-    start = reader.at + -reader.at % _ALIGNMENT
-    ends = np.frombuffer(_aligned(reader, 4 * rows), _ENDS)
-    if len(ends) and (ends[0] < 0 or (ends[1:] < ends[:-1]).any()):
+def _end_of_texts(data: memoryview, begin: int, name: str, rows: int) -> int:
+    """Where a column of texts ends. It has the end offsets of the texts, followed by the texts."""
+    end = begin + 4 * rows
+    if end > len(data):
+        return end
+    ends = np.frombuffer(data[begin:end], _ENDS)
+    if ends[0] < 0 or (ends[1:] < ends[:-1]).any():
         raise MalformedInput(f"{_WHAT}: the texts of {name} do not follow each other")
-    reader.view(int(ends[-1]) if len(ends) else 0)
-    return memoryview(reader.data)[start : reader.at]
+    return end + int(ends[-1])
+
+
+_KEPT: BoundedCache[bytes, _Layout] = BoundedCache(_KEPT_BYTES)
+
+
+def _layout_of(data: bytes) -> _Layout:
+    """Decode a layout, or find it in the cache."""
+    if len(data) > _KEPT_LAYOUT_BYTES:
+        return _decode_layout(data)
+    layout = _KEPT.get(data)
+    if layout is None:
+        layout = _decode_layout(data)
+        # The cache holds the names encoded and decoded. Each object takes about 64 bytes more.
+        objects = 6 + len(layout.devices) + sum([3 + 3 * len(column.props) for column in layout.columns])
+        _KEPT.put(data, layout, 2 * len(data) + 64 * objects)
+    return layout
 
 
 def _decode_layout(data: bytes) -> _Layout:
@@ -147,13 +168,9 @@ def _decode_layout(data: bytes) -> _Layout:
     return _Layout(rows, devices, row_ends, columns, is_current)
 
 
-_kept_layout = lru_cache(_MOST_LAYOUTS)(_decode_layout)
-
-
 def _read_head(reader: PayloadReader) -> _ColumnHead:
     name, kind = reader.text(), reader.u8()
     data_type = None if kind == _UNTYPED else reader.ordinal(DataType, kind)
     has_present = reader.boolean()
-    return _ColumnHead(
-        name, data_type, has_present, tuple((reader.text(), reader.text()) for _ in range(reader.count(8)))
-    )
+    props = tuple((reader.text(), reader.text()) for _ in range(reader.count(8)))
+    return _ColumnHead(name, data_type, has_present, props, None if data_type is None else WIDTH_BYTES.get(data_type))

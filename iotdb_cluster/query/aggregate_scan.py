@@ -3,8 +3,10 @@
 from dataclasses import replace
 from functools import partial
 
+from iotdb_cluster.query.aggregate_plan import AggregatePlan, aggregate_plan
 from iotdb_cluster.query.aggregators import (
     LAST_FUNCTIONS,
+    AggregateRows,
     Aggregator,
     LastPointAggregator,
     RowAggregator,
@@ -12,18 +14,16 @@ from iotdb_cluster.query.aggregators import (
     Wanted,
 )
 from iotdb_cluster.query.conditions import filter_of, time_range
-from iotdb_cluster.query.local_aggregator import WantedSeries, local_aggregator
+from iotdb_cluster.query.local_aggregator import local_aggregator
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.operators import Lazy
 from iotdb_cluster.query.query_context import QueryContext
 from iotdb_cluster.query.remote_aggregator import RemoteAggregator, RequestedSeries
 from iotdb_cluster.query.row_scan import RowScan, residual_condition
-from iotdb_cluster.query.selection import KnownSeries, Selection
+from iotdb_cluster.query.selection import Selection
 from iotdb_cluster.query.sources import Sources
 from iotdb_cluster.sql.statements import Windows
 from iotdb_cluster.timeseries.filters import is_time_range, time_bounds
-from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.paths import split_series
 
 
 class AggregateScan:
@@ -35,52 +35,39 @@ class AggregateScan:
         self._sources = sources
         self._scan = scan
 
-    def of(self, selection: Selection, windows: Windows | None, wanted: Wanted) -> list[Aggregator]:
-        """Aggregators for the points at which the selection's condition is true."""
+    def rows(self, selection: Selection, windows: Windows | None) -> AggregateRows:
+        """The functions of the selection's targets: a row for each window, or one row for all points."""
+        plan = aggregate_plan(selection)
+        return AggregateRows(self._aggregators(selection, windows, plan), plan.columns, plan.data_types, windows)
+
+    def of(self, selection: Selection, windows: Windows | None) -> list[Aggregator]:
+        """Aggregators for the selection's targets, over the points at which its condition is true."""
+        return self._aggregators(selection, windows, aggregate_plan(selection))
+
+    def _aggregators(self, selection: Selection, windows: Windows | None, plan: AggregatePlan) -> list[Aggregator]:
+        """If possible, one for each data group on other nodes and one for all local series, to run together."""
         selection = _within_windows(selection, windows)
-        if is_independent(selection):
-            return self._independent(selection, windows, wanted)
-        positions = sorted(wanted)
-        return [RowAggregator(self._scan.rows(selection, positions), positions, None, wanted)]
-
-    def _independent(self, selection: Selection, windows: Windows | None, wanted: Wanted) -> list[Aggregator]:
-        """An aggregator for each data group on other nodes, and one for all local series. They run at the same time."""
-        is_local = {group: self._sources.has_group(group) for group in {each.group for each in selection.series}}
-        local: list[int] = []
-        remote: dict[GroupId, list[RequestedSeries]] = {}
-        for position, functions in wanted.items():
-            series = selection.series[position]
-            if is_local[series.group]:
-                local.append(position)
-            else:
-                condition = filter_of(selection.condition, position)
-                by_points = self._aggregator(selection, windows, wanted, position)
-                asked = RequestedSeries(position, series, condition, functions, by_points)
-                remote.setdefault(series.group, []).append(asked)
-        aggregators: list[Aggregator] = [
-            RemoteAggregator(self._node, self._context, group, windows, series) for group, series in remote.items()
-        ]
+        if not is_independent(selection):
+            positions = sorted(plan.wanted)
+            return [RowAggregator(self._scan.rows(selection, positions), positions, None, plan.wanted)]
+        one_by_one = partial(self._aggregator, selection, windows, plan.wanted)
+        local = tuple(filter(self._sources.has_group, plan.groups))
+        aggregators: list[Aggregator] = []
+        for group, positions in plan.groups.items():
+            if group not in local:
+                asked = [
+                    RequestedSeries(
+                        at, selection.series[at], filter_of(selection.condition, at), plan.wanted[at], one_by_one(at)
+                    )
+                    for at in positions
+                ]
+                aggregators.append(RemoteAggregator(self._node, self._context, group, windows, asked))
         if local:
-            aggregators.append(self._local(selection, windows, wanted, local))
+            _, series, devices = plan.local_part(local)
+            begin = partial(self._sources.open_devices, devices, len(series.positions))
+            condition = filter_of(selection.condition, series.positions[0])
+            aggregators.append(local_aggregator(series, condition, windows, begin, one_by_one, self._context))
         return aggregators
-
-    def _local(self, selection: Selection, windows: Windows | None, wanted: Wanted, positions: list[int]) -> Aggregator:
-        """An aggregator for local series."""
-        series: list[WantedSeries] = []
-        devices: dict[str, KnownSeries] = {}
-        for position in positions:
-            known = selection.series[position]
-            device, measurement = split_series(known.path)
-            series.append(WantedSeries(position, device, measurement, known.data_type, wanted[position]))
-            devices[device] = known
-        return local_aggregator(
-            series,
-            filter_of(selection.condition, positions[0]),
-            windows,
-            partial(self._sources.open_devices, devices, len(series)),
-            partial(self._aggregator, selection, windows, wanted),
-            self._context,
-        )
 
     def _aggregator(self, selection: Selection, windows: Windows | None, wanted: Wanted, position: int) -> Aggregator:
         """An aggregator for one series. It opens the series when it is first used."""

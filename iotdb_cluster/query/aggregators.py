@@ -8,7 +8,7 @@ import numpy as np
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.conditions import Bound, holds
 from iotdb_cluster.query.operators import RowStream
-from iotdb_cluster.query.partial_aggregates import LAST_TIME, Grid, PartialAggregates, SeriesAggregates, result_type
+from iotdb_cluster.query.partial_aggregates import LAST_TIME, Grid, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.query_context import Guard
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.sql.statements import Function, Windows
@@ -16,7 +16,6 @@ from iotdb_cluster.timeseries.frames import Points
 from iotdb_cluster.timeseries.pieces import WholePart
 from iotdb_cluster.timeseries.values import TIME, Value, array_of
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.values import value
 
 Wanted = Mapping[int, frozenset[Function]]
 """The functions to compute for each series, by its position in a selection."""
@@ -173,15 +172,6 @@ def _split(rows: Rows, last: int) -> tuple[Rows, Rows]:
     return rows.slice(0, count), rows.slice(count, len(rows))
 
 
-@value
-class AggregateColumn:
-    """An aggregate function of the series at a position of a selection."""
-
-    position: int
-    function: Function
-    data_type: DataType
-
-
 class SequentialAggregator:
     """Runs several aggregators one after the other, so that only one holds memory."""
 
@@ -203,8 +193,10 @@ class SequentialAggregator:
 
 async def aggregate_all(aggregators: Sequence[Aggregator], grid: Grid) -> dict[int, SeriesAggregates]:
     """Run aggregators at the same time, so that calls to other nodes overlap with the work on this one."""
-    parts = await gather([each.aggregate(grid) for each in aggregators])
-    return {position: found for part in parts for position, found in part.items()}
+    found: dict[int, SeriesAggregates] = {}
+    for part in await gather([each.aggregate(grid) for each in aggregators]):
+        found |= part
+    return found
 
 
 class AggregateRows:
@@ -216,21 +208,22 @@ class AggregateRows:
     def __init__(
         self,
         aggregators: Sequence[Aggregator],
-        columns: Sequence[AggregateColumn],
+        columns: Sequence[tuple[int, Function]],
+        data_types: DataTypes,
         windows: Windows | None,
     ) -> None:
+        """`columns` has the position of the series and the function for each column."""
         self._aggregators = aggregators
-
         self._columns = columns
         self._windows = windows
         self._grids = Grid.of(windows).blocks(len(columns))
-        self.data_types: DataTypes = tuple([result_type(column.function, column.data_type) for column in columns])
+        self.data_types = data_types
 
     async def next_rows(self) -> Rows:
         """The rows of the next windows; none at the end."""
         for grid in self._grids:
             aggregates = await aggregate_all(self._aggregators, grid)
-            columns = [aggregates[column.position].result(column.function) for column in self._columns]
+            columns = [aggregates[position].result(function) for position, function in self._columns]
             rows = Rows(grid.starts(), tuple(columns))
             if self._windows is None:
                 rows = rows.where(rows.has_value())
@@ -242,11 +235,3 @@ class AggregateRows:
         """Close all aggregators."""
         for aggregator in self._aggregators:
             aggregator.close()
-
-
-def wanted_functions(columns: Sequence[AggregateColumn]) -> Wanted:
-    """The functions to compute for each series."""
-    found: dict[int, frozenset[Function]] = {}
-    for column in columns:
-        found[column.position] = found.get(column.position, frozenset()) | {column.function}
-    return found

@@ -13,13 +13,49 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.query_context import QueryContext
 from iotdb_cluster.query.selection import BOUND_MATCHES, BOUND_STATEMENTS, Catalog, ComparedCatalog, KnownSeries
 from iotdb_cluster.query.slot_checks import check_held, check_readable, only_owned, owner_of, storage_groups_met
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.node_patterns import NodePattern
 from iotdb_cluster.types.paths import Pattern, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
 
-Found = dict[str, dict[GroupId, list[KnownSeries]]]
+Found = dict[str, dict[GroupId, Sequence[KnownSeries]]]
+
+
+class _Routes:
+    """Where the matches of some patterns can be, according to one state of the meta group."""
+
+    def __init__(self, state: MetaState, patterns: tuple[str, ...]) -> None:
+        self.state = state
+        self.patterns: dict[GroupId, list[str]] = {}
+        """The data groups that can have matches, each with its patterns."""
+        self.in_several: set[str] = set()
+        """The patterns that can have matches in several storage groups."""
+        self.need_meta = False
+        """False if all patterns lie in known storage groups. Storage groups do not nest, so no others can match."""
+        slots: dict[GroupId, set[Slot]] = {}
+        for path in patterns:
+            pattern = _parsed(path)
+            owners = {each: owner_of(state, each) for each in storage_groups_met(state, pattern)}
+            for group in sorted(set(owners.values())):
+                self.patterns.setdefault(group, []).append(path)
+            for storage_group, group in owners.items():
+                slots.setdefault(group, set()).add(slot_of(storage_group))
+            if len(owners) > 1:
+                self.in_several.add(path)
+            self.need_meta = self.need_meta or pattern.has_wildcard or state.storage_group_of(pattern.path) is None
+        self.slots = {group: sorted(found) for group, found in slots.items()}
+        """The slots of each data group that can have matches."""
+
+
+_ROUTES: BoundedCache[tuple[str, ...], _Routes] = BoundedCache(BOUND_MATCHES)
+_ROUTES_LEAST_SIZE = BOUND_MATCHES // (4 * BOUND_STATEMENTS)
+"""Routes keep their state alive, so there are only a few of them."""
+
+_KNOWN: BoundedCache[tuple[str, GroupId], tuple[Sequence[TimeseriesSchema], tuple[KnownSeries, ...]]]
+_KNOWN = BoundedCache(4 * BOUND_MATCHES)
+"""The last matches of patterns. A repeated statement gets the same objects, which are quickly compared."""
 
 
 class CatalogReader:
@@ -40,7 +76,7 @@ class CatalogReader:
 
         If a device has no series of a name, its series with this alias is found. Raises 401 for an invalid pattern.
         """
-        parsed = {pattern: _parsed(pattern) for pattern in dict.fromkeys(patterns)}
+        distinct = tuple(dict.fromkeys(patterns))
         attempts = 0
 
         async def attempt() -> Catalog:
@@ -51,7 +87,7 @@ class CatalogReader:
                 await self._catch_up((), with_meta=True)
                 await self.members.catch_up_again()
             attempts += 1
-            return await self._found(parsed)
+            return await self._found(distinct)
 
         return await self._node.reach.until_open(attempt, self._context.deadline)
 
@@ -69,25 +105,22 @@ class CatalogReader:
             found[pattern] = select_again(each, compared)
         return found
 
-    async def _found(self, parsed: Mapping[str, Pattern]) -> Catalog:
-        state = self._node.cluster.ready_state()
-        by_group = self._groups(state, parsed.values())
-        if any(_needs_meta(state, pattern) for pattern in parsed.values()):
-            await self._catch_up(by_group, with_meta=True)
+    async def _found(self, patterns: tuple[str, ...]) -> Catalog:
+        routes = self._routes(patterns)
+        if routes.need_meta:
+            await self._catch_up(routes.patterns, with_meta=True)
             # The catch-up may have brought new storage groups, and with them other data groups.
-            state = self._node.cluster.ready_state()
-            by_group = self._groups(state, parsed.values())
-        await self._catch_up(by_group, with_meta=False)
-        found = await self._ask(state, by_group)
-        missed = [pattern for path, pattern in parsed.items() if not found.get(path)]
-        if missed and self._context.is_strong and not self._meta_is_level:
+            routes = self._routes(patterns)
+        await self._catch_up(routes.patterns, with_meta=False)
+        found = await self._ask(routes)
+        if len(found) < len(patterns) and self._context.is_strong and not self._meta_is_level:
             # This node's copy of the meta log may be old: a storage group may be new, or may be in another group now.
             await self._catch_up((), with_meta=True)
-            state = self._node.cluster.ready_state()
-            again = self._groups(state, missed)
-            await self._catch_up(again, with_meta=False)
-            found |= await self._ask(state, again)
-        return {path: self._ordered(state, pattern, found.get(path, {})) for path, pattern in parsed.items()}
+            missed = self._routes(tuple([path for path in patterns if path not in found]))
+            await self._catch_up(missed.patterns, with_meta=False)
+            found |= await self._ask(missed)
+            routes = self._routes(patterns)
+        return {path: _ordered(routes, path, found[path]) if path in found else () for path in patterns}
 
     async def level_with_meta(self) -> MetaState:
         """The meta group's state, as fresh as the query's consistency level demands."""
@@ -96,14 +129,14 @@ class CatalogReader:
 
     # -- which groups ------------------------------------------------------------------------------------------------
 
-    def _groups(self, state: MetaState, patterns: Iterable[Pattern]) -> dict[GroupId, list[str]]:
-        """The data groups that can have matches, each with its patterns."""
-        found: dict[GroupId, list[str]] = {}
-        for pattern in patterns:
-            groups = {owner_of(state, path) for path in storage_groups_met(state, pattern)}
-            for group in sorted(groups):
-                found.setdefault(group, []).append(pattern.path)
-        return found
+    def _routes(self, patterns: tuple[str, ...]) -> _Routes:
+        state = self._node.cluster.ready_state()
+        routes = _ROUTES.get(patterns)
+        if routes is None or routes.state is not state:
+            routes = _Routes(state, patterns)
+            if len(patterns) <= BOUND_MATCHES:
+                _ROUTES.put(patterns, routes, max(len(patterns), _ROUTES_LEAST_SIZE))
+        return routes
 
     async def _catch_up(self, groups: Iterable[GroupId], *, with_meta: bool) -> None:
         context = self._context
@@ -115,32 +148,30 @@ class CatalogReader:
 
     # -- asking them -------------------------------------------------------------------------------------------------
 
-    async def _ask(self, state: MetaState, by_group: dict[GroupId, list[str]]) -> Found:
-        """The matching series of each group, only from slots that the table of `state` assigns to the group."""
-        found: Found = {pattern: {} for patterns in by_group.values() for pattern in patterns}
-        remote = {}
-        for group, patterns in by_group.items():
+    async def _ask(self, routes: _Routes) -> Found:
+        """The series of the patterns that have some. A group's series count only if it owns their slot."""
+        found: Found = {}
+
+        def add(pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> None:
+            if owned := only_owned(routes.state, group, schemas):
+                found.setdefault(pattern, {})[group] = _known(pattern, group, owned)
+
+        remote: list[GroupId] = []
+        for group, patterns in routes.patterns.items():
             member = self.members.find(group)
             if member is None:
-                remote[group] = patterns
+                remote.append(group)
                 continue
-            slots = _slots(state, group, patterns)
-            context = self._context
+            slots, context = routes.slots[group], self._context
             await check_readable(self._node, member, slots, context.deadline, is_strong=context.is_strong)
             for pattern in patterns:
-                known = member.store.series(pattern, in_creation_order=True, by_alias=True)
-                here = only_owned(state, group, known)
-                found[pattern][group] = [KnownSeries(schema, group) for schema in here]
+                add(pattern, group, member.store.series(pattern, in_creation_order=True, by_alias=True))
             check_held(member, slots)
-        asked = [(group, patterns, _slots(state, group, patterns)) for group, patterns in remote.items()]
-        answers = await gather([self._ask_remote_member(*each) for each in asked])
-        for group, answer in zip(remote, answers, strict=True):
+        asked = [self._ask_remote_member(group, routes.patterns[group], routes.slots[group]) for group in remote]
+        for group, answer in zip(remote, await gather(asked), strict=True):
             for pattern, schemas in answer.items():
-                there = only_owned(state, group, schemas)
-                found[pattern][group] = [KnownSeries(schema, group) for schema in there]
-        return {
-            pattern: {group: series for group, series in groups.items() if series} for pattern, groups in found.items()
-        }
+                add(pattern, group, schemas)
+        return found
 
     async def _ask_remote_member(
         self, group: GroupId, patterns: Sequence[str], slots: Sequence[Slot]
@@ -151,16 +182,28 @@ class CatalogReader:
         _, found = await self._node.ask_remote_member(self._node.calls.find_series, request, context)
         return dict(zip(patterns, found, strict=True))
 
-    @staticmethod
-    def _ordered(state: MetaState, pattern: Pattern, groups: dict[GroupId, list[KnownSeries]]) -> Sequence[KnownSeries]:
-        series = [each for group in sorted(groups) for each in groups[group]]
-        if len(series) < 2 or len(storage_groups_met(state, pattern)) == 1:
-            return series
-        devices = {split_series(each.path)[0] for each in series}
-        owners = {device: state.storage_group_of(device) or "" for device in devices}
-        if len(set(owners.values())) == 1:
-            return series
-        return sorted(series, key=lambda each: owners[split_series(each.path)[0]])
+
+def _known(pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> tuple[KnownSeries, ...]:
+    """The matches of a pattern in a data group."""
+    known = _KNOWN.get((pattern, group))
+    if known is None or known[0] != schemas:
+        known = schemas, tuple([KnownSeries(schema, group) for schema in schemas])
+        if len(schemas) <= BOUND_MATCHES:
+            _KNOWN.put((pattern, group), known, len(schemas))
+    return known[1]
+
+
+def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[KnownSeries]]) -> Sequence[KnownSeries]:
+    """The matches of a pattern in all data groups, sorted by storage group."""
+    if len(groups) == 1 and pattern not in routes.in_several:
+        (found,) = groups.values()
+        return found
+    series = [each for group in sorted(groups) for each in groups[group]]
+    devices = {split_series(each.path)[0] for each in series}
+    owners = {device: routes.state.storage_group_of(device) or "" for device in devices}
+    if len(set(owners.values())) == 1:
+        return series
+    return sorted(series, key=lambda each: owners[split_series(each.path)[0]])
 
 
 def _exact(parsed: NodePattern, compared: ComparedCatalog) -> Sequence[KnownSeries]:
@@ -179,14 +222,3 @@ def _parsed(pattern: str) -> Pattern:
         return Pattern.parse(pattern)
     except PathIllegal as refusal:
         raise RequestError(refusal.message, code=StatusCode.SQL_PARSE_ERROR) from refusal
-
-
-def _slots(state: MetaState, group: GroupId, patterns: Iterable[str]) -> list[Slot]:
-    """The slots of a group that can have matches, sorted."""
-    met = {path for pattern in patterns for path in storage_groups_met(state, Pattern.parse(pattern))}
-    return sorted({slot_of(path) for path in met if owner_of(state, path) == group})
-
-
-def _needs_meta(state: MetaState, pattern: Pattern) -> bool:
-    """False if the pattern lies in a known storage group. Storage groups do not nest, so it cannot match others."""
-    return pattern.has_wildcard or state.storage_group_of(pattern.path) is None

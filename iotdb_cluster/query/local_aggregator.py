@@ -1,23 +1,21 @@
 """Aggregates many local series together: a whole row group of a file, or a block in memory, for all its devices."""
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import accumulate, chain, count, repeat
 
 import numpy as np
 
-from iotdb_cluster.query.aggregators import LAST_FUNCTIONS, Aggregator, SequentialAggregator
+from iotdb_cluster.query.aggregators import Aggregator, SequentialAggregator
+from iotdb_cluster.query.local_series import ColumnOfDevices, LocalSeries
 from iotdb_cluster.query.partial_aggregates import (
     Grid,
     PartialAggregates,
-    Positions,
     SeriesAggregates,
-    partials_of,
-    reduce_runs,
 )
 from iotdb_cluster.query.query_context import Guard
-from iotdb_cluster.sql.statements import Function, Windows
-from iotdb_cluster.timeseries.blocks import ColumnKey
+from iotdb_cluster.query.runs import Positions, Runs
+from iotdb_cluster.sql.statements import Windows
 from iotdb_cluster.timeseries.filters import is_time_range, time_bounds
 from iotdb_cluster.timeseries.frames import Mask
 from iotdb_cluster.timeseries.group_reader import (
@@ -32,42 +30,14 @@ from iotdb_cluster.timeseries.group_reader import (
 )
 from iotdb_cluster.timeseries.values import Times, Values
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.values import value
-
-
-@value
-class WantedSeries:
-    """A series at a position of a selection, and the functions to compute."""
-
-    position: int
-    device: str
-    measurement: str
-    data_type: DataType
-    functions: frozenset[Function]
-
-
-@dataclass(frozen=True, slots=True)
-class _ColumnOfDevices:
-    """A measurement of some devices. `series` has the order of its partial aggregates."""
-
-    key: ColumnKey
-    functions: frozenset[Function]
-    series: Sequence[WantedSeries]
-    place_of: Positions
-    """For each device of the reader the number of its series, or -1."""
-    is_everywhere: bool
-    """True if all devices have a number."""
-    partials: tuple[str, ...]
-    """The partial aggregates that the functions need."""
-
 
 MANY = 6
 """From this number of series on, it is faster to read them together."""
 
 
 def local_aggregator(
-    series: Sequence[WantedSeries],
+    series: LocalSeries,
     condition: Filter | None,
     windows: Windows | None,
     begin: Callable[[], Sequence[GroupReader]],
@@ -78,9 +48,9 @@ def local_aggregator(
 
     `begin` opens their devices. `one_by_one` creates an aggregator for the series at a position.
     """
-    if len(series) < MANY or not (condition is None or is_time_range(condition)):
-        return SequentialAggregator([one_by_one(each.position) for each in series])
-    only_last = windows is None and all(each.functions <= LAST_FUNCTIONS for each in series)
+    if len(series.positions) < MANY or not (condition is None or is_time_range(condition)):
+        return SequentialAggregator([*map(one_by_one, series.positions)])
+    only_last = windows is None and series.need_only_last
     return LocalAggregator(begin, series, time_bounds(condition), one_by_one, guard, only_last=only_last)
 
 
@@ -94,7 +64,7 @@ class LocalAggregator:
     def __init__(
         self,
         begin: Callable[[], Sequence[GroupReader]],
-        series: Sequence[WantedSeries],
+        series: LocalSeries,
         bounds: tuple[int, int],
         one_by_one: Callable[[int], Aggregator],
         guard: Guard,
@@ -133,42 +103,26 @@ class LocalAggregator:
         self._others.close()
 
     def _open(self) -> None:
-        of_device: dict[str, list[WantedSeries]] = {}
-        for each in self._series:
-            of_device.setdefault(each.device, []).append(each)
-        self._groups = []
-        others: list[WantedSeries] = []
-        for reader in self._begin():
-            mine = [(at, each) for at, device in enumerate(reader.devices) for each in of_device.pop(device)]
-            self._groups.append(_Group(reader, mine, self._bounds, only_last=self._only_last))
-            others += self._groups[-1].others
-        others += [each for members in of_device.values() for each in members]
-        self._others = SequentialAggregator([self._one_by_one(each.position) for each in others])
+        self._groups = [_Group(each, self._series, self._bounds, only_last=self._only_last) for each in self._begin()]
+        others = self._series.positions_except([*chain.from_iterable(group.devices for group in self._groups)])
+        self._others = SequentialAggregator([*map(self._one_by_one, others)])
 
 
 class _Group:
     """The series of one storage group."""
 
-    def __init__(
-        self,
-        reader: GroupReader,
-        series: Sequence[tuple[int, WantedSeries]],
-        bounds: tuple[int, int],
-        *,
-        only_last: bool,
-    ) -> None:
+    def __init__(self, reader: GroupReader, series: LocalSeries, bounds: tuple[int, int], *, only_last: bool) -> None:
         self.reader = reader
         self._only_last = only_last
         self._parts, to_merge = reader.last_parts(*bounds) if only_last else reader.parts(*bounds)
         merged = frozenset(to_merge.tolist())
         self.lacking: Sequence[int] = ()
         """The positions of series that have no value in the last row of their device."""
-        self.others = [each for device, each in series if device in merged]
-        members: dict[ColumnKey, list[tuple[int, WantedSeries]]] = {}
-        for device, each in series:
-            if device not in merged:
-                members.setdefault((each.measurement, each.data_type), []).append((device, each))
-        self._columns = [_column_of(key, found, len(reader.devices)) for key, found in members.items()]
+        self.devices = (
+            [each for at, each in enumerate(reader.devices) if at not in merged] if merged else reader.devices
+        )
+        """The devices that are read together."""
+        self._columns = series.columns_of(reader.devices, merged)
 
     @cached_property
     def _fits_cache(self) -> bool:
@@ -177,44 +131,39 @@ class _Group:
     def aggregate(self, grid: Grid, guard: Guard) -> Mapping[int, SeriesAggregates]:
         """The partial aggregates of the series that are read together."""
         columns = self._columns
-        tables = [PartialAggregates(each.key[1], grid, each.functions, len(each.series)) for each in columns]
+        tables = [PartialAggregates(each.key[1], grid, each.functions, len(each.positions)) for each in columns]
         parts = self._parts
         parts = parts[(parts[:, FIRST] <= grid.last) & (parts[:, LAST] >= grid.first)]
-        for chunk in self.reader.chunks(parts):
+
+        def runs_of(chunk: Chunk) -> list[_RunAggregates]:
             guard.check()
-            found = _runs_of(chunk, grid, columns, only_last=self._only_last, keep=lambda: self._fits_cache)
-            for column, table, runs in zip(columns, tables, found, strict=True):
+            return _runs_of(chunk, grid, columns, only_last=self._only_last, keep=lambda: self._fits_cache)
+
+        for chunks, found in _batches(self.reader.chunks(parts), runs_of):
+            devices = np.concatenate([chunk.parts for chunk in chunks])[:, DEVICE]
+            for column, table, of_chunks in zip(columns, tables, zip(*found, strict=True), strict=True):
+                runs = _joined(chunks, of_chunks)
                 if len(runs.parts):
-                    places = column.place_of[chunk.parts[runs.parts, DEVICE]]
+                    places = column.place_of[devices[runs.parts]]
                     if not column.is_everywhere:
                         runs, places = runs.where(places >= 0), places[places >= 0]
                     cells = places * grid.count + (runs.windows - grid.since_phase)
                     table.merge(cells, runs.counts, runs.first, runs.last, runs.partials)
         if self._only_last:
             self.lacking = [
-                column.series[number].position
+                column.positions[number]
                 for column, table in zip(columns, tables, strict=True)
                 for number in np.flatnonzero(table.count == 0).tolist()
             ]
-        return {
-            each.position: SeriesAggregates(table, number)
-            for column, table in zip(columns, tables, strict=True)
-            for number, each in enumerate(column.series)
-        }
+        aggregates: dict[int, SeriesAggregates] = {}
+        for column, table in zip(columns, tables, strict=True):
+            aggregates.update(zip(column.positions, map(SeriesAggregates, repeat(table), count()), strict=False))
+        return aggregates
 
 
-def _column_of(key: ColumnKey, series: Sequence[tuple[int, WantedSeries]], devices: int) -> _ColumnOfDevices:
-    place_of = np.full(devices, -1, np.int64)
-    place_of[[device for device, _ in series]] = np.arange(len(series))
-    functions = frozenset[Function]().union(*{each.functions for _, each in series})
-    return _ColumnOfDevices(
-        key, functions, [each for _, each in series], place_of, len(series) == devices, partials_of(functions)
-    )
-
-
-@dataclass(frozen=True, slots=True)
-class _Runs:
-    """Runs of points of one column. Each array has an element for each run."""
+@value
+class _RunAggregates:
+    """Partial aggregates of runs of one column. Each array has an element for each run."""
 
     parts: Positions
     windows: Positions
@@ -224,10 +173,10 @@ class _Runs:
     last: Times
     partials: Mapping[str, Values]
 
-    def where(self, keep: Mask) -> "_Runs":
+    def where(self, keep: Mask) -> "_RunAggregates":
         """The runs for which `keep` is true."""
         partials = {name: values[keep] for name, values in self.partials.items()}
-        return _Runs(
+        return _RunAggregates(
             self.parts[keep], self.windows[keep], self.counts[keep], self.first[keep], self.last[keep], partials
         )
 
@@ -237,19 +186,59 @@ class _Runs:
 
 
 _NOTHING = np.empty(0, np.int64)
-_NO_RUNS = _Runs(_NOTHING, _NOTHING, _NOTHING, _NOTHING, _NOTHING, {})
+_NO_RUNS = _RunAggregates(_NOTHING, _NOTHING, _NOTHING, _NOTHING, _NOTHING, {})
+
+
+BATCH_RUNS = 65_536
+"""A batch ends when it has this many runs. They include those of unwanted series, so there may be very many."""
+
+
+def _batches(
+    chunks: Iterable[Chunk], runs_of: Callable[[Chunk], list[_RunAggregates]]
+) -> Iterator[tuple[list[Chunk], list[list[_RunAggregates]]]]:
+    """Chunks that have no device in common, such as row groups of a file, with their runs. One merge takes them all."""
+    batch: list[Chunk] = []
+    found: list[list[_RunAggregates]] = []
+    runs = 0
+    for chunk in chunks:
+        if batch and (runs >= BATCH_RUNS or chunk.parts[0, DEVICE] <= batch[-1].parts[-1, DEVICE]):
+            yield batch, found
+            batch, found, runs = [], [], 0
+        batch.append(chunk)
+        found.append(runs_of(chunk))
+        runs += sum([len(each.parts) for each in found[-1]])
+    if batch:
+        yield batch, found
+
+
+def _joined(chunks: Sequence[Chunk], of_chunks: Sequence[_RunAggregates]) -> _RunAggregates:
+    """The runs of several chunks. Their parts are counted through all chunks."""
+    if len(chunks) == 1:
+        return of_chunks[0]
+    filled = [runs for runs in of_chunks if len(runs.parts)]
+    if not filled:
+        return _NO_RUNS
+    starts = list(accumulate([len(chunk.parts) for chunk in chunks[:-1]], initial=0))
+    return _RunAggregates(
+        np.concatenate([runs.parts for runs in filled]) + np.repeat(starts, [len(runs.parts) for runs in of_chunks]),
+        np.concatenate([runs.windows for runs in filled]),
+        np.concatenate([runs.counts for runs in filled]),
+        np.concatenate([runs.first for runs in filled]),
+        np.concatenate([runs.last for runs in filled]),
+        {name: np.concatenate([runs.partials[name] for runs in filled]) for name in filled[0].partials},
+    )
 
 
 def _runs_of(
-    chunk: Chunk, grid: Grid, columns: Sequence[_ColumnOfDevices], *, only_last: bool, keep: Callable[[], bool]
-) -> list[_Runs]:
+    chunk: Chunk, grid: Grid, columns: Sequence[ColumnOfDevices], *, only_last: bool, keep: Callable[[], bool]
+) -> list[_RunAggregates]:
     """The runs of each column in the windows. Those of whole chunks are cached, if they are much smaller."""
     is_within = grid.first <= chunk.first and chunk.last <= grid.last
     kept = chunk.source.kept(chunk) if is_within else None
     if kept is None:
         return _computed(chunk, grid, columns, only_last=only_last, keep=keep)
     keys = [(only_last, grid.phase, each.key, each.partials) for each in columns]
-    found: list[_Runs | None] = [kept.get(key) for key in keys]
+    found: list[_RunAggregates | None] = [kept.get(key) for key in keys]
     missing = [at for at, runs in enumerate(found) if runs is None]
     if missing:
         made = _computed(chunk, grid, [columns[at] for at in missing], only_last=only_last, keep=keep)
@@ -265,8 +254,8 @@ SHORTER = 16
 
 
 def _computed(
-    chunk: Chunk, grid: Grid, columns: Sequence[_ColumnOfDevices], *, only_last: bool, keep: Callable[[], bool]
-) -> list[_Runs]:
+    chunk: Chunk, grid: Grid, columns: Sequence[ColumnOfDevices], *, only_last: bool, keep: Callable[[], bool]
+) -> list[_RunAggregates]:
     source, parts = chunk.source, chunk.parts
     if grid.windows is None and source.kept(chunk) is not None:
         # All rows count, and the index of the file has the first and last time of each part.
@@ -291,11 +280,12 @@ def _computed(
         first, last = times[begins], times[ends - 1]
     counts = ends - begins
     # Numbers of points and their times follow from the times alone.
-    of_times = _Runs(part_of, windows + grid.since_phase, counts, first, last, {})
+    of_times = _RunAggregates(part_of, windows + grid.since_phase, counts, first, last, {})
     needs_values = [bool(each.partials) or not source.is_filled(parts, each.key) for each in columns]
     read = [each.key for each, needs in zip(columns, needs_values, strict=True) if needs]
     values = iter(source.columns(chunk.number, read, keep=keep()))
-    found: list[_Runs] = []
+    runs = Runs(begins, ends)
+    found: list[_RunAggregates] = []
     for each, needs in zip(columns, needs_values, strict=True):
         column = next(values) if needs else None
         if not needs:
@@ -303,17 +293,20 @@ def _computed(
         elif column is None:
             found.append(_NO_RUNS)
         elif column.valid is None:
-            partials = {name: reduce_runs(name, column.values, begins, ends) for name in each.partials}
-            found.append(_Runs(part_of, of_times.windows, counts, first, last, partials))
+            partials = {name: runs.reduced(name, column.values) for name in each.partials}
+            found.append(_RunAggregates(part_of, of_times.windows, counts, first, last, partials))
         else:
             points = column.present(source.times(chunk.number))
             before = np.concatenate(([0], np.cumsum(column.valid)))
             has_points = before[ends] > before[begins]
             low, high = before[begins[has_points]], before[ends[has_points]]
             if len(low):
-                partials = {name: reduce_runs(name, points.values, low, high) for name in each.partials}
+                present = Runs(low, high)
+                partials = {name: present.reduced(name, points.values) for name in each.partials}
                 bounds = points.times[low], points.times[high - 1]
-                found.append(_Runs(part_of[has_points], of_times.windows[has_points], high - low, *bounds, partials))
+                found.append(
+                    _RunAggregates(part_of[has_points], of_times.windows[has_points], high - low, *bounds, partials)
+                )
             else:
                 found.append(_NO_RUNS)
     return found

@@ -4,15 +4,17 @@ Partial aggregates of different points can be combined. So points are aggregated
 Functions such as AVG follow from the combined result. NumPy does all work on points.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
+from itertools import repeat
 
 import numpy as np
-from numpy.typing import NDArray
 
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.query.runs import Positions, Runs
 from iotdb_cluster.sql.statements import Function, Windows
-from iotdb_cluster.timeseries.frames import Column, Mask, Points
+from iotdb_cluster.timeseries.frames import Column, Points, ranges
 from iotdb_cluster.timeseries.pieces import KEPT_ROWS, WholePart
 from iotdb_cluster.timeseries.values import TIME, Times, Values, blank
 from iotdb_cluster.types.schema import DataType
@@ -28,9 +30,8 @@ BLOCK_CELLS = 1_048_576
 POINTS_PER_WINDOW = 4
 """With more points per window than this, a binary search for its bounds is faster than looking at every point."""
 
-Positions = NDArray[np.int64]
 
-
+@cache
 def result_type(function: Function, data_type: DataType) -> DataType:
     """The type of a function's result. Raises 401 if the function needs numbers and the series has other values."""
     match function:
@@ -160,7 +161,7 @@ class Grid:
             parts = np.repeat(every, [len(each[0]) for each in found])
             return parts, numbers, low + begins[parts], high + begins[parts]
         starts = np.cumsum(counts) - counts
-        rows = np.repeat(begins - starts, counts) + np.arange(int(counts.sum()))
+        rows = ranges(begins, counts)
         since = (times[rows] - np.int64(windows.start)).view(np.uint64)
         of_each = since // np.uint64(windows.step)
         is_new = np.empty(len(rows), np.bool_)
@@ -219,7 +220,7 @@ class PartialAggregates:
         self.partials: dict[str, Values] = {
             name: blank(cells, DataType.DOUBLE if name == "sum" else data_type) for name in partials_of(functions)
         }
-        self._results: dict[Function, tuple[Values, Mask | None]] = {}
+        self._results: dict[tuple[Function, bool], list[Column]] = {}
 
     def add(self, times: Times, values: Values) -> None:
         """Aggregate points of a single series. Their times ascend."""
@@ -229,7 +230,8 @@ class PartialAggregates:
         times, values = points.times, points.values
         at, begins, ends = self.grid.runs(times)
         if len(at):
-            found = {name: reduce_runs(name, values, begins, ends) for name in self.partials}
+            runs = Runs(begins, ends)
+            found = {name: runs.reduced(name, values) for name in self.partials}
             self.merge(at, ends - begins, times[begins], times[ends - 1], found)
 
     def add_part(self, at: int, part: WholePart) -> None:
@@ -237,7 +239,7 @@ class PartialAggregates:
         count = np.array([part.count])
         if self.data_type is DataType.TEXT or part.count < KEPT_ROWS:
             values = part.values() if self.partials else _ONE
-            found = {name: reduce_runs(name, values, _ONE, count) for name in self.partials}
+            found = {name: Runs(_ONE, count).reduced(name, values) for name in self.partials}
         else:
             found = {name: np.array([fact]) for name, fact in part.partials(self.partials).items()}
         self.merge(np.array([at]), count, np.array([part.min_time], TIME), np.array([part.max_time], TIME), found)
@@ -260,7 +262,8 @@ class PartialAggregates:
             old, new = known[at], found[name]
             match name:
                 case "sum":
-                    known[at] = old + new
+                    with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid sums
+                        known[at] = old + new
                 case "first":
                     known[at] = np.where(is_first, new, old)
                 case "last":
@@ -290,21 +293,18 @@ class PartialAggregates:
         found.merge(at, other.count[at], other.min_time[at], other.max_time[at], theirs)
         return found
 
-    def result(self, function: Function) -> tuple[Values, Mask | None]:
-        """The results of a function for all windows, and a mask of the windows that have one. None means all.
+    def results(self, function: Function, *, empty_sum_is_zero: bool) -> Sequence[Column]:
+        """The results of a function for all windows, with a column for each series.
 
-        Counts and sums without points are 0. Callers that need a null sum use the mask `filled`.
+        Counts without points are 0. `empty_sum_is_zero` decides between 0 and null for sums.
         """
-        known = self._results.get(function)
+        known = self._results.get((function, empty_sum_is_zero))
         if known is None:
-            is_always = function in (Function.COUNT, Function.SUM)
-            known = self._results[function] = self._values(function), None if is_always else self.filled
+            values = self._values(function).reshape(-1, self.grid.count)
+            is_always = function is Function.COUNT or (function is Function.SUM and empty_sum_is_zero)
+            masks = repeat(None) if is_always or self.count.all() else (self.count > 0).reshape(values.shape)
+            known = self._results[function, empty_sum_is_zero] = list(map(Column, values, masks))
         return known
-
-    @property
-    def filled(self) -> Mask | None:
-        """A mask of the windows that have points. None means all."""
-        return None if self.count.all() else self.count > 0
 
     def _values(self, function: Function) -> Values:
         match function:
@@ -337,13 +337,8 @@ class SeriesAggregates:
         return self.together.of_series(self.number)
 
     def result(self, function: Function, *, empty_sum_is_zero: bool = True) -> Column:
-        """The results of a function for all windows. `empty_sum_is_zero` decides between 0 and null without points."""
-        values, valid = self.together.result(function)
-        if function is Function.SUM and not empty_sum_is_zero:
-            valid = self.together.filled
-        count = self.together.grid.count
-        low, high = self.number * count, (self.number + 1) * count
-        return Column(values[low:high], None if valid is None else valid[low:high])
+        """The column of this series among `PartialAggregates.results`."""
+        return self.together.results(function, empty_sum_is_zero=empty_sum_is_zero)[self.number]
 
 
 def farthest(least: Values, greatest: Values) -> Values:
@@ -352,40 +347,3 @@ def farthest(least: Values, greatest: Values) -> Values:
     with np.errstate(over="ignore", invalid="ignore"):
         is_positive = (least >= 0) | ((greatest > 0) & (greatest + least >= 0))
     return np.where(is_positive, greatest, least)
-
-
-def reduce_runs(name: str, values: Values, begins: Positions, ends: Positions) -> Values:
-    """Compute one partial aggregate for each run of values."""
-    match name:
-        case "sum":
-            return _sum_runs(values, begins, ends)
-        case "least":
-            return _reduce(np.fmin, values, begins, ends)
-        case "greatest":
-            return _reduce(np.maximum, values, begins, ends)
-        case "first":
-            return values[begins]
-    return values[ends - 1]
-
-
-def _sum_runs(values: Values, begins: Positions, ends: Positions) -> Values:
-    if len(begins) == 1:
-        return np.array([values[begins[0] : ends[0]].sum(dtype=np.float64)])
-    return np.asarray(np.add.reduceat(values, _bounds(len(values), begins, ends), dtype=np.float64)[::2])
-
-
-def _reduce(operation: np.ufunc, values: Values, begins: Positions, ends: Positions) -> Values:
-    if values.dtype == np.bool_:
-        operation = np.logical_or if operation is np.maximum else np.logical_and
-    if len(begins) == 1:
-        reduced = np.empty(1, values.dtype)
-        reduced[0] = operation.reduce(values[begins[0] : ends[0]])
-        return reduced
-    return np.asarray(operation.reduceat(values, _bounds(len(values), begins, ends))[::2], values.dtype)
-
-
-def _bounds(count: int, begins: Positions, ends: Positions) -> Positions:
-    """Positions for `reduceat`: begins and ends in turn. Every second result belongs to a gap between runs."""
-    bounds = np.empty(2 * len(begins), np.int64)
-    bounds[::2], bounds[1::2] = begins, ends
-    return bounds[:-1] if bounds[-1] == count else bounds

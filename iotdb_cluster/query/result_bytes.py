@@ -1,6 +1,7 @@
 """Encodes rows as clients read them (interface page "Result bytes"). Nodes use the same form among each other."""
 
 from dataclasses import dataclass
+from operator import attrgetter
 
 import numpy as np
 
@@ -13,6 +14,9 @@ from iotdb_cluster.types.schema import DataType
 
 LENGTH_BYTES = 4
 BITMAP_AND_TIME_BYTES = 9
+_MANY_COLUMNS = 8
+_SHORT_ROWS = 1_000
+_ITEM_BYTES = attrgetter("itemsize")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +32,11 @@ def packed_rows(rows: Rows, data_types: DataTypes) -> PackedRows:
     """Pack rows: big-endian times, and for each column its values without nulls and a bitmap of the rows with one."""
     count = len(rows)
     every = every_bit(count)
+    if _is_matrix(rows, data_types):
+        data = packed_values(np.concatenate([column.values for column in rows.columns]), data_types[0])
+        size = len(data) // len(data_types)
+        parts = tuple([data[at : at + size] for at in range(0, len(data), size)])
+        return PackedRows(rows.times.astype(PACKED_TIME).tobytes(), parts, (every,) * len(parts))
     values: list[bytes] = []
     bitmaps: list[bytes] = []
     for column, data_type in zip(rows.columns, data_types, strict=True):
@@ -35,6 +44,17 @@ def packed_rows(rows: Rows, data_types: DataTypes) -> PackedRows:
         values.append(packed_values(present, data_type))
         bitmaps.append(every if column.valid is None else np.packbits(column.valid).tobytes())
     return PackedRows(rows.times.astype(PACKED_TIME).tobytes(), tuple(values), tuple(bitmaps))
+
+
+def _is_matrix(rows: Rows, data_types: DataTypes) -> bool:
+    """True for many short columns of numbers that have one type and no gaps. One conversion is enough for all."""
+    return (
+        len(rows.columns) == len(data_types) >= _MANY_COLUMNS
+        and 0 < len(rows) <= _SHORT_ROWS
+        and len(set(data_types)) == 1
+        and data_types[0] is not DataType.TEXT
+        and not [column for column in rows.columns if column.valid is not None]
+    )
 
 
 def unpacked_rows(packed: PackedRows, data_types: DataTypes) -> Rows:
@@ -69,10 +89,11 @@ def packed_column(rows: Rows, data_type: DataType) -> tuple[bytes, bytes]:
 
 def rows_that_fit(rows: Rows, max_bytes: int) -> tuple[int, int]:
     """The number of rows that fit into `max_bytes` when packed, and their approximate size."""
-    width = BITMAP_AND_TIME_BYTES + sum(
-        LENGTH_BYTES if column.values.dtype == object else column.values.itemsize for column in rows.columns
+    arrays = [column.values for column in rows.columns]
+    texts = [values for values in arrays if values.dtype.hasobject]
+    width = (
+        BITMAP_AND_TIME_BYTES + sum(map(_ITEM_BYTES, arrays)) + sum([LENGTH_BYTES - each.itemsize for each in texts])
     )
-    texts = [column.values for column in rows.columns if column.values.dtype == object]
     if not texts:
         fitting = max(0, min(len(rows), max_bytes // width))
         return fitting, fitting * width

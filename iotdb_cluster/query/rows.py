@@ -59,7 +59,7 @@ class Rows:
 
 def empty_rows(data_types: Sequence[DataType]) -> Rows:
     """A batch without rows, with columns of these types."""
-    return Rows(_NO_TIMES, tuple([_EMPTY[data_type] for data_type in data_types]))
+    return Rows(_NO_TIMES, tuple(map(_EMPTY.__getitem__, data_types)))
 
 
 _NO_TIMES = np.empty(0, TIME)

@@ -1,16 +1,16 @@
 """SELECT LAST: a row for each series with its last point."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
 
 from iotdb_cluster.query.aggregate_scan import AggregateScan
-from iotdb_cluster.query.aggregators import AggregateColumn, AggregateRows, wanted_functions
 from iotdb_cluster.query.cast import decimal_text
 from iotdb_cluster.query.operators import RowStream
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
-from iotdb_cluster.query.selection import KnownSeries, OutputColumn, Selection
+from iotdb_cluster.query.selection import KnownSeries, OutputColumn, Selection, Target
 from iotdb_cluster.sql.statements import Function
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import TIME, array_of
@@ -26,13 +26,8 @@ _FUNCTIONS = (Function.MAX_TIME, Function.LAST_VALUE)
 def last_point_rows(selection: Selection, aggregates: AggregateScan, path_text: Callable[[str], str]) -> RowStream:
     """A row for each target of a selection, with the last point of its series. `path_text` quotes names in paths."""
     series = [selection.series[target.position] for target in selection.targets]
-    columns = [
-        AggregateColumn(target.position, function, selection.series[target.position].data_type)
-        for target in selection.targets
-        for function in _FUNCTIONS
-    ]
-    aggregators = aggregates.of(selection, None, wanted_functions(columns))
-    return LastPointRows(AggregateRows(aggregators, columns, None), series, path_text)
+    targets = tuple([Target(target.position, function) for target in selection.targets for function in _FUNCTIONS])
+    return LastPointRows(aggregates.rows(replace(selection, targets=targets), None), series, path_text)
 
 
 class LastPointRows:

@@ -2,18 +2,20 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from iotdb_cluster.query.conditions import Bound
 from iotdb_cluster.sql.statements import Function
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, TimeseriesSchema
+from iotdb_cluster.types.values import value
 
 MAX_MATCHES = 250_000
 """The most matches between a statement's paths and series, including repeats. Binding so many takes about a second."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class KnownSeries:
     """A series and the data group that holds it."""
 
@@ -77,8 +79,7 @@ class OutputColumn:
         return (self.logical_type or self.data_type).name
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
+class Target(NamedTuple):
     """The source of a column: a series at a position of a selection, or an aggregate function of it."""
 
     position: int
@@ -89,7 +90,7 @@ class Target:
 class Selection:
     """Series to read together, and a condition on their rows. Columns are given by their position in `series`.
 
-    Only the dialect of 2020 uses the other fields. `targets` are the columns, and their series come first. `places` has
+    `targets` are the columns, and their series come first. Only the dialect of 2020 uses the other fields. `places` has
     for each target its number among the answer's distinct columns. `device` is the device of GROUP BY DEVICE. `windows`
     has the numbers of the windows that LIMIT and OFFSET leave.
     """

@@ -185,14 +185,11 @@ class Sources:
         reader.close()
         return SeriesReader(None, [], None)
 
-    def open_devices(self, devices: Mapping[str, KnownSeries], count: int) -> list[GroupReader]:
-        """Open local devices, each given with one of its series, to read `count` series.
+    def open_devices(self, by_group: Mapping[GroupId, Mapping[str, KnownSeries]], count: int) -> list[GroupReader]:
+        """Open devices of local data groups, each given with one of its series, to read `count` series.
 
         Devices whose series were deleted have no reader.
         """
-        by_group: dict[GroupId, dict[str, KnownSeries]] = {}
-        for device, series in devices.items():
-            by_group.setdefault(series.group, {})[device] = series
         found: list[GroupReader] = []
         try:
             for group, members in by_group.items():
@@ -200,7 +197,7 @@ class Sources:
                 readers = member.store.open_devices(members, count)
                 found += readers
                 check_held(member, {slot_of(reader.storage_group) for reader in readers})
-                for device in members.keys() - {device for reader in readers for device in reader.devices}:
+                for device in set(members).difference(*[reader.devices for reader in readers]):
                     self._check_held(member, members[device])
         except BaseException:
             for reader in found:

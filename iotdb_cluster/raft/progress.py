@@ -178,7 +178,9 @@ class Progress:
 
     # ---- heartbeats ----
 
-    def heartbeat_due_at_ms(self, commit_index: LogIndex, asked_round: int, commit_interval_ms: int) -> int | None:
+    def heartbeat_due_at_ms(
+        self, commit_index: LogIndex, asked_round: int, commit_interval_ms: int, *, commit_not_before_ms: int
+    ) -> int | None:
         """When to send the next heartbeat; None while one is in flight, or after a failure until the next interval.
 
         Regular heartbeats and waiting reads are due at once. A new commit index is sent at most once in
@@ -192,7 +194,9 @@ class Progress:
             return None
         if asked_round > self.round_asked:
             return 0
-        return self.heartbeat_sent_ms + commit_interval_ms if commit_index > self.commit_told else None
+        if commit_index <= self.commit_told:
+            return None
+        return max(self.heartbeat_sent_ms + commit_interval_ms, commit_not_before_ms)
 
     def heartbeat_sent(self, message: Heartbeat, now_ms: int) -> None:
         self.heartbeat = InflightCall(message, self.match_index)

@@ -1,4 +1,4 @@
-"""How a leader appends, replicates and commits."""
+"""How a leader appends, follows the answers of its peers, and commits. `sending` decides which calls it makes."""
 
 from collections import deque
 
@@ -9,8 +9,6 @@ from iotdb_cluster.raft.effects import (
     ReadConfirmed,
     Refusal,
     Refused,
-    Send,
-    SendSnapshot,
 )
 from iotdb_cluster.raft.events import ChangeMembership, Propose, SnapshotSent, Token
 from iotdb_cluster.raft.messages import (
@@ -23,6 +21,7 @@ from iotdb_cluster.raft.messages import (
 )
 from iotdb_cluster.raft.progress import InflightCall, Progress
 from iotdb_cluster.raft.reads import ReadQueue
+from iotdb_cluster.raft.sending import Sender
 from iotdb_cluster.raft.state import GroupState
 from iotdb_cluster.raft.transfer import LeadershipTransfer
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
@@ -30,10 +29,6 @@ from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
 
 _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
-_PLAN = int(EntryKind.PHYSICAL_PLAN)
-
-SPARE_MAX_BYTES = 64 * 1024
-"""The most that is collected for a spare voter. Larger calls gain nothing from waiting."""
 
 
 class Leadership:
@@ -47,15 +42,12 @@ class Leadership:
         self._state = state
         self.progress: dict[NodeId, Progress] = {}
         self.reads = ReadQueue()
-        self._urgent_index: LogIndex = 0
-        """Entries up to here reach spare voters at once. A strong read needs them, or they are no plain writes."""
         self.transfer = LeadershipTransfer(state, self.progress)
+        self._sender = Sender(state, self.progress, self.reads, self.transfer, self._is_voter)
         self._voters: frozenset[NodeId] = frozenset()
         """All voters of the newest membership. Kept, because each step asks several times."""
         self._must_step_down = False
         self._next_beat_ms = state.now_ms
-        self._next_delayed_ms = state.now_ms
-        """When to send a delayed call: a new commit index, or the entries for a spare voter."""
         self.first_own_index: LogIndex = 0
         """Index of this term's first entry. Entries and reads before it must wait until it is committed."""
         # (last index, appended at) of uncommitted entries, oldest first; one pair for each millisecond.
@@ -134,7 +126,7 @@ class Leadership:
             return
         # An earlier leader may have committed anything before this term's first entry. A read must see all of it.
         index = max(self._state.commit_index, self.first_own_index)
-        self._urgent_index = max(self._urgent_index, index)
+        self._sender.hurry_up_to(index)
         self.reads.add(token, index, self._state.now_ms)
         self._confirm_reads()
 
@@ -149,9 +141,7 @@ class Leadership:
         if not entries:
             return ()
         state.append(entries)
-        for entry in entries:
-            if entry.kind != _PLAN:
-                self._urgent_index = entry.index
+        self._sender.note_appended(entries)
         if self._uncommitted and self._uncommitted[-1][1] == now_ms:
             self._uncommitted.pop()
         self._uncommitted.append((state.log.last_index, now_ms))
@@ -243,7 +233,7 @@ class Leadership:
             self._regressed(peer, progress, call, answer.last.index)
             return
         if answer.last is not None:
-            progress.note_hint(answer.last, state.log, self._sendable(peer))
+            progress.note_hint(answer.last, state.log, self._sender.sendable(peer))
         if progress.is_paused and state.now_ms >= progress.retry_at_ms:
             progress.is_paused = False
         self._note_catching_up(progress)
@@ -285,7 +275,7 @@ class Leadership:
         if progress is None or not progress.needs_snapshot:
             return
         if event.ok:
-            progress.note_snapshot(event.last, self._state.log, self._sendable(event.peer))
+            progress.note_snapshot(event.last, self._state.log, self._sender.sendable(event.peer))
         else:
             progress.needs_snapshot = False
             progress.note_append_failed(None, self._state.now_ms, self._state.settings.heartbeat_interval_ms)
@@ -384,7 +374,7 @@ class Leadership:
 
     @property
     def next_beat_ms(self) -> int:
-        return min(self._next_beat_ms, self._next_delayed_ms)
+        return min(self._next_beat_ms, self._sender.next_delayed_ms)
 
     def has_contact(self, within_ms: int) -> bool:
         """True if a quorum answered within that time."""
@@ -414,76 +404,10 @@ class Leadership:
     def send_what_is_due(self) -> None:
         """Emit all appends, heartbeats and snapshots that are due. Called at the end of each step."""
         self.transfer.advance()
-        heartbeat: Heartbeat | None = None
-        requests: dict[tuple[LogIndex, LogIndex], AppendRequest] = {}
-        self._next_delayed_ms = self._next_beat_ms
-        interval_ms = self._state.settings.commit_heartbeat_interval_ms
-        for peer, progress in self.progress.items():
-            if progress.spare_until_ms is not None:
-                self._delay_appends(progress, progress.spare_until_ms)
-            self._send_appends(peer, progress, requests)
-            asked_round = self.reads.asked_round if self._is_voter(peer) else 0
-            state = self._state
-            due_at_ms = progress.heartbeat_due_at_ms(state.commit_index, asked_round, interval_ms)
-            if due_at_ms is None:
-                continue
-            if due_at_ms > state.now_ms:
-                self._next_delayed_ms = min(self._next_delayed_ms, due_at_ms)
-            else:
-                if heartbeat is None:
-                    heartbeat = Heartbeat(state.term, state.me, state.commit_index, self.reads.round)
-                    self.reads.heartbeat_sent()
-                progress.heartbeat_sent(heartbeat, state.now_ms)
-                state.emit(Send(peer, heartbeat))
-
-    def _delay_appends(self, progress: Progress, until_ms: int) -> None:
-        """Collect entries for a spare voter, so that one call and one sync carry many of them.
-
-        The delay ends early if somebody may wait for this voter, or if its next call is full.
-        """
-        state, settings = self._state, self._state.settings
-        if (
-            state.now_ms >= until_ms
-            or self.transfer.is_under_way
-            or progress.match_index < self._urgent_index
-            or state.log.last_index - progress.match_index >= settings.append_max_entries
-            or state.log.bytes_behind(progress.match_index) >= min(SPARE_MAX_BYTES, settings.append_max_bytes)
-        ):
-            progress.spare_until_ms = None
-        elif progress.next_index <= state.log.last_index:
-            self._next_delayed_ms = min(self._next_delayed_ms, until_ms)
+        self._sender.send_what_is_due(self._next_beat_ms)
 
     def _is_voter(self, peer: NodeId) -> bool:
         return peer in self._voters
-
-    def _sendable(self, peer: NodeId) -> LogIndex:
-        """Learners get committed entries only: if their logs outran the voters', they could block elections."""
-        return self._state.log.last_index if self._is_voter(peer) else self._state.commit_index
-
-    def _send_appends(
-        self, peer: NodeId, progress: Progress, requests: dict[tuple[LogIndex, LogIndex], AppendRequest]
-    ) -> None:
-        """Emit the appends that are due for a peer. Peers that need the same entries share a request of `requests`."""
-        settings, log = self._state.settings, self._state.log
-        sendable = self._sendable(peer)
-        while progress.next_index <= sendable and progress.may_append(settings.inflight_appends_max):
-            if progress.next_index <= log.snapshot.index:
-                progress.needs_snapshot = True
-                self._state.emit(SendSnapshot(peer, log.snapshot.index))
-                return
-            last = sendable if progress.is_sure else progress.next_index
-            request = requests.get((progress.next_index, last))
-            if request is None:
-                entries = log.entries_within(
-                    progress.next_index,
-                    last,
-                    max_bytes=settings.append_max_bytes,
-                    max_entries=settings.append_max_entries,
-                )
-                request = AppendRequest(self._state.term, log.id_at(progress.next_index - 1), entries)
-                requests[progress.next_index, last] = request
-            progress.append_sent(request, self._state.now_ms)
-            self._state.emit(Send(peer, request))
 
     def end(self) -> None:
         """This member no longer leads. Refuse all pending reads."""

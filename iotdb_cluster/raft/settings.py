@@ -9,7 +9,7 @@ class RaftSettings:
 
     heartbeat_interval_ms: int = 250
     commit_heartbeat_interval_ms: int = 50
-    """Minimum time between two heartbeats that only announce a new commit index; 0 disables the limit."""
+    """Minimum time between two heartbeats that only announce a new commit index. Faster writes get none."""
     election_timeout_min_ms: int = 750
     election_timeout_max_ms: int = 1_500
     leader_stall_timeout_ms: int = 5_000

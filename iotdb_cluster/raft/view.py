@@ -106,6 +106,11 @@ class RaftView:
         return self._leadership is not None and self._leadership.has_committed_own_term
 
     @property
+    def leads_alone(self) -> bool:
+        """True for a leader whose group has no other member. No other leader can exist before its next step."""
+        return not self.progress and self.has_committed_own_term and self.log.membership_index <= self.commit_index
+
+    @property
     def is_handing_over(self) -> bool:
         return self._leadership is not None and self._leadership.transfer.is_under_way
 

@@ -1,7 +1,7 @@
 """Collects the proposals of each group, so that one log write and one call per follower carry many of them."""
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from iotdb_cluster.replication.waiting import Proposal, ProposalBatch
@@ -12,6 +12,12 @@ UNTIL_EVENT = 1 << 30
 
 WAIT_MAX_MS = 10
 """Longest wait for callers that were just answered."""
+
+LARGE_PROPOSAL_BYTES = 32 * 1024
+"""A group of one member does not wait for the callers of proposals of this size, if its disk is fast."""
+
+FAST_SYNC_MS = 4
+"""A disk is fast if a batch is answered within this time."""
 
 SKIPPED_WAITS_MAX = 16
 """If expected callers do not return, skip the wait for the next batches. The number doubles each time, up to this."""
@@ -92,16 +98,18 @@ class ProposalBatcher:
         of_group = self._groups.pop(group, None)
         return None if of_group is None else of_group.batch
 
-    def answered(self, group: GroupId, count: int, now_ms: int) -> None:
-        """`count` callers of a group were answered together."""
-        of_group = self._of(group)
+    def answered(self, group: GroupId, done: Sequence[Proposal], now_ms: int, *, is_alone: bool = False) -> None:
+        """The callers of some proposals were answered together. `is_alone`: the group has no other member."""
+        of_group, count = self._of(group), len(done)
         if count < 2:
             return  # a single caller gains nothing from batching
+        took_ms = now_ms - of_group.proposed_at_ms
+        if is_alone and took_ms <= FAST_SYNC_MS and _bytes_of(done) >= LARGE_PROPOSAL_BYTES * count:
+            return  # two halves are faster here: one is decoded while the other is synced
         if of_group.skipped_waits:
             of_group.skipped_waits -= 1
             return
         of_group.expected = len(of_group.batch.proposals) + count
-        took_ms = now_ms - of_group.proposed_at_ms
         of_group.wait_until_ms = now_ms + min(max(1, 2 * took_ms), WAIT_MAX_MS)
 
     def hold(self, busy: Iterable[GroupId], now_ms: int) -> int | None:
@@ -133,3 +141,7 @@ class ProposalBatcher:
         if of_group is None:
             of_group = self._groups[group] = _Group()
         return of_group
+
+
+def _bytes_of(proposals: Sequence[Proposal]) -> int:
+    return sum([len(payload.body) for proposal in proposals for payload in proposal.payloads])

@@ -54,6 +54,7 @@ class RaftMember(ABC):
         """True once the replica was dropped. Other threads may still have a reference to this object."""
         self.next_deadline_ms = raft.next_deadline_ms
         self.should_batch = False
+        self._leads_alone = False
         self._log = log.bind(group="meta" if group == META_GROUP else group)
 
     # ---- the state machine ----
@@ -97,10 +98,11 @@ class RaftMember(ABC):
         self._note_step_result()
 
     def _note_step_result(self) -> None:
-        """Keep what the runtime asks of every member in every turn. Only a step changes it."""
+        """Keep what every turn and every read asks of a member. Only a step changes it."""
         is_stepping = self._queued_events is None
         self.next_deadline_ms = self.raft.next_deadline_ms if is_stepping else NEVER_MS
         self.should_batch = is_stepping and not self.is_closed and self.raft.is_busy_appending
+        self._leads_alone = is_stepping and self.raft.leads_alone
 
     def suspend(self) -> None:
         """Queue all events until `resume`, because the state machine is being replaced."""
@@ -186,7 +188,7 @@ class RaftMember(ABC):
             if proposal is not None:
                 done.append(proposal)
         if done:
-            self.context.runtime.answer_after_turn(self.group, done)
+            self.context.runtime.answer_after_turn(self.group, done, is_alone=self._leads_alone)
         self._reads.applied(self.applied.index)
         self.after_apply()
 
@@ -250,6 +252,9 @@ class RaftMember(ABC):
         while True:
             if self.is_closed:
                 raise has_left(self.group)
+            if self._leads_alone:
+                # The core would answer the same, but only after the current turn, which may wait for the disk.
+                return self.raft.commit_index
             token: Pending[LogIndex] = Pending()
             self.context.runtime.post(self.group, ReadIndex(token))
             try:

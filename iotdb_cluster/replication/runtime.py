@@ -156,13 +156,13 @@ class Runtime:
         """Call `act` once everything saved so far is durable."""
         self._after_sync.append(act)
 
-    def answer_after_turn(self, group: GroupId, done: Sequence[Proposal]) -> None:
+    def answer_after_turn(self, group: GroupId, done: Sequence[Proposal], *, is_alone: bool = False) -> None:
         """Answer the callers of applied proposals, but only at the end of the turn.
 
         A thread that is woken earlier would sleep again at once, because the turn has the interpreter lock.
         """
         self._applied += done
-        self._batcher.answered(group, len(done), self._clock.now_ms())
+        self._batcher.answered(group, done, self._clock.now_ms(), is_alone=is_alone)
 
     def entries_saved(self, group: GroupId, last: EntryId) -> None:
         """The member saved entries up to `last`. After the sync it gets `Persisted`."""

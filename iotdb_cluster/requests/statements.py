@@ -125,7 +125,7 @@ class Statements:
         if isinstance(statement, sql.Select | sql.Explain):
             planner = SelectPlanner(self._node, context)
             bound = await planner.bound(statement.select if isinstance(statement, sql.Explain) else statement)
-            permissions.require(READ_TIMESERIES, [series.path for series in bound.series])
+            permissions.require(READ_TIMESERIES, (series.path for each in bound.selections for series in each.series))
             if isinstance(statement, sql.Explain):
                 return await Explainer(self._node, context, planner.members).answer(
                     bound.selections, bound.select.windows

@@ -28,6 +28,7 @@ from iotdb_cluster.requests.block_writes import BlockWrites
 from iotdb_cluster.requests.row_blocks import RowBlocks
 from iotdb_cluster.requests.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import META_GROUP, GroupId
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
@@ -57,7 +58,7 @@ class Writes:
         self._cluster = cluster
         self._reach = reach
         self._blocks = BlockWrites(cluster, reach, self._create_storage_group)
-        self._groups_of: tuple[MetaState | None, dict[str, GroupId]] = (None, {})
+        self._groups_of: tuple[MetaState | None, BoundedCache[str, GroupId]] = (None, BoundedCache(0))
         """The groups of devices that were written to, and the state for which they are right."""
 
     async def execute(self, kind: int, path: str, plan: bytes, deadline: Deadline) -> None:
@@ -110,15 +111,13 @@ class Writes:
         state = self._cluster.ready_state()
         known_in, groups = self._groups_of
         if known_in is not state:
-            groups = {}
+            groups = BoundedCache(_KNOWN_GROUPS_MAX)
             self._groups_of = (state, groups)
         group = groups.get(device)
         if group is None:
             group = self._cluster.group_of(device)
             if group is not None:
-                if len(groups) >= _KNOWN_GROUPS_MAX:
-                    groups.clear()
-                groups[device] = group
+                groups.put(device, group)
         return group
 
     async def create_series(self, schema: TimeseriesSchema, deadline: Deadline) -> None:

@@ -276,11 +276,11 @@ class ClientService:
         )
         query_id, answer, _ = found
         reply = first_reply(*found)
-        types = [column.type_name for column in answer.columns]
+        has_logical_types = any(column.logical_type for column in answer.columns)
         return structs.QueryAnswer(
             answer=reply,
             isAll=self._statements.queries.end_finished(session.id, query_id),
-            types=None if types == reply.dataTypeList else types,
+            types=[column.type_name for column in answer.columns] if has_logical_types else None,
         )
 
     async def execute_update_statement(

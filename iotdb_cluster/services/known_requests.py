@@ -4,9 +4,8 @@ Most clients repeat them in every interval, byte for byte. For a repeated reques
 """
 
 import struct
-from bisect import bisect_right
 from collections.abc import Sequence
-from itertools import accumulate
+from random import Random
 from typing import Generic, TypeVar
 
 from iotdb_cluster.wire.idl import Kind
@@ -15,7 +14,7 @@ K = TypeVar("K")
 
 _MOST_REQUESTS = 256
 _TOTAL_BYTES = 8 * 1024 * 1024
-"""Limits of the cache. Collectors take turns, so a cache that is too small for all of them serves none."""
+"""Limits of the cache."""
 _MOST_BYTES = 512 * 1024
 """Maximum size of the devices and measurements of one request. Larger ones are decoded each time."""
 _LENGTH_BYTES = 4
@@ -33,6 +32,7 @@ class KnownRequests(Generic[K]):
 
     def __init__(self) -> None:
         self._known: tuple[tuple[bytes, K], ...] = ()
+        self._random = Random(0)
 
     def find(self, data: bytes, at: int) -> list[tuple[int, K]]:
         """The cached values for the devices and measurements at an offset, the newest first.
@@ -44,9 +44,13 @@ class KnownRequests(Generic[K]):
     def keep(self, lists: bytes, value: K) -> None:
         """Cache a value for devices and measurements with these bytes."""
         if len(lists) <= _MOST_BYTES:
-            known = ((lists, value), *self._known[: _MOST_REQUESTS - 1])
-            totals = list(accumulate(len(key) for key, _ in known))
-            self._known = known[: bisect_right(totals, _TOTAL_BYTES)]
+            others = list(self._known)
+            total = len(lists) + sum([len(key) for key, _ in others])
+            while len(others) >= _MOST_REQUESTS or total > _TOTAL_BYTES:
+                # Not the oldest one: collectors take turns, so that is the next one to come.
+                key, _ = others.pop(self._random.randrange(len(others)))
+                total -= len(key)
+            self._known = ((lists, value), *others)
 
 
 def size_of_lists(devices: Sequence[str], measurements: Sequence[Sequence[str]]) -> int:

@@ -1,6 +1,5 @@
 """Converts tablets of current clients to blocks. A tablet has rows of one device, with their values by column."""
 
-from array import array
 from collections.abc import Sequence
 from functools import lru_cache
 from itertools import groupby
@@ -40,8 +39,7 @@ class _Shape(NamedTuple):
     """The names of neighbours of the same type. One operation converts them all."""
 
 
-_TYPE_CODES = {1: "B", 4: "I", 8: "Q"}
-"""Types of `array`, by their width."""
+_NUMBERS = {width: np.dtype(f"u{width}") for width in WIDTH_BYTES.values()}
 
 _KEPT_SHAPES = 64
 _KEPT_SHAPE_CHARACTERS = 4_096
@@ -128,11 +126,10 @@ def _values(data: bytes, shape: _Shape, rows: int) -> tuple[list[Packed], int]:
 
 
 def _little_endian(data: Packed, width: int) -> memoryview:
-    """Convert big-endian numbers. numpy is faster, but hands the interpreter lock to another thread."""
-    numbers = array(_TYPE_CODES[width])
-    numbers.frombytes(data)
-    numbers.byteswap()
-    return memoryview(numbers).cast("B")
+    """Convert big-endian numbers. `astype` would hand the interpreter lock to another thread."""
+    numbers = bytearray(data)
+    np.frombuffer(numbers, _NUMBERS[width]).byteswap(inplace=True)
+    return memoryview(numbers)
 
 
 def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes | None]:

@@ -26,6 +26,8 @@ _BATCH = struct.Struct(">4sQQQQQIII")
 SEGMENT_HEADER_BYTES = _SEGMENT.size
 BATCH_HEADER_BYTES = _BATCH.size
 _SUFFIX = ".log"
+_CHECKED_AT_ONCE = 5 * 1024
+"""`crc32` releases the interpreter lock above this size."""
 NO_BATCH = "no undamaged batch begins here"
 
 
@@ -114,7 +116,7 @@ def batch_room() -> bytes:
 
 def seal_batch(data: bytearray, header: SegmentHeader, end: SegmentEnd, *, durable_to: int, needed_from: int) -> int:
     """Fill in the header of the batch in `data`, which will be written at `end`. Return its checksum."""
-    body_checksum = crc32(memoryview(data)[BATCH_HEADER_BYTES:])
+    body_checksum = _checksum_in_turn(memoryview(data)[BATCH_HEADER_BYTES:])
     _BATCH.pack_into(
         data,
         0,
@@ -130,6 +132,14 @@ def seal_batch(data: bytearray, header: SegmentHeader, end: SegmentEnd, *, durab
     )
     checksum = crc32(memoryview(data)[: BATCH_HEADER_BYTES - 4], header.checksum)
     data[BATCH_HEADER_BYTES - 4 : BATCH_HEADER_BYTES] = checksum.to_bytes(4, "big")
+    return checksum
+
+
+def _checksum_in_turn(data: memoryview) -> int:
+    """CRC-32 that keeps the interpreter lock. To get it back would take longer, while all writes wait for this one."""
+    checksum = 0
+    for start in range(0, len(data), _CHECKED_AT_ONCE):
+        checksum = crc32(data[start : start + _CHECKED_AT_ONCE], checksum)
     return checksum
 
 

@@ -6,12 +6,13 @@ No function loops over rows, except for texts.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
+from operator import attrgetter
 
 import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.timeseries.frames import Column, Mask
-from iotdb_cluster.timeseries.values import NATIVE, TIME, Times, Values, blank, native, object_array
+from iotdb_cluster.timeseries.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
 from iotdb_cluster.types.values import value
@@ -24,6 +25,7 @@ ColumnKey = tuple[str, DataType]
 
 ENDS = np.dtype(np.int32)
 
+_LAYOUT_OF = attrgetter("dtype", "strides")
 _JOINED_AT_ONCE = 1 << 20
 """Copying so many values keeps other threads waiting for a few milliseconds."""
 
@@ -115,14 +117,15 @@ def rows_of(block: Block) -> DeviceRows:
     rows = block.rows
     columns: dict[ColumnKey, Column] = {}
     for column in block.columns:
-        assert column.data_type is not None, f"{column.name} is not typed yet"
-        if column.data_type is DataType.TEXT:
+        data_type = column.data_type
+        assert data_type is not None, f"{column.name} is not typed yet"
+        if data_type in NUMBERS:
+            values = np.frombuffer(column.values, NATIVE[data_type])
+        elif data_type is DataType.TEXT:
             values = object_array(texts_of(column, rows))
-        elif column.data_type is DataType.BOOLEAN:
-            values = np.frombuffer(column.values, np.uint8) == 1
         else:
-            values = np.frombuffer(column.values, NATIVE[column.data_type])
-        columns[column.name, column.data_type] = Column(values, present_of(column, rows))
+            values = np.frombuffer(column.values, np.uint8) == 1
+        columns[column.name, data_type] = Column(values, None if column.present is None else present_of(column, rows))
     return DeviceRows(block.devices, np.frombuffer(block.row_ends, ENDS), np.frombuffer(block.times, TIME), columns)
 
 
@@ -351,7 +354,7 @@ def _joined_column(pieces: Sequence[_Piece], key: ColumnKey) -> tuple[Values, Ma
     if key[1] is DataType.BOOLEAN:
         values = [native(each, key[1]) for each in values]
     joined_values = _concatenated(values, NATIVE[key[1]])
-    if all(column is not None and column.valid is None for column, _, _ in found):
+    if not [column for column, _, _ in found if column is None or column.valid is not None]:
         return joined_values, None
     valid = np.ones(len(joined_values), np.bool_)
     end = 0
@@ -371,7 +374,7 @@ def _concatenated(arrays: Sequence[Values], dtype: np.dtype[np.generic]) -> Valu
     if not arrays:
         return np.empty(0, dtype)
     given = arrays[0].dtype
-    is_plain = not given.hasobject and all(each.dtype == given and each.flags.c_contiguous for each in arrays)
+    is_plain = not given.hasobject and set(map(_LAYOUT_OF, arrays)) == {(given, (given.itemsize,))}
     if is_plain and sum(map(len, arrays)) <= _JOINED_AT_ONCE:
         # numpy would hand the interpreter lock to another thread for each array.
         return np.frombuffer(bytearray().join(arrays), given).astype(dtype, copy=False)  # type: ignore[arg-type]

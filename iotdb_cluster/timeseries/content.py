@@ -45,6 +45,7 @@ from iotdb_cluster.timeseries.shapes import (
 )
 from iotdb_cluster.timeseries.storage_group import GroupView, Indexed, SeriesView, StorageGroup
 from iotdb_cluster.timeseries.values import PACKED_TIME, unpacked_column
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import (
     Pattern,
     check_device,
@@ -69,6 +70,14 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
 )
 from iotdb_cluster.types.schema import DataType, Measurement
+
+_KNOWN_NAMES_MAX = 1 << 17
+"""The devices and columns of all known layouts. Each takes about 100 bytes, as much as ten missing series."""
+_NAMES_PER_LAYOUT = 4
+"""A layout itself takes as much memory as so many names."""
+
+_Layout = tuple[tuple[str, ...], tuple[tuple[str, DataType | None], ...]]
+"""The devices and columns of a block."""
 
 
 class _KnownLayout(NamedTuple):
@@ -103,8 +112,8 @@ class Content:
         """How many views and snapshots may open each file."""
         self.journal = SchemaJournal()
         """The changes of the schema since the last seal began."""
-        self._known_layouts: dict[tuple[tuple[str, ...], tuple[tuple[str, DataType | None], ...]], _KnownLayout] = {}
-        """By devices and columns of earlier blocks. Cleared when a series is deleted."""
+        self._known_layouts: BoundedCache[_Layout, _KnownLayout] = BoundedCache(_KNOWN_NAMES_MAX)
+        """Cleared when a series is deleted."""
 
     def restore(self, manifest: Manifest, schema: SchemaTree, indexed: Mapping[str, Indexed]) -> None:
         """Replace the whole state by that of a manifest. `indexed` maps the paths of its files to their indexes."""
@@ -297,7 +306,7 @@ class Content:
         if device is None:
             return False
         if isinstance(plan, InsertPlan):
-            return plan.measurements in device.template.row_shapes
+            return device.template.row_shapes.get(plan.measurements) is not None
         shape = device.template.tablet_shapes.get(plan.measurements)
         return shape is not None and shape.data_types == plan.data_types
 
@@ -316,7 +325,7 @@ class Content:
         template = device.template
         shape = template.row_shapes.get(plan.measurements)
         if shape is None:
-            shape = template.remember_row(plan.measurements, row_shape(self.schema, device, plan.measurements))
+            shape = template.row_shapes.put(plan.measurements, row_shape(self.schema, device, plan.measurements))
         values = plan.values
         if len(values) != len(shape.converters):
             raise ValueRefused(
@@ -342,7 +351,7 @@ class Content:
         shape = template.tablet_shapes.get(plan.measurements)
         # The key has only the names, because hashing the types would cost more than this comparison.
         if shape is None or shape.data_types != plan.data_types:
-            shape = template.remember_tablet(plan.measurements, tablet_shape(self.schema, device, plan))
+            shape = template.tablet_shapes.put(plan.measurements, tablet_shape(self.schema, device, plan))
         rows = plan.rows
         if rows < 0 or len(plan.times) != 8 * rows:
             raise MalformedInput(f"{plan.device}: {len(plan.times)} bytes of times for {rows} rows")
@@ -396,9 +405,8 @@ class Content:
         if known is None or any(True for _ in values_without_series(rows, known.missing)):
             devices = rows.devices if known is None else known.devices
             known = _KnownLayout(devices, missing_series(self.schema, rows))
-            if len(self._known_layouts) >= _KNOWN_LAYOUTS_MAX:
-                self._known_layouts.clear()
-            self._known_layouts[layout] = known
+            absent = sum(map(len, known.missing.values()))
+            self._known_layouts.put(layout, known, _NAMES_PER_LAYOUT + len(devices) + len(rows.columns) + absent // 10)
         return known
 
     def _expire(self, plan: ExpirePlan) -> None:
@@ -474,9 +482,6 @@ class Content:
         created = self.schema.next_created if created is None else created
         self.schema.add_series(group, device, new, range(created, created + len(new)))
         self.journal.series_added(group, created, new, device)
-
-
-_KNOWN_LAYOUTS_MAX = 64
 
 
 def _out_of_ttl(group: StorageGroup) -> OutOfTtl:

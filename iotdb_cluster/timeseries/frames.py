@@ -107,3 +107,9 @@ def merged_points(sources: Sequence[Points]) -> Points:
     values = np.concatenate([source.values for source in filled])
     chosen = selection_of_latest(times)
     return Points(times, values) if chosen is None else Points(times[chosen], values[chosen])
+
+
+def ranges(begins: NDArray[np.int64], counts: NDArray[np.int64]) -> NDArray[np.int64]:
+    """`counts` successive numbers from each of `begins` on."""
+    offsets: NDArray[np.int64] = (begins - counts.cumsum() + counts).repeat(counts)
+    return offsets + np.arange(len(offsets))

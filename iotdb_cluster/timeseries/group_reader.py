@@ -6,7 +6,8 @@ This is possible for devices whose rows lie in one source at any time. The other
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cached_property
-from itertools import pairwise
+from itertools import pairwise, repeat
+from operator import eq
 from typing import Any, Protocol
 
 import numpy as np
@@ -14,7 +15,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.timeseries.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.timeseries.deletions import LEAST_TIME, Deletion, spans_left
-from iotdb_cluster.timeseries.frames import Column, Mask
+from iotdb_cluster.timeseries.frames import Column, Mask, ranges
 from iotdb_cluster.timeseries.manifest import SealedFile
 from iotdb_cluster.timeseries.memtable import arrays_of_rows
 from iotdb_cluster.timeseries.parquet_schema import FIXED_COLUMNS, FileIndex, Fill
@@ -109,8 +110,11 @@ class FileSource:
             found, device = slice(None), np.repeat(np.arange(len(devices)), np.diff(starts[:]))
         else:
             own, wanted = _common(index.devices, devices)
-            counts = starts[own + 1] - starts[own]
-            found, device = _ranges(starts[own], counts), np.repeat(wanted, counts)
+            if not len(own):
+                return _NO_PARTS
+            firsts = starts[own]
+            counts = starts[own + 1] - firsts
+            found, device = ranges(firsts, counts), wanted.repeat(counts)
         begins = parts.first_row[found]
         return np.column_stack((
             np.zeros(len(device), np.int64),
@@ -370,16 +374,6 @@ def _common(own: tuple[str, ...], wanted: tuple[str, ...]) -> tuple[Positions, P
     if len(own) < len(wanted):
         wanted_at, own_at = _common(wanted, own)
         return own_at, wanted_at
-    pairs = [
-        (at, number)
-        for number, device in enumerate(wanted)
-        if (at := bisect_left(own, device)) < len(own) and own[at] == device
-    ]
-    found = np.array(pairs, np.int64).reshape(-1, 2)
-    return found[:, 0], found[:, 1]
-
-
-def _ranges(begins: Positions, counts: Positions) -> Positions:
-    """`counts` successive numbers from each of `begins` on."""
-    offsets = np.repeat(begins - np.cumsum(counts) + counts, counts)
-    return offsets + np.arange(len(offsets))
+    nearest = np.fromiter(map(bisect_left, repeat(own), wanted, repeat(0), repeat(len(own) - 1)), np.int64, len(wanted))
+    is_there = np.fromiter(map(eq, map(own.__getitem__, nearest.tolist()), wanted), np.bool_, len(wanted))
+    return nearest[is_there], np.flatnonzero(is_there)

@@ -387,10 +387,10 @@ def _size_of(rows: DeviceRows) -> int:
     """The approximate size of rows in memory."""
     count = len(rows)
     size: int = _BLOCK_BYTES + 8 * count + _COLUMN_BYTES * len(rows.columns)
-    for (_, data_type), column in rows.columns.items():
+    for column in rows.columns.values():
         size += column.values.nbytes
         if column.valid is not None:
             size += count
-        if data_type is DataType.TEXT:
+        if column.values.dtype.hasobject:
             size += sum(map(len, column.values)) + _TEXT_BYTES * count
     return size

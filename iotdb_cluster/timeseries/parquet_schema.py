@@ -239,7 +239,7 @@ def make_index(
     devices: Iterable[str], signature: Signature, parts: Times, row_groups: Sequence[int], fills: Iterable[str]
 ) -> FileIndex:
     """Make an index from parts in the form of the footer: row group, device, rows, first time, last time, fill."""
-    names = _SHARED.tuple_of(devices)
+    names = _shared_names(devices)
     columns, types = _shared_columns(signature)
     row_group, device_of, rows, first, last, fill = parts.T
     begins = np.searchsorted(row_group, np.arange(len(row_groups)))
@@ -254,7 +254,7 @@ def make_index(
         parts=Parts(*map(CompactInts.of, (row_group, first_row, rows, first, last, fill))),
         row_groups=tuple(row_groups),
         extents=np.column_stack((begins, ends, np.minimum.reduceat(first, begins), np.maximum.reduceat(last, begins))),
-        fills=_SHARED.tuple_of(fills),
+        fills=_shared_names(fills),
     )
 
 
@@ -262,25 +262,14 @@ _SHARED_MAX = 64
 """Files share their devices and columns with the files that were written or loaded shortly before."""
 
 
-class _SharedNames:
-    """Returns the same tuple for equal names. Any thread may use it."""
-
-    def __init__(self) -> None:
-        self._known: dict[tuple[str, ...], tuple[str, ...]] = {}
-
-    def tuple_of(self, names: Iterable[str]) -> tuple[str, ...]:
-        names = tuple(names)
-        known = self._known.get(names)
-        if known is None:
-            if len(self._known) >= _SHARED_MAX:
-                self._known.clear()
-            # Tuples that differ share the names that they have in common.
-            known = tuple(map(sys.intern, names))
-            self._known[known] = known
-        return known
+def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
+    """The same tuple for equal names. Tuples that differ share the names that they have in common."""
+    return _first_equal(tuple(map(sys.intern, names)))
 
 
-_SHARED = _SharedNames()
+@lru_cache(_SHARED_MAX)
+def _first_equal(names: tuple[str, ...]) -> tuple[str, ...]:
+    return names
 
 
 @lru_cache(_SHARED_MAX)

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.timeseries.memtable import RowShape
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import (
     WILDCARD,
     Pattern,
@@ -24,7 +25,9 @@ from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
 from iotdb_cluster.types.schema import ALIAS, Measurement, Properties, TimeseriesSchema
 
 _MAX_SHAPES = 64
-_MAX_FLEETS = 16
+_FLEET_DEVICES_MAX = 1 << 17
+_DEVICES_PER_FLEET = 8
+"""A cached fleet itself takes as much memory as so many of its devices."""
 _MOST_SHARED = 64
 """Larger templates are not kept for other devices, because a device that grows series by series creates many."""
 
@@ -51,8 +54,8 @@ class Template:
         """In the order of their creation."""
         self.aliases = {value: name for name, each in measurements.items() for key, value in each.props if key == ALIAS}
         """The names of series by their aliases."""
-        self.row_shapes: dict[Measurements, RowShape] = {}
-        self.tablet_shapes: dict[Measurements, RowShape] = {}
+        self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
+        self.tablet_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
         """Of checked tablets: those with the types of their series."""
         self._derived: WeakValueDictionary[object, Template] = WeakValueDictionary()
         self._latest: tuple[object, ref[Template]] | None = None
@@ -80,21 +83,6 @@ class Template:
             left = {each: measurement for each, measurement in self.measurements.items() if each != name}
             found = self._derived[name] = Template(left)
         return found
-
-    def remember_row(self, key: Measurements, shape: RowShape) -> RowShape:
-        """Cache a checked shape for similar rows."""
-        return _remember(self.row_shapes, key, shape)
-
-    def remember_tablet(self, key: Measurements, shape: RowShape) -> RowShape:
-        """Cache a checked shape for similar tablets."""
-        return _remember(self.tablet_shapes, key, shape)
-
-
-def _remember(shapes: dict[Measurements, RowShape], key: Measurements, shape: RowShape) -> RowShape:
-    if len(shapes) >= _MAX_SHAPES:
-        shapes.clear()
-    shapes[key] = shape
-    return shape
 
 
 NO_MEASUREMENTS = Template({})
@@ -205,7 +193,7 @@ class SchemaTree:
         self.next_created = 1
         self.version = object()
         """Another object after each change of a series."""
-        self._fleets: dict[tuple[str, ...], DeviceKinds] = {}
+        self._fleets: BoundedCache[tuple[str, ...], DeviceKinds] = BoundedCache(_FLEET_DEVICES_MAX)
         """Results of `kinds_of` since the last change of a series."""
         self._inner: dict[str, int] = {}
         """Devices at or below each path."""
@@ -217,9 +205,7 @@ class SchemaTree:
         if found is None:
             here = map(self.devices.get, devices)
             found = device_kinds([(NO_MEASUREMENTS if each is None else each.template).measurements for each in here])
-            if len(fleets) >= _MAX_FLEETS:
-                fleets.clear()
-            fleets[devices] = found
+            fleets.put(devices, found, _DEVICES_PER_FLEET + len(devices))
         return found
 
     def check_new_storage_group(self, path: str) -> bool:
@@ -375,7 +361,7 @@ class SchemaTree:
 
     def _end_change(self) -> None:
         self.version = object()
-        self._fleets = {}
+        self._fleets = BoundedCache(_FLEET_DEVICES_MAX)
 
     def _count(self, device: Device, change: int) -> None:
         path = device.path

@@ -31,6 +31,7 @@ from iotdb_cluster.types.schema import DataType
 
 TEMPORARY_SUFFIX = ".tmp"
 _GROUP_MAX_BYTES = 64 * 1024 * 1024
+_BUFFER_BYTES = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,9 +168,9 @@ class _Sink:
     def close(self) -> None:
         """Do nothing: the bytes stay here for `taken`."""
 
-    def taken(self) -> bytes:
+    def taken(self) -> list[bytes]:
         pieces, self._pieces = self._pieces, []
-        return b"".join(pieces)
+        return pieces
 
 
 class _Writer:
@@ -181,6 +182,8 @@ class _Writer:
         self._binary = binary
         self._schema = arrow_schema(plan.signature, binary, plan.precision)
         self._sink = _Sink()
+        # pyarrow writes hundreds of small pieces. Without a buffer, it would wait for the interpreter lock for each.
+        self._buffer = pa.BufferedOutputStream(pa.PythonFile(self._sink, "w"), _BUFFER_BYTES)
         self._parquet: Any = None
         self._file: Any = None
         self._checks = Checksums()
@@ -216,7 +219,7 @@ class _Writer:
             path = self._plan.path + TEMPORARY_SUFFIX
             self._file = self._disk.append(path, truncate_to=0) if self._disk.exists(path) else self._disk.append(path)
             repeating = frozenset(name for name, data_type in rows.columns if _repeats(data_type, rows, name))
-            self._parquet = parquet_writer(self._sink, self._schema, self._plan.signature, repeating)
+            self._parquet = parquet_writer(self._buffer, self._schema, self._plan.signature, repeating)
         if self._devices and self._devices[-1] == rows.devices[0]:
             self._devices.pop()
         first = len(self._devices)
@@ -268,9 +271,10 @@ class _Writer:
         return pa.Table.from_arrays(arrays, schema=self._schema)
 
     def _drain(self) -> None:
-        data = self._sink.taken()
-        self._checks.add(data)
-        self._file.write(data)
+        self._buffer.flush()
+        for data in self._sink.taken():
+            self._checks.add(data)
+            self._file.write(data)
 
     def _finish(self) -> tuple[SealedFile, FileIndex]:
         plan = self._plan

@@ -15,6 +15,7 @@ from iotdb_cluster.timeseries.sealed_reader import FileAccess
 from iotdb_cluster.timeseries.series_reader import SeriesReader, last_in, open_reader, value_in
 from iotdb_cluster.timeseries.storage_group import SeriesView
 from iotdb_cluster.timeseries.values import Value
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.paths import Pattern
 from iotdb_cluster.types.plans import BlockPlan, InsertPlan, TabletPlan
@@ -33,7 +34,7 @@ class StoreReads:
     def __init__(self, access: FileAccess) -> None:
         self._access = access
         self._content = Content()
-        self._matched: dict[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]] = {}
+        self._matched = BoundedCache[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]](_MATCHED_MAX)
         """The last results of `series`, each with the version of the schema."""
         self._forgotten: deque[list[str]] = deque()
         """The files of readers that were garbage-collected without being closed."""
@@ -77,9 +78,7 @@ class StoreReads:
             found.sort(key=lambda series: series.schema.path)
         schemas = [series.schema for series in found]
         if len(schemas) <= _MATCHED_SERIES_MAX and version is self._content.schema.version:
-            if len(self._matched) >= _MATCHED_MAX:
-                self._matched.clear()
-            self._matched[key] = version, tuple(schemas)
+            self._matched.put(key, (version, tuple(schemas)))
         return schemas
 
     def find(self, path: str) -> TimeseriesSchema | None:

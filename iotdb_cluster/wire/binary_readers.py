@@ -17,6 +17,9 @@ from iotdb_cluster.wire.walk import Budget
 
 _HEAD = struct.Struct(">Ii")
 _SEQID = struct.Struct(">i")
+_LENGTH = struct.Struct(">i")
+_UNPACKED_STRINGS = range(8, 4_096)
+"""Fewer strings gain nothing from one call. More would need much memory meanwhile, 135 bytes for each."""
 _VERSION_MASK = 0xFFFFFF00
 _VERSION = 0x80010000
 
@@ -54,6 +57,29 @@ def read_head(data: bytes) -> tuple[int, bytes, int, int]:
     return version & 255, data[8:at], seqid, at + 4
 
 
+def _read_strings(data: bytes, at: int, count: int, longest: int) -> tuple[list[bytes], int]:
+    """Read strings of at most `longest` bytes, and return the offset after them. Raises one of `GAVE_UP`."""
+    if count in _UNPACKED_STRINGS:
+        # Often all have the same length, such as the columns of an answer. Then one call unpacks them.
+        (length,) = _LENGTH.unpack_from(data, at)
+        end = at + count * (_LENGTH.size + length)
+        if 0 <= length <= longest and end <= len(data):
+            lengths, strings = zip(*struct.iter_unpack(f">i{length}s", memoryview(data)[at:end]), strict=True)
+            if lengths.count(length) == count:
+                return list(strings), end
+    found = []
+    for _ in range(count):
+        (length,) = _LENGTH.unpack_from(data, at)
+        begin = at + 4
+        at = begin + length
+        if not 0 <= length <= longest:
+            raise NotCanonical
+        found.append(data[begin:at])
+    if at > len(data):
+        raise NotCanonical
+    return found, at
+
+
 class _StructReader:
     """Generates the reader of one struct.
 
@@ -67,6 +93,7 @@ class _StructReader:
         self._source.names |= {
             "NotCanonical": NotCanonical,
             "unpack_from": struct.unpack_from,
+            "read_strings": _read_strings,
             "STRING_BYTES": readers.string_bytes,
         }
         self._codes = ""
@@ -164,6 +191,12 @@ class _StructReader:
         if element.kind in FIXED and element.kind != Kind.BOOL:
             self._source.line(f'{target} = list(unpack_from(f">{{{count}}}{FIXED[element.kind]}", data, at))')
             self._source.line(f"at += {count} * {FIXED_BYTES[element.kind]}")
+            return
+        if element.kind == Kind.STRING:
+            longest = "size" if element.is_binary else "STRING_BYTES"
+            self._source.line(f"{target}, at = read_strings(data, at, {count}, {longest})")
+            if not element.is_binary:
+                self._source.line(f"{target} = list(map(bytes.decode, {target}))")
             return
         self._source.line(f"{target} = []")
         with self._source.block(f"for _ in range({count}):"):

@@ -1,7 +1,8 @@
 """Compiled writers of the strict binary protocol."""
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from itertools import chain
 from typing import Any
 
 from iotdb_cluster.wire.binary_walk import FIXED, STOP
@@ -10,6 +11,7 @@ from iotdb_cluster.wire.source import Source
 
 _HEAD = struct.Struct(">Ii")
 _SEQID = struct.Struct(">i")
+_LENGTH = struct.Struct(">i")
 _VERSION = 0x80010000
 
 Writer = Callable[[Any, Callable[[bytes], None]], None]
@@ -37,6 +39,12 @@ def write_head(kind: int, name: bytes, seqid: int) -> bytes:
     return _HEAD.pack(_VERSION | kind, len(name)) + name + _SEQID.pack(seqid)
 
 
+def _put_strings(strings: Sequence[bytes], put: Callable[[bytes], None]) -> None:
+    """Write each string after its length. The answer of a query has four for each column."""
+    for part in chain.from_iterable(zip(map(_LENGTH.pack, map(len, strings)), strings, strict=True)):
+        put(part)
+
+
 class _StructWriter:
     """Generates the writer of one struct. One call packs consecutive parts of fixed width."""
 
@@ -45,7 +53,7 @@ class _StructWriter:
         self._struct = of
         self._of_tuple = of_tuple
         self._source = Source(f"write_{of.name}", "value, put")
-        self._source.names["pack"] = struct.pack
+        self._source.names |= {"pack": struct.pack, "put_strings": _put_strings}
         self._codes = ""
         self._values: list[str | int] = []
 
@@ -117,6 +125,9 @@ class _StructWriter:
         if element.kind in FIXED:
             code = "B" if element.kind == Kind.BOOL else FIXED[element.kind]
             self._source.line(f'put(pack(f">{{len({items})}}{code}", *{items}))')
+            return
+        if element.kind == Kind.STRING:
+            self._source.line(f"put_strings({items if element.is_binary else f'list(map(str.encode, {items}))'}, put)")
             return
         item = self._source.fresh("x")
         with self._source.block(f"for {item} in {items}:"):

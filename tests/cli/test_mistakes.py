@@ -55,6 +55,7 @@ def nobody() -> Iterator[str]:
         yield f"127.0.0.1:{held.getsockname()[1]}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [("sql", "-e", "SHOW TIMESERIES"), ("import", "x.csv"), ("export", "root.a", "x.csv"), ("read", "root.a.b")],

@@ -1,5 +1,7 @@
 """What a session asks of a real node, and the tables it gives and takes."""
 
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -51,6 +53,37 @@ def test_a_query_gives_typed_rows_page_by_page(session: Session) -> None:
         column.values.dtype.name for column in pages[0].columns
     ]
     assert [30, 3 * 2**40, 0.75, "é3"] == [pages[0].times[3], *(pages[0].columns[at].values[3] for at in (2, 3, 5))]
+
+
+def test_plain_rows_need_no_import_of_pandas(session: Session, node: RunningNode) -> None:
+    """It takes half a second, which is most of the time of a short script."""
+    script = (
+        f"import sys; from iotdb_cluster import Session; session = Session([{node.client_address!r}]).open();"
+        "print(list(session.query('SELECT count(i) FROM root.q.d')), 'pandas' in sys.modules)"
+    )
+    assert f"[({ROWS},)] False\n" == subprocess.check_output([sys.executable, "-c", script], text=True)
+
+
+def test_a_repeated_statement_sees_each_change_of_its_series(session: Session) -> None:
+    def last_values() -> list[Any]:
+        (row,) = session.query("SELECT last_value(s) FROM root.again.*, root.again.d0")
+        return list(row[:-1])
+
+    for device in range(8):
+        session.insert_row(f"root.again.d{device}", 1, ["s"], [device])
+    assert [*range(8)] == last_values() == last_values()
+    session.insert_row("root.again.d3", 2, ["s"], [30])
+    session.insert_row("root.again.d8", 2, ["s"], [8])
+    assert [0, 1, 2, 30, 4, 5, 6, 7, 8] == last_values()
+    session.execute("DELETE FROM root.again.d3.s WHERE time <= 2")
+    session.execute("DELETE TIMESERIES root.again.d8.s")
+    session.insert_row("root.again.d8", 1, ["s"], ["text"])
+    assert [0, 1, 2, None, 4, 5, 6, 7, "text"] == last_values()
+    session.execute("DELETE STORAGE GROUP root.again")
+    for device in range(6):
+        session.set_storage_group(f"root.again.d{device}")
+        session.insert_row(f"root.again.d{device}", 1, ["s"], [-device])
+    assert [0, -1, -2, -3, -4, -5] == last_values()
 
 
 def test_iteration_gives_python_values_and_none_for_gaps(session: Session) -> None:

@@ -139,6 +139,7 @@ scrape_configs:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="Debian's package prometheus is not installed")
 def test_prometheus_scrapes_a_gateway_and_loads_the_alert_rules(http: Http, tmp_path: Path) -> None:
     config = tmp_path / "prometheus.yml"

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
+import pytest
+
 from tests.gateway.rig import TIMEOUT_S
 from tests.nodes.rig import RunningNode, free_ports, wait_for
 
@@ -61,6 +63,7 @@ def test_https(node: RunningNode, tmp_path: Path) -> None:
         assert client.recv(100).startswith(b"HTTP/1.1 200 ")
 
 
+@pytest.mark.slow
 def test_a_start_that_is_refused_says_why_in_one_line(node: RunningNode) -> None:
     taken = str(node.client_address[1])
     for options, reason in (

@@ -28,6 +28,7 @@ def search(limit: int, **options: Any) -> Any:
     return explore("", searched.initial(), searched.steps, searched.check, limit=limit)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [

@@ -30,6 +30,8 @@ from tests.nodes.rig import (
     wait_for,
 )
 
+pytestmark = pytest.mark.slow
+
 DEVICE = "root.kept.d"
 VALUES = {
     "b": (DataType.BOOLEAN, "true", True),

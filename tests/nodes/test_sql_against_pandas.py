@@ -6,11 +6,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pandas as pd
+import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, do
+
+pytestmark = pytest.mark.slow
 
 TIMES = st.integers(0, 60)
 COLUMNS = {"i": DataType.INT32, "f": DataType.DOUBLE}

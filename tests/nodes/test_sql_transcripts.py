@@ -103,6 +103,7 @@ def test_one_node_answers_as_the_original_does_or_better(alone, name):
         assert [] == list(player.differences(STEPS[name]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PLAYED)
 def test_a_node_of_three_answers_as_the_original_does_or_better(among_three, name):
     with SqlPlayer(among_three, sane_in(name)) as player:

@@ -35,8 +35,9 @@ def test_encoded_aggregates_decode_to_the_same(data_type: DataType) -> None:
     before = aggregates(data_type, functions)
     behind = decode_aggregates(encode_aggregates(before), data_type, GRID, functions)
     for function in functions:
-        for one, other in zip(before.result(function), behind.result(function), strict=True):
-            np.testing.assert_array_equal(one, other)
+        (one,), (other,) = (each.results(function, empty_sum_is_zero=True) for each in (before, behind))
+        np.testing.assert_array_equal(one.values, other.values)
+        np.testing.assert_array_equal(one.valid, other.valid)
 
 
 def test_truncated_bytes_and_other_windows_are_refused() -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from functools import partial
+from math import inf
 from random import Random
 
 import numpy as np
@@ -10,9 +11,11 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.query import local_aggregator
 from iotdb_cluster.query.aggregators import LAST_FUNCTIONS, LastPointAggregator, SeriesAggregator
-from iotdb_cluster.query.local_aggregator import LocalAggregator, WantedSeries
-from iotdb_cluster.query.partial_aggregates import NUMERIC, Grid, SeriesAggregates
+from iotdb_cluster.query.local_aggregator import LocalAggregator
+from iotdb_cluster.query.local_series import LocalSeries, WantedSeries
+from iotdb_cluster.query.partial_aggregates import NUMERIC, Grid, PartialAggregates, SeriesAggregates
 from iotdb_cluster.sql.statements import Function, Windows
 from iotdb_cluster.timeseries.group_reader import LAST, FileSource
 from iotdb_cluster.timeseries.settings import StoreSettings
@@ -100,7 +103,7 @@ def compare(world: World, random: Random) -> None:
     by_position = {one.position: one for one in wanted}
     together = LocalAggregator(
         partial(store.open_devices, devices, len(wanted)),
-        wanted,
+        LocalSeries(wanted),
         bounds,
         lambda position: alone(store, by_position[position], bounds, only_last=only_last),
         GUARD,
@@ -146,3 +149,50 @@ def test_last_rows_do_not_need_old_files(monkeypatch: pytest.MonkeyPatch) -> Non
     reader.close()
     assert ([9, 7], 0) == (parts[:, LAST].tolist(), len(to_merge))
     assert [tuple(devices), ("root.sg.silent",), ("root.sg.silent",)] == asked
+
+
+def sums_of(bench: Bench, devices: Sequence[str]) -> list[float]:
+    """The sum of the series `x` of each device, read together."""
+    wanted = [
+        WantedSeries(at, device, "x", DataType.DOUBLE, frozenset({Function.SUM})) for at, device in enumerate(devices)
+    ]
+    bounds = (0, 99)
+    together = LocalAggregator(
+        partial(bench.store.open_devices, devices, len(wanted)),
+        LocalSeries(wanted),
+        bounds,
+        lambda position: alone(bench.store, wanted[position], bounds, only_last=False),
+        GUARD,
+        only_last=False,
+    )
+    found = asyncio.run(together.aggregate(Grid.of(None)))
+    together.close()
+    return [found[one.position].result(Function.SUM).values.item() for one in wanted]
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("files", [[[inf, -inf]], [[inf], [-inf]], [[1e308, 1e308]], [[1e308], [1e308]]])
+def test_sums_beyond_all_numbers_print_no_warning(files: list[list[float]]) -> None:
+    bench = Bench(MemoryDisk(), StoreSettings())
+    bench.device("root.sg.d", x=DataType.DOUBLE)
+    for first, values in enumerate(files):
+        bench.write(tablet("root.sg.d", {"x": (DataType.DOUBLE, values)}, range(first, first + len(values))))
+        bench.seal()
+    np.testing.assert_equal(sums_of(bench, ["root.sg.d"]), [sum(map(sum, files))])
+
+
+def test_one_merge_takes_a_limited_number_of_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    bench = Bench(MemoryDisk(), StoreSettings(rows_per_row_group=2))
+    devices = [f"root.sg.d{number}" for number in range(7)]
+    for number, device in enumerate(devices):
+        bench.device(device, x=DataType.DOUBLE)
+        bench.write(tablet(device, {"x": (DataType.DOUBLE, [number, 0.5])}, [1, 2]))
+    bench.seal()
+    merged: list[int] = []
+    merge = PartialAggregates.merge
+    monkeypatch.setattr(
+        PartialAggregates, "merge", lambda self, at, *rest: merged.append(len(at)) or merge(self, at, *rest)
+    )
+    monkeypatch.setattr(local_aggregator, "BATCH_RUNS", 3)
+    assert [number + 0.5 for number in range(7)] == sums_of(bench, devices)
+    assert merged == [3, 3, 1]

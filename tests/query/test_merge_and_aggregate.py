@@ -5,6 +5,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,8 +13,10 @@ from iotdb_cluster.query.merge import MergeByTime
 from iotdb_cluster.query.partial_aggregates import Grid, PartialAggregates
 from iotdb_cluster.query.result_bytes import packed_rows
 from iotdb_cluster.query.rows import Rows, concat_rows, join_by_time
+from iotdb_cluster.query.runs import SKIPPED_POINTS, Runs
 from iotdb_cluster.sql.statements import Function, Windows
 from iotdb_cluster.timeseries.frames import Column, Points
+from iotdb_cluster.timeseries.values import NATIVE
 from iotdb_cluster.types.schema import DataType
 
 SERIES = st.dictionaries(st.integers(-50, 50), st.integers(-1000, 1000), max_size=40)
@@ -100,10 +103,10 @@ def test_window_aggregates_equal_those_of_a_loop_over_points(
                 Function.EXTREME: max(values, key=lambda value: (abs(value), value)),
             }
         for function in Function:
-            column, valid = aggregates.result(function)
-            assert (function in expected) == (valid is None or bool(valid[number])), function
+            (column,) = aggregates.results(function, empty_sum_is_zero=True)
+            assert (function in expected) == (column.valid is None or bool(column.valid[number])), function
             if function in expected:
-                assert expected[function] == column[number], function
+                assert expected[function] == column.values[number], function
 
 
 def test_packed_rows_equal_the_example_of_the_interface_page() -> None:
@@ -114,3 +117,24 @@ def test_packed_rows_equal_the_example_of_the_interface_page() -> None:
     assert bytes.fromhex("000000000000000a0000000000000014") == packed.time
     assert (bytes.fromhex("00000001"), bytes.fromhex("0000000178")) == packed.values
     assert (b"\x80", b"\x40") == packed.bitmaps
+
+
+@pytest.mark.parametrize("data_type", [DataType.BOOLEAN, DataType.INT32, DataType.DOUBLE])
+@pytest.mark.parametrize("count", [0, 1, 9])
+def test_many_short_columns_are_packed_like_each_one_alone(data_type: DataType, count: int) -> None:
+    values = np.random.default_rng(1).integers(0, 3, (20, count)).astype(NATIVE[data_type])
+    rows = Rows(np.arange(count), tuple(map(Column, values)))
+    packed = packed_rows(rows, (data_type,) * 20)
+    alone = [packed_rows(rows.select([at]), (data_type,)) for at in range(20)]
+    assert [(each.time, *each.values, *each.bitmaps) for each in alone] == [
+        (packed.time, *column) for column in zip(packed.values, packed.bitmaps, strict=True)
+    ]
+
+
+@given(st.lists(st.tuples(st.integers(0, 2 * SKIPPED_POINTS), st.integers(0, 50)), min_size=2, max_size=20))
+def test_short_runs_among_many_values_may_be_empty_or_overlap(runs: list[tuple[int, int]]) -> None:
+    values = np.random.default_rng(1).integers(-1000, 1000, 3 * SKIPPED_POINTS)
+    begins, counts = np.array(sorted(runs)).T
+    for name, plain in (("sum", sum), ("least", min), ("greatest", max)):
+        expected = [plain(values[begin : begin + count]) for begin, count in sorted(runs) if count]
+        assert expected == Runs(begins, begins + counts).reduced(name, values)[counts > 0].tolist()

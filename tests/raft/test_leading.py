@@ -3,6 +3,7 @@
 from iotdb_cluster.raft.effects import Accepted, PeerRegressed, SaveEntries, Send, SendSnapshot
 from iotdb_cluster.raft.events import Answered, CallFailed, Propose
 from iotdb_cluster.raft.messages import AppendAnswer, AppendRequest, Heartbeat, HeartbeatAnswer, Verdict
+from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import EntryId, NodeId
 from tests.raft.group import FOUNDING, Group, entry, members, put, refusals, sent
 
@@ -239,6 +240,43 @@ def test_a_moved_commit_index_is_told_within_its_interval_when_one_is_set() -> N
     assert group.now_ms + 10 == group[1].next_deadline_ms
     group.wait(10, 1)
     assert [4] == [call.message.commit_index for call in group.under_way(1, 2, Heartbeat)]  # type: ignore[union-attr]
+
+
+def test_while_appends_follow_each_other_only_regular_heartbeats_tell_the_commit_index() -> None:
+    group = led(1, 2, 3, commit_heartbeat_interval_ms=10)
+    group.propose(1, "first")
+    group.settle()
+    before = len(sent(group.members[1].effects, Heartbeat))
+    for _ in range(21):
+        group.wait(5, 1)
+        group.propose(1, "a")
+        group.settle()
+    assert before + 2 == len(sent(group.members[1].effects, Heartbeat))
+    assert group[1].commit_index - 2 == group[2].commit_index
+    group.wait(10, 1)
+    group.settle()
+    assert group[1].commit_index == group[2].commit_index == group[3].commit_index
+
+
+def test_the_commit_of_a_single_write_is_told_at_once() -> None:
+    group = led(1, 2, 3, commit_heartbeat_interval_ms=10)
+    group.wait(50, 1)
+    group.propose(1, "a")
+    group.settle()
+    assert group[1].last_id.index == group[2].commit_index
+
+
+def test_the_commit_of_an_entry_that_is_no_plan_does_not_wait_for_a_pause() -> None:
+    group = led(1, 2, 3, commit_heartbeat_interval_ms=10)
+    group.wait(50, 1)
+    group.propose(1, "a")
+    group.settle()
+    group.wait(5, 1)
+    group.step(1, Propose(None, (Payload(EntryKind.MOVE_STEP, b""),)))
+    group.settle()
+    group.wait(5, 1)
+    group.settle()
+    assert group[1].last_id.index == group[2].commit_index
 
 
 def test_a_leader_is_busy_appending_while_no_voter_can_be_sent_another_call() -> None:

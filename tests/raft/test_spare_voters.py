@@ -4,7 +4,7 @@ import pytest
 
 from iotdb_cluster.raft.events import Propose
 from iotdb_cluster.raft.messages import AppendRequest
-from iotdb_cluster.raft.replication import SPARE_MAX_BYTES
+from iotdb_cluster.raft.sending import SPARE_MAX_BYTES
 from iotdb_cluster.types.entries import EntryKind, Payload
 from tests.raft.group import Group
 

@@ -1,6 +1,14 @@
 """Which proposals go together: those of a batch's callers, who are waited for, but not for long."""
 
-from iotdb_cluster.replication.batching import SKIPPED_WAITS_MAX, WAIT_MAX_MS, ProposalBatcher
+import pytest
+
+from iotdb_cluster.replication.batching import (
+    FAST_SYNC_MS,
+    LARGE_PROPOSAL_BYTES,
+    SKIPPED_WAITS_MAX,
+    WAIT_MAX_MS,
+    ProposalBatcher,
+)
 from iotdb_cluster.replication.waiting import Proposal
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import GroupId
@@ -9,9 +17,13 @@ GROUP = GroupId(7)
 OTHER = GroupId(8)
 
 
+def proposals(count: int, size: int = 0) -> list[Proposal]:
+    return [Proposal((Payload(EntryKind.PHYSICAL_PLAN, bytes(size)),), (None,)) for _ in range(count)]
+
+
 def add(batcher: ProposalBatcher, count: int = 1, group: GroupId = GROUP) -> list[bool]:
     """Which of so many proposals ask for a turn."""
-    return [batcher.add(group, Proposal((Payload(EntryKind.PHYSICAL_PLAN, b""),), (None,))) for _ in range(count)]
+    return [batcher.add(group, each) for each in proposals(count)]
 
 
 def answered_together(count: int, took_ms: int = 4, then_ms: int = 1_004) -> ProposalBatcher:
@@ -20,7 +32,7 @@ def answered_together(count: int, took_ms: int = 4, then_ms: int = 1_004) -> Pro
     add(batcher, count)
     batcher.collect()
     batcher.take(GROUP, then_ms - took_ms)
-    batcher.answered(GROUP, count, then_ms)
+    batcher.answered(GROUP, proposals(count), then_ms)
     batcher.hold([], then_ms)
     return batcher
 
@@ -40,7 +52,7 @@ def test_what_came_meanwhile_waits_with_them() -> None:
     batcher.take(GROUP, 1_000)
     add(batcher, 3)
     batcher.collect()
-    batcher.answered(GROUP, 2, 1_004)
+    batcher.answered(GROUP, proposals(2), 1_004)
     assert 2 == batcher.missing(GROUP, 1_004)
 
 
@@ -71,7 +83,7 @@ def stays_away(batcher: ProposalBatcher, at_ms: int) -> int:
     assert 0 == batcher.missing(GROUP, at_ms + WAIT_MAX_MS)
     passed = 0
     while True:
-        batcher.answered(GROUP, 4, at_ms + 1_000)
+        batcher.answered(GROUP, proposals(4), at_ms + 1_000)
         if batcher.missing(GROUP, at_ms + 1_000):
             return passed
         passed += 1
@@ -90,7 +102,7 @@ def test_returning_callers_are_expected_again() -> None:
     batcher.collect()
     assert 0 == batcher.missing(GROUP, 3_004 + WAIT_MAX_MS), "most of them are there"
     batcher.take(GROUP, 3_004)
-    batcher.answered(GROUP, 4, 4_004)
+    batcher.answered(GROUP, proposals(4), 4_004)
     assert 2 == stays_away(batcher, 4_004)
 
 
@@ -113,3 +125,21 @@ def test_proposals_added_at_the_end_of_a_turn_get_a_turn() -> None:
     assert [False] == add(batcher), "as the turn before had left it"
     batcher.hold([], 1_001)
     assert batcher.is_due
+
+
+@pytest.mark.parametrize(
+    ("is_alone", "size", "took_ms", "awaited"),
+    [
+        (True, LARGE_PROPOSAL_BYTES, FAST_SYNC_MS, 0),
+        (False, LARGE_PROPOSAL_BYTES, FAST_SYNC_MS, 3),
+        (True, LARGE_PROPOSAL_BYTES - 1, FAST_SYNC_MS, 3),
+        (True, LARGE_PROPOSAL_BYTES, FAST_SYNC_MS + 1, 3),
+    ],
+)
+def test_a_single_member_with_a_fast_disk_does_not_wait_for_large_proposals(
+    is_alone: bool, size: int, took_ms: int, awaited: int
+) -> None:
+    batcher = ProposalBatcher()
+    batcher.take(GROUP, 1_000 - took_ms)
+    batcher.answered(GROUP, proposals(3, size), 1_000, is_alone=is_alone)
+    assert awaited == batcher.missing(GROUP, 1_000)

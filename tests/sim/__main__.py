@@ -1,7 +1,7 @@
 """`python -m tests.sim`: simulated clusters and single Raft groups under faults, each made of one seed.
 
 --short             100 cluster seeds and 1,000 group seeds, the kept ones among them: what `make sim` runs
---long [MINUTES]    as many seeds as fit into the time, 15 minutes by default
+--long [MINUTES]    as many seeds as fit into the time, 10 minutes by default
 --bugs              looks for each planted mistake within its budget of seeds
 --seed N            one cluster seed with a readable transcript; gN for a group seed
 --cluster-seeds N --group-seeds N --first N --jobs N: so many, from that one on, in so many processes
@@ -18,7 +18,7 @@ from tests.sim.cluster.play import play
 from tests.sim.group.run import GroupRun
 from tests.sim.hunt import all_hunts
 
-LONG_MINUTES = 15
+LONG_MINUTES = 10
 
 
 def show_seed(seed: str) -> int:

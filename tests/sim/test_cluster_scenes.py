@@ -5,13 +5,18 @@ from random import Random
 
 import pytest
 
+from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers import repair
+from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.types.identity import META_GROUP, GroupId
+from tests.sim.cluster.clients import Client
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.oracle import Fate
 from tests.sim.cluster.point_query import PointQuery
 from tests.sim.cluster.scene import Scene
 from tests.sim.cluster.scheduler import MS
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_calm_cluster_takes_everything() -> None:
@@ -316,6 +321,25 @@ def test_a_follower_whose_disk_is_full_stays_behind_and_catches_up_by_itself() -
     scene.run_ms(2_000)
     scene.check_everything()
     assert starts + 1 == full.starts, "only the cold restart of the check"
+
+
+def test_a_mid_read_counts_entries_whose_commit_the_follower_has_not_heard_of() -> None:
+    scene = Scene(heartbeat_interval_ms=200, storage_groups=1).boot()
+    scene.write_everywhere()
+    scene.settle()
+
+    async def write_and_read(client: Client) -> None:
+        for _ in range(30):
+            await client.insert_row()
+        members = [member for _, member in scene.members() if isinstance(member, DataGroupMember)]
+        follower = max(members, key=lambda each: each.raft.last_id.index - each.applied.index)
+        received, context = follower.raft.last_id.index, follower.context
+        assert received - follower.applied.index > 2
+        follower.context = replace(context, settings=replace(context.settings, mid_lag_max_entries=2))
+        await follower.catch_up(Deadline.after(context.clock, 1_000), "mid")
+        assert received <= follower.applied.index
+
+    scene.do(write_and_read)
 
 
 def test_a_leader_whose_disk_is_nearly_full_lets_another_one_lead() -> None:

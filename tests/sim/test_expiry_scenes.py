@@ -3,6 +3,8 @@
 from collections.abc import Coroutine
 from typing import Any
 
+import pytest
+
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.expiry import ExpiryController
 from iotdb_cluster.partition.slots import slot_of
@@ -11,6 +13,8 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.scene import Scene
+
+pytestmark = pytest.mark.slow
 
 YEAR_MS = 365 * 86_400_000
 CHECK_MS = 60_000

@@ -19,6 +19,8 @@ from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.point_query import PointQuery
 from tests.sim.cluster.scheduler import MS
 
+pytestmark = pytest.mark.slow
+
 
 def find_everything(scene: MovingScene, node: SimNode) -> list[str] | None:
     """The series that a statement over all of them finds at a node; None when it is refused."""

@@ -15,6 +15,8 @@ from tests.sim.cluster.clients import Client
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import SimNode
 
+pytestmark = pytest.mark.slow
+
 FEW: dict[str, Any] = {"storage_groups": 6, "times": 2, "clients": 2}
 PAUSE_MS = 200
 

@@ -11,6 +11,8 @@ from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.timeseries.jobs import Job
 from tests.sim.cluster.scene import Scene
 
+pytestmark = pytest.mark.slow
+
 KEPT = 6
 
 

@@ -143,6 +143,7 @@ def steps_of(story: Callable[[World], None]) -> int:
     return world.disk.steps - before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("power_loss", [True, False])
 def test_a_crash_at_every_durable_step_loses_nothing_durable(power_loss: bool) -> None:
     def story(world: World) -> None:

@@ -7,6 +7,7 @@ from collections import Counter
 from random import Random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -40,6 +41,8 @@ from tests.timeseries.timeseries_model import (
     read_all,
     tablet,
 )
+
+pytestmark = pytest.mark.slow
 
 SETTINGS = StoreSettings(
     rows_per_row_group=4, compact_at_tiers=2, compact_at_deletions=2, compacted_max_cells=40, column_cache_bytes=2000

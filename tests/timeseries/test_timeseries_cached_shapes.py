@@ -6,12 +6,15 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.errors import RowsNotWritten
+from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.disk import RealDisk
+from iotdb_cluster.timeseries.blocks import block_of
 from iotdb_cluster.timeseries.schema_tree import Template
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import (
+    BlockPlan,
     ChangePropertiesPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
@@ -22,7 +25,7 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
-from tests.timeseries.timeseries_model import block
+from tests.timeseries.timeseries_model import block, device_rows
 
 ROW = InsertPlan(1, "root.g.d", ("once",), ("1.5",))
 TABLET = TabletPlan("root.g.d", ("once",), (DataType.DOUBLE,), 1, bytes(8), (bytes(8),))
@@ -138,3 +141,14 @@ def test_blocks_share_the_names_of_their_devices(apply):
     apply(*plans)
     first, second = apply.store._content.groups["root.g"].active.blocks
     assert first.rows.devices is second.rows.devices
+
+
+def test_a_thousand_devices_that_write_in_turn_stay_known(bench):
+    plans = []
+    for number in range(1_000):
+        device = f"root.sg.d{number}"
+        bench.device(device, s=DataType.DOUBLE)
+        block = block_of(device_rows([(device, 1, {("s", DataType.DOUBLE): 1.5})]))
+        plans.append(decode_plan(encode_plan(BlockPlan("root.sg", block))))
+    bench.write(*plans)
+    assert all(map(bench.store.has_cached_shape, plans))

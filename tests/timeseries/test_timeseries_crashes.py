@@ -4,6 +4,8 @@ import contextlib
 from random import Random
 from typing import Any
 
+import pytest
+
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
@@ -92,6 +94,7 @@ class Player:
             assert comparable(sorted(points.items())) == comparable(read_all(self.store, path))
 
 
+@pytest.mark.slow
 def test_a_power_cut_at_any_step_loses_nothing_and_leaves_nothing_over() -> None:
     step, has_crashed = 0, True
     while has_crashed:

@@ -14,7 +14,7 @@ from iotdb_cluster.errors import Corruption, FileDamaged, StorageFailure
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.timeseries.check import damage_in
 from iotdb_cluster.timeseries.manifest import Manifest
-from iotdb_cluster.timeseries.parquet_schema import column_names
+from iotdb_cluster.timeseries.parquet_schema import _SHARED_MAX, _shared_names, column_names
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
@@ -129,6 +129,13 @@ def test_the_indexes_of_files_share_names_and_columns(bench: Any) -> None:
     assert ("root.sg.d2", "root.sg.d3") == third.devices
     assert first.devices[1] is third.devices[0]
     assert first.columns is third.columns
+
+
+def test_names_in_use_stay_shared_however_many_others_come() -> None:
+    in_use = _shared_names(["root.sg.d1", "root.sg.d2"])
+    for other in range(2 * _SHARED_MAX):
+        _shared_names([f"root.other.d{other}"])
+        assert in_use is _shared_names(["root.sg.d1", "root.sg.d2"])
 
 
 def test_a_device_may_be_named_like_a_key_of_the_footer(bench: Any) -> None:

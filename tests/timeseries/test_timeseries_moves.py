@@ -445,6 +445,7 @@ def live(side: Side, random: Random, groups: tuple[str, ...], steps: int) -> Non
             side.compact()
 
 
+@pytest.mark.slow
 def test_a_power_cut_at_any_step_of_a_move_leaves_what_the_log_says(source: Side) -> None:
     first = offered(source, "root.a", "root.b")
     source.write(InsertPlan(100, "root.a.d", ("s",), ("1",)), DeletePlan(8, "root.b", 5))

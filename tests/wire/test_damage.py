@@ -60,6 +60,7 @@ def test_every_prefix_of_a_payload_is_refused(vector: Vector) -> None:
     assert all(is_refused(vector.decode, vector.data[:length]) for length in range(len(vector.data)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("vector", SHORT, ids=lambda vector: vector.name)
 def test_every_changed_byte_of_a_payload_is_refused_or_means_something(vector: Vector) -> None:
     for data in changed(vector.data, list(range(len(vector.data))), random.Random(vector.name)):
@@ -102,6 +103,7 @@ def test_every_prefix_of_a_message_is_refused(message: Any) -> None:
     assert all(is_refused(read, data[:length]) for length in range(len(data)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("message", MESSAGES, ids=[message["name"] for message in MESSAGES])
 def test_every_changed_byte_of_a_message_is_refused_or_means_something(message: Any) -> None:
     data, read = frame(message), read_message(message["value"])

@@ -66,6 +66,7 @@ def test_a_batch_is_read_back_as_columns(batch: Any) -> None:
         assert batch[2] == values
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CALLS)
 @pytest.mark.parametrize("protocol", Protocol)
 def test_a_call_and_its_reply_are_read_back_as_they_were(name: str, protocol: Protocol) -> None:

@@ -11,8 +11,9 @@ import numpy as np
 
 from iotdb_cluster.query.current.groups import Groups, satisfied
 from iotdb_cluster.query.current.kinds import NUMBERS, ExpressionRefused, Kind, stored_as
-from iotdb_cluster.query.partial_aggregates import farthest, reduce_runs, result_type
+from iotdb_cluster.query.partial_aggregates import farthest, result_type
 from iotdb_cluster.query.rows import empty_column
+from iotdb_cluster.query.runs import Runs
 from iotdb_cluster.sql.expressions import Call, Constant, text_of
 from iotdb_cluster.sql.statements import Function
 from iotdb_cluster.timeseries.frames import Column, Points
@@ -103,13 +104,14 @@ def _standard(name: str, points: Points, begins: Any, ends: Any, counts: Any) ->
         case "time_duration":
             return times[ends - 1] - times[begins]
         case "sum":
-            return reduce_runs("sum", values, begins, ends)
+            return Runs(begins, ends).reduced("sum", values)
         case "avg":
-            return reduce_runs("sum", values, begins, ends) / np.maximum(counts, 1)
+            return Runs(begins, ends).reduced("sum", values) / np.maximum(counts, 1)
         case "extreme":
-            return farthest(reduce_runs("least", values, begins, ends), reduce_runs("greatest", values, begins, ends))
+            runs = Runs(begins, ends)
+            return farthest(runs.reduced("least", values), runs.reduced("greatest", values))
     partials = {"min_value": "least", "max_value": "greatest", "first_value": "first", "last_value": "last"}
-    return reduce_runs(partials[name], values, begins, ends)
+    return Runs(begins, ends).reduced(partials[name], values)
 
 
 def _by_loop(name: str, points: Points, begins: Any, ends: Any, data_type: DataType) -> Column:

@@ -57,7 +57,7 @@ from iotdb_cluster.sql.statements import Function, GapFill
 from iotdb_cluster.timeseries.filters import time_bounds
 from iotdb_cluster.types.schema import DataType
 
-_TIMES = frozenset({Function.MIN_TIME, Function.MAX_TIME})
+_TIMES = (Function.MIN_TIME, Function.MAX_TIME)
 _SCOPES_TOGETHER = 1_000
 """So many devices are measured at once. Calls to other nodes take a limited number of series."""
 
@@ -209,15 +209,15 @@ class QueryPlanner:
         """
         bounds = [time_bounds(filter_of(self._push_down(scope)[0], 0)) for scope in scopes]
         times = time_range(min(first for first, _ in bounds), max(last for _, last in bounds))
-        selection = Selection(tuple([series for scope in scopes for series in scope.series]), (), (), times)
-        wanted = dict.fromkeys(range(len(selection.series)), _TIMES)
-        aggregators = self._aggregates.of(selection, None, wanted)
+        series = tuple([each for scope in scopes for each in scope.series])
+        targets = tuple([Target(position, function) for position in range(len(series)) for function in _TIMES])
+        aggregators = self._aggregates.of(Selection(series, targets, (), times), None)
         try:
             aggregates = await aggregate_all(aggregators, Grid(1))
         finally:
             for aggregator in aggregators:
                 aggregator.close()
-        found = iter([aggregates[position].alone for position in wanted])
+        found = iter([aggregates[position].alone for position in range(len(series))])
         return {scope.labels: _span_of(list(islice(found, len(scope.series)))) for scope in scopes}
 
     def _filtered(self, scope: Scope, row_limit: int | None = None) -> tuple[RowStream, list[Expression]]:
@@ -268,13 +268,10 @@ class QueryPlanner:
         self, scope: Scope, calls: Sequence[AggregateCall], condition: Bound | None, grouping: TimeGroups | None
     ) -> CombineAggregates:
         """The same rows as `GroupAggregate` gives, aggregated where the points are stored."""
-        wanted: dict[int, frozenset[Function]] = {}
-        for function, positions, _ in calls:
-            for position in positions:
-                wanted[position] = wanted.get(position, frozenset()) | {function}
-        selection = Selection(scope.series, (), (), condition)
+        targets = tuple([Target(position, function) for function, positions, _ in calls for position in positions])
+        selection = Selection(scope.series, targets, (), condition)
         windows = None if grouping is None else regular_windows(grouping)
-        return CombineAggregates(self._aggregates.of(selection, windows, wanted), calls, grouping)
+        return CombineAggregates(self._aggregates.of(selection, windows), calls, grouping)
 
 
 def _calls_of(scope: Scope) -> list[AggregateCall] | None:

@@ -24,7 +24,8 @@ from iotdb_cluster.query.fragment_calls import (
 )
 from iotdb_cluster.query.fragments.rows import RowFragments, open_series
 from iotdb_cluster.query.fragments.series_checks import SeriesChecks
-from iotdb_cluster.query.local_aggregator import WantedSeries, local_aggregator
+from iotdb_cluster.query.local_aggregator import local_aggregator
+from iotdb_cluster.query.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.partial_aggregates import Grid, SeriesAggregates, result_type
 from iotdb_cluster.query.query_context import Guard, QueryTooLarge, QueryTooLong
@@ -149,8 +150,9 @@ async def _aggregate(
         by_condition.setdefault(one.condition, []).append(wanted)
     aggregators: list[Aggregator] = []
     for condition, members in by_condition.items():
-        begin = partial(store.open_devices, {each.device for each in members}, len(members))
-        aggregators.append(local_aggregator(members, condition, grid.windows, begin, one_by_one, guard))
+        local = LocalSeries(members)
+        begin = partial(store.open_devices, local.devices, len(members))
+        aggregators.append(local_aggregator(local, condition, grid.windows, begin, one_by_one, guard))
     aggregator = SequentialAggregator(aggregators)
     try:
         return await aggregator.aggregate(grid)

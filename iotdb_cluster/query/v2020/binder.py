@@ -61,12 +61,6 @@ class BoundSelect:
         """The types of the distinct columns."""
         return tuple([column.data_type for column in self.distinct])
 
-    @property
-    def series(self) -> list[KnownSeries]:
-        """All series that the query reads, without repeats."""
-        found = {series.path: series for selection in self.selections for series in selection.series}
-        return list(found.values())
-
 
 def selected_patterns(select: Select) -> list[str]:
     """The patterns of the selected series."""

@@ -1,13 +1,12 @@
 """Plans a SELECT of 2020: from the statement to a stream of rows."""
 
+from iotdb_cluster.query.aggregate_plan import aggregate_plan
 from iotdb_cluster.query.aggregate_scan import AggregateScan
-from iotdb_cluster.query.aggregators import AggregateColumn, AggregateRows, wanted_functions
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.catalog import CatalogReader
 from iotdb_cluster.query.fill import FillGaps
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.operators import Concat, Limit, Pages, Project, RowStream
-from iotdb_cluster.query.partial_aggregates import result_type
 from iotdb_cluster.query.query_context import QueryContext
 from iotdb_cluster.query.row_scan import RowScan
 from iotdb_cluster.query.select_last import COLUMNS, last_point_rows
@@ -84,7 +83,7 @@ class SelectPlanner:
             rows = self._windows(select.windows, selection)
             return rows if select.gap_fill is None else FillGaps(rows, select.gap_fill, self._context)
         if select.has_functions:
-            return self._aggregate_rows(selection, None)
+            return self._aggregates.rows(selection, None)
         return self._plain(select, selection)
 
     def _plain(self, select: Select, selection: Selection) -> RowStream:
@@ -101,25 +100,9 @@ class SelectPlanner:
 
     def _windows(self, windows: Windows, selection: Selection) -> RowStream:
         """A row for each window. Windows of days or months can differ in length: each run of equal ones is a stream."""
-        types = tuple(
-            [
-                result_type(target.function, selection.series[target.position].data_type)
-                for target in selection.targets
-                if target.function is not None
-            ]
-        )
+        types = aggregate_plan(selection).data_types
         runs = regular_runs(windows, self._context.zone, selection.windows, self._context.precision)
-        return Concat(types, (self._aggregate_rows(selection, run) for run in runs))
-
-    def _aggregate_rows(self, selection: Selection, windows: Windows | None) -> RowStream:
-        """A row for each window of equal length, or one row for all points."""
-        columns = [
-            AggregateColumn(target.position, target.function, selection.series[target.position].data_type)
-            for target in selection.targets
-            if target.function is not None
-        ]
-        aggregators = self._aggregates.of(selection, windows, wanted_functions(columns))
-        return AggregateRows(aggregators, columns, windows)
+        return Concat(types, (self._aggregates.rows(selection, run) for run in runs))
 
 
 def _row_limit(select: Select) -> int | None:

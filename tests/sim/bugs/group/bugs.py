@@ -14,6 +14,7 @@ from iotdb_cluster.raft.log import RaftLog
 from iotdb_cluster.raft.messages import Answer, AppendAnswer, AppendRequest, Verdict, VoteRequest
 from iotdb_cluster.raft.progress import InflightCall, Progress
 from iotdb_cluster.raft.replication import Leadership
+from iotdb_cluster.raft.sending import Sender
 from iotdb_cluster.raft.state import GroupState
 from iotdb_cluster.raft.view import RaftView
 from iotdb_cluster.types.entries import Entry
@@ -201,8 +202,8 @@ def late_acknowledgement_counts(self: Progress, message: AppendRequest) -> Infli
 _take_append = Progress.take_append
 
 
-@bug(Leadership, "_sendable", budget=60)
-def learners_are_sent_everything(self: Leadership, peer: NodeId) -> LogIndex:
+@bug(Sender, "sendable", budget=60)
+def learners_are_sent_everything(self: Sender, peer: NodeId) -> LogIndex:
     return self._state.log.last_index
 
 

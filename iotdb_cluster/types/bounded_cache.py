@@ -1,0 +1,38 @@
+"""A cache for what clients repeat, such as the devices and measurements of their requests."""
+
+from typing import Generic, TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class BoundedCache(Generic[K, V]):
+    """Forgets everything when it is full. So `get` costs no more than that of a dictionary, and needs no lock.
+
+    The caller chooses the unit of `limit` and of sizes. Threads that put values at the same time may exceed the limit
+    by these values.
+    """
+
+    __slots__ = ("_limit", "_size", "_sizes", "_values", "get")
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._size = 0
+        self._values: dict[K, V] = {}
+        self._sizes: dict[K, int] = {}
+        self.get = self._values.get
+
+    def put(self, key: K, value: V, size: int = 1) -> V:
+        """Keep a value and return it. A value that alone exceeds the limit stays until the next one comes."""
+        self._size -= self._sizes.pop(key, 0)
+        if self._size + size > self._limit:
+            self.clear()
+        self._size += size
+        self._sizes[key] = size
+        self._values[key] = value
+        return value
+
+    def clear(self) -> None:
+        self._size = 0
+        self._sizes.clear()
+        self._values.clear()

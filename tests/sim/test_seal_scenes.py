@@ -1,0 +1,53 @@
+"""When the replicas of a group write their points to files."""
+
+from collections import defaultdict
+
+import pytest
+
+from iotdb_cluster.timeseries.jobs import SealJob
+from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.types.identity import EntryId
+from tests.sim.cluster.scene import Scene
+
+LIMIT_BYTES = 4_000
+
+
+@pytest.fixture
+def seals(monkeypatch: pytest.MonkeyPatch) -> dict[GroupStore, list[int]]:
+    """For each store, how many thirds of its memory were full at each seal."""
+    found: dict[GroupStore, list[int]] = defaultdict(list)
+    begin_seal = GroupStore.begin_seal
+
+    def watched(store: GroupStore, covered: EntryId, context: bytes) -> SealJob:
+        if store.memory_bytes:
+            found[store].append(3 * store.memory_bytes // store.memtable_limit_bytes)
+        return begin_seal(store, covered, context)
+
+    monkeypatch.setattr(GroupStore, "begin_seal", watched)
+    return found
+
+
+def first_two(scene: Scene, seals: dict[GroupStore, list[int]]) -> list[list[int]]:
+    """Write until each replica has sealed twice."""
+    seals.clear()
+    for _ in range(500):
+        scene.write()
+        if len(seals) == len(scene.nodes) and min(map(len, seals.values())) >= 2:
+            break
+    return sorted(thirds[:2] for thirds in seals.values())
+
+
+def test_replicas_seal_at_different_times_also_after_a_flush(seals: dict[GroupStore, list[int]]) -> None:
+    scene = Scene(storage_groups=1, memtable_limit_bytes=LIMIT_BYTES).boot()
+    assert [[1, 3], [2, 3], [3, 3]] == first_two(scene, seals)
+    for node in scene.nodes:
+        for member in node.node.groups:
+            node.node.context.runtime.call_soon(member.sealing.request)
+    scene.run_ms(2_000)
+    assert [[1, 3], [2, 3], [3, 3]] == first_two(scene, seals)
+    scene.check_everything()
+
+
+def test_a_single_node_uses_all_its_memory(seals: dict[GroupStore, list[int]]) -> None:
+    scene = Scene(1, storage_groups=1, memtable_limit_bytes=LIMIT_BYTES).boot()
+    assert [[3, 3]] == first_two(scene, seals)
