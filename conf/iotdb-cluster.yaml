@@ -103,7 +103,7 @@ username: "root"
 # founded; later, ALTER USER changes it on all nodes.
 password: "root"
 
-# ---- The HTTP gateway, a separate process next to the node (docs/gateway.md).
+# ---- The HTTP gateway, a separate process next to the node (docs/ingest.md).
 
 # Port of the gateway that the node starts for collectors, Grafana, Prometheus and browsers. 0: none.
 http_port: 18080

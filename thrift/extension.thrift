@@ -46,7 +46,7 @@ struct HelloRequest {
   2: optional Introduction introduction
 }
 
-// Who answers, with the proof that it knows the cluster's secret (docs/interface/CLUSTER.md, "Who may call").
+// Who answers, with the proof that it knows the cluster's secret (docs/internals/wire/cluster.md, "Who may call").
 struct HelloAnswer {
   1: required binary nonce
   2: required binary proof
@@ -257,7 +257,7 @@ struct QueryAnswer {
 // Rows of many devices by column, with typed values. Rows of one device keep their order within a block only.
 struct InsertBlocksRequest {
   1: required i64 sessionId
-  2: required list<binary> blocks  // BLOCK plans (PAYLOADS.md) of the storage group `root`: their devices may be of any
+  2: required list<binary> blocks  // BLOCK plans (payloads.md) of the storage group `root`: their devices may be of any
 }
 
 struct InsertBlocksAnswer {

@@ -1,4 +1,4 @@
-"""Adds this node to an existing cluster (docs/life-cycle.md, "Node")."""
+"""Adds this node to an existing cluster (docs/internals/life-cycle.md, "Node")."""
 
 import structlog
 

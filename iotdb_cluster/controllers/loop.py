@@ -1,4 +1,4 @@
-"""The control loop of a node: it calls the other controllers in order (docs/life-cycle.md)."""
+"""The control loop of a node: it calls the other controllers in order (docs/internals/life-cycle.md)."""
 
 import structlog
 

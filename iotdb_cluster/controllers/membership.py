@@ -1,4 +1,4 @@
-"""The next membership of a group, as pure functions (docs/life-cycle.md).
+"""The next membership of a group, as pure functions (docs/internals/life-cycle.md).
 
 The leader of a group asks them when its membership is committed and not joint. It proposes the result, which the Raft
 core refuses if another change came first.

@@ -1,4 +1,4 @@
-"""Makes and drops the replicas of this node, as the applied meta log says (docs/life-cycle.md, "Group").
+"""Makes and drops the replicas of this node, as the applied meta log says (docs/internals/life-cycle.md, "Group").
 
 Calls from other nodes never make a replica, because the caller may have an older or a newer meta log.
 """

@@ -41,7 +41,7 @@ SECTIONS = {
     "cluster": "The cluster. Use the same values on all of its nodes.",
     "network": "Connections and messages, on all three ports.",
     "clients": "Sessions, queries and writes of clients.",
-    "http": "The HTTP gateway, a separate process next to the node (docs/gateway.md).",
+    "http": "The HTTP gateway, a separate process next to the node (docs/ingest.md).",
     "security": "Access to the ports between nodes.",
     "raft": "Timeouts and limits of the Raft groups. Use the same values on all nodes.",
     "storage": "Folders, files and memory.",

@@ -231,7 +231,7 @@ def run_node(
     gateway: GatewaySupervisor | None = None,
     show_end: Callable[[str], None] = lambda reason: None,
 ) -> int:
-    """Run a node until it ends; returns its exit status (docs/operations.md). Raises `StartRefused` or a `Fault`.
+    """Run a node until it ends; returns its exit status (docs/operate.md). Raises `StartRefused` or a `Fault`.
 
     With `joins`, a node without a cluster joins the one of its seed nodes. `show_end` gets the reason if the node ends
     without a signal.

@@ -1,4 +1,4 @@
-"""Nodes, ring and groups of the cluster according to the meta log (docs/life-cycle.md).
+"""Nodes, ring and groups of the cluster according to the meta log (docs/internals/life-cycle.md).
 
 The ring says which members a group should have. Reports say which members it has. If they differ, the group's leader
 changes its members.

@@ -1,1 +1,1 @@
-"""Our own bytes inside Thrift fields, logs and snapshots (docs/interface/PAYLOADS.md)."""
+"""Our own bytes inside Thrift fields, logs and snapshots (docs/internals/wire/payloads.md)."""

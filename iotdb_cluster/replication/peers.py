@@ -8,7 +8,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node
 from iotdb_cluster.types.introduction import Introduction
 
-# Answers to `addNode` and `removeNode` (docs/interface/CLUSTER.md).
+# Answers to `addNode` and `removeNode` (docs/internals/wire/cluster.md).
 AGREE = -1
 REJECT = -3
 PARTITION_TABLE_UNAVAILABLE = -4

@@ -1,4 +1,4 @@
-"""`addNode`, `removeNode` and `setReplicas` (docs/life-cycle.md, "Node").
+"""`addNode`, `removeNode` and `setReplicas` (docs/internals/life-cycle.md, "Node").
 
 The called node proposes the change to the meta log, and watches its own copy of that log for the answer. Once the
 change is in the log, it does not depend on this node.

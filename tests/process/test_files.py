@@ -30,7 +30,7 @@ def test_the_queries_of_the_operations_page_work_on_a_nodes_files(cluster_of):
                 "root.weather.station", ["temperature"], [DataType.DOUBLE], TIMES[part], [VALUES[part]]
             )
     wait_for(lambda: list(node.folder.glob("data/*/root.weather/*.parquet")), "a sealed file")
-    page = (PROJECT / "docs" / "operations.md").read_text()
+    page = (PROJECT / "docs" / "operate.md").read_text()
     (query,) = re.findall(r'duckdb\.sql\("(.*?)"\)', page)
     ((device, mean),) = duckdb.sql(query.replace("node1", str(node.folder))).fetchall()
     assert ("root.weather.station", True) == (device, -1 < mean < 1)

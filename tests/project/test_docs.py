@@ -15,7 +15,7 @@ from iotdb_cluster.settings import Settings
 
 PROJECT = Path(__file__).resolve().parents[2]
 OWN_PAGES = [PROJECT / "README.md", *sorted((PROJECT / "docs").glob("*.md"))]
-PAGES = [*OWN_PAGES, *sorted((PROJECT / "docs" / "interface").glob("*.md"))]
+PAGES = [*OWN_PAGES, *sorted((PROJECT / "docs" / "internals").rglob("*.md"))]
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
@@ -28,13 +28,15 @@ def test_links_lead_somewhere(page):
 @pytest.mark.parametrize("page", OWN_PAGES, ids=lambda page: page.name)
 def test_make_targets_exist(page):
     targets = set(re.findall(r"(?m)^([a-z-]+):", (PROJECT / "Makefile").read_text()))
-    # docs/design.md and its like name what is to come, too.
-    if page.name in ("README.md", "operations.md", "architecture.md", "compatibility.md"):
+    # docs/internals/design.md and its like name what is to come, too.
+    if page.name in ("README.md", "operate.md", "architecture.md", "compatibility.md"):
         for name in re.findall(r"(?m)(?:`|^)make ([a-z][a-z-]*)", page.read_text()):
             assert name in targets, name
 
 
-@pytest.mark.parametrize("name", ["README.md", "docs/operations.md", "docs/architecture.md", "docs/compatibility.md"])
+@pytest.mark.parametrize(
+    "name", ["README.md", "docs/operate.md", "docs/internals/architecture.md", "docs/compatibility.md"]
+)
 def test_commands_and_settings_exist(name):
     text = (PROJECT / name).read_text()
     commands = set(typer.main.get_command(app).commands)
@@ -46,7 +48,7 @@ def test_commands_and_settings_exist(name):
 
 
 def test_scripts_that_are_named_exist():
-    for page in OWN_PAGES[:1] + [PROJECT / "docs" / "operations.md"]:
+    for page in OWN_PAGES[:1] + [PROJECT / "docs" / "operate.md"]:
         for script in re.findall(r"sbin/[a-z-]+\.sh", page.read_text()):
             assert (PROJECT / script).is_file(), script
 

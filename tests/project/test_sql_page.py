@@ -62,6 +62,6 @@ def text_of(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/clients.md", "docs/operations.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/clients.md", "docs/operate.md"])
 def test_other_pages_lead_to_it(page: str) -> None:
     assert re.search(r"sql\.md[)#]", (Path(__file__).resolve().parents[2] / page).read_text())

@@ -1,4 +1,4 @@
-"""Executions of one group that break a careless design, from the second table of section 4 in docs/reliability.md.
+"""Executions of one group that break a careless design ("Regression scenarios" in docs/internals/testing.md).
 
 Most were found by exhaustive search of small models (`tests/models/membership.py`), with the rules that cure them.
 """

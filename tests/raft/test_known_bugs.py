@@ -1,4 +1,4 @@
-"""Known bugs of other implementations that concern one group, named as in docs/reliability.md."""
+"""Known bugs of other implementations that concern one group, named as in docs/internals/testing.md."""
 
 import pytest
 

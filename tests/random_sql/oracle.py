@@ -1,4 +1,4 @@
-"""The right answer to a SELECT, as slowly and plainly as the interface page says it (docs/interface/CLIENT.md)."""
+"""The right answer to a SELECT, as slowly and plainly as docs/internals/wire/client-2020.md says it."""
 
 import math
 import struct

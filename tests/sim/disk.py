@@ -2,7 +2,7 @@
 
 What was written and not synced is visible to the running process and lost, wholly or in part, in a power cut. The same
 holds for a rename or a removal before its folder is synced. `step` names are the durable steps of fault scenario 14 in
-docs/reliability.md: `write`, `sync`, `rename`, `remove`, `truncate`, `sync_folder`, each `before_` and `after_`.
+docs/internals/testing.md: `write`, `sync`, `rename`, `remove`, `truncate`, `sync_folder`, each `before_` and `after_`.
 """
 
 import copy

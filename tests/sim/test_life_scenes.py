@@ -1,4 +1,4 @@
-"""Nodes that come and go while slots move: scenarios 35 to 46 of docs/reliability.md, by their numbers."""
+"""Nodes that come and go while slots move: scenarios 35 to 46 of docs/internals/testing.md, by their numbers."""
 
 from dataclasses import replace
 from random import Random
