@@ -13,15 +13,15 @@ import typer
 from rich.console import Console
 from rich.progress import Progress, TextColumn, TimeElapsedColumn
 
-from iotdb_cluster.cli.files.columns import ImportOptions, parse_types
-from iotdb_cluster.cli.files.exporter import PARTS_SUFFIX, export_query, select_of
-from iotdb_cluster.cli.files.importer import STATE_SUFFIX, import_file
-from iotdb_cluster.cli.files.progress import ImportProgress
-from iotdb_cluster.cli.files.time_text import parse_time
+from iotdb_cluster.cli.import_report import ImportProgress, describe
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.cli.text import cell_texts
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.files.columns import ImportOptions, parse_types
+from iotdb_cluster.files.exporter import PARTS_SUFFIX, export_query, select_of
+from iotdb_cluster.files.importer import STATE_SUFFIX, import_file
+from iotdb_cluster.files.time_text import parse_time
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import counted
 from iotdb_cluster.types.time_zones import zone_of
@@ -93,6 +93,7 @@ def import_(
             zone_of(zone),
             on_progress=progress.show,
             say=progress.say,
+            describe=describe,
             resume=resume,
             bad_rows=bad_rows,
         )

@@ -12,7 +12,6 @@ from prompt_toolkit.document import Document
 from rich.console import Console
 from typer.testing import CliRunner, Result
 
-from iotdb_cluster.cli.files import csv_text, importer
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.cli.shell.completion import SqlCompleter
 from iotdb_cluster.cli.shell.script import is_complete, split
@@ -21,6 +20,7 @@ from iotdb_cluster.cli.shell.table import lines_of_label, show_table
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, NoLeader, OutcomeUnknown
+from iotdb_cluster.files import csv_text, importer
 from tests.nodes.rig import RunningNode, one_node
 
 CSV = "Time,root.s.d.t,root.s.d.n,root.s.d.ok,root.s.d.note\n" + "".join(

@@ -12,8 +12,8 @@ import pyarrow as pa
 import pytest
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from iotdb_cluster.cli.files.time_text import TimeReader
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.files.time_text import TimeReader
 from tests.gateway.rig import Http, gateway
 from tests.nodes.rig import new_nodes, one_node, running
 

@@ -9,12 +9,12 @@ from typing import BinaryIO
 
 from rich.console import Console
 
-from iotdb_cluster.cli.files.formats import PARQUET, WRITERS
 from iotdb_cluster.cli.shell.script import COMMAND, split
 from iotdb_cluster.cli.shell.table import TABLE_ROWS, show_table
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.files.formats import PARQUET, WRITERS
 
 HELP = """\
 A statement ends with ; or where it is complete; an empty line sends what is there.

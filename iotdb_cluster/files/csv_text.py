@@ -10,8 +10,8 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.csv
 
-from iotdb_cluster.cli.files.input_file import BadRow, UnreadableRow
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.files.input_file import BadRow, UnreadableRow
 from iotdb_cluster.types.report import counted
 
 PIECE_BYTES = 2 * 1024 * 1024

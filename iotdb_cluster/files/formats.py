@@ -10,9 +10,9 @@ import pyarrow as pa
 import pyarrow.csv
 import pyarrow.parquet
 
-from iotdb_cluster.cli.files.binary_columns import as_digits
 from iotdb_cluster.client.pages import plain_floats
 from iotdb_cluster.client.time_texts import time_texts
+from iotdb_cluster.files.binary_columns import as_digits
 from iotdb_cluster.types.schema import LogicalType
 
 CSV, JSON, PARQUET = "csv", "json", "parquet"

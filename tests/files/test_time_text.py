@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.cli.files.time_text import TimeReader, day_comes_first, parse_time, unit_of
+from iotdb_cluster.files.time_text import TimeReader, day_comes_first, parse_time, unit_of
 from iotdb_cluster.types.precision import Precision
 
 BERLIN = ZoneInfo("Europe/Berlin")

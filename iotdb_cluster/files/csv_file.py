@@ -11,11 +11,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from iotdb_cluster.cli.files.binary_columns import from_digits
-from iotdb_cluster.cli.files.columns import TIME, Columns, ImportOptions
-from iotdb_cluster.cli.files.csv_text import Cells, CsvText, Dialect
-from iotdb_cluster.cli.files.input_file import BadRow, Part, Place, Survey, UnreadableRow
-from iotdb_cluster.cli.files.time_text import (
+from iotdb_cluster.errors import PathIllegal
+from iotdb_cluster.files.binary_columns import from_digits
+from iotdb_cluster.files.columns import TIME, Columns, ImportOptions
+from iotdb_cluster.files.csv_text import Cells, CsvText, Dialect
+from iotdb_cluster.files.input_file import BadRow, Part, Place, Survey, UnreadableRow
+from iotdb_cluster.files.time_text import (
     DAY_OR_MONTH,
     TimeReader,
     day_comes_first,
@@ -23,9 +24,8 @@ from iotdb_cluster.cli.files.time_text import (
     not_a_time,
     unit_of,
 )
-from iotdb_cluster.cli.files.tool_form import unquoted
-from iotdb_cluster.cli.files.value_text import NumberStyle, TypeDetector, values_of
-from iotdb_cluster.errors import PathIllegal
+from iotdb_cluster.files.tool_form import unquoted
+from iotdb_cluster.files.value_text import NumberStyle, TypeDetector, values_of
 from iotdb_cluster.types.paths import check_device
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

@@ -7,11 +7,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from iotdb_cluster.cli.files import csv_text
-from iotdb_cluster.cli.files.columns import TIME, ImportOptions, parse_types
-from iotdb_cluster.cli.files.csv_file import CsvFile
-from iotdb_cluster.cli.files.input_file import Survey
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.files import csv_text
+from iotdb_cluster.files.columns import TIME, ImportOptions, parse_types
+from iotdb_cluster.files.csv_file import CsvFile
+from iotdb_cluster.files.input_file import Survey
 from iotdb_cluster.types.schema import DataType
 
 DAY_MS = 86_400_000

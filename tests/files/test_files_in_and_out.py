@@ -16,14 +16,14 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from iotdb_cluster.cli import main
-from iotdb_cluster.cli.files import csv_text, formats
-from iotdb_cluster.cli.files.columns import ImportOptions
-from iotdb_cluster.cli.files.exporter import PARTS_SUFFIX, State
-from iotdb_cluster.cli.files.importer import STATE_SUFFIX, import_file
-from iotdb_cluster.cli.files.tool_form import quoted, unquoted
 from iotdb_cluster.client import result as results
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, OutcomeUnknown, RequestError
+from iotdb_cluster.files import csv_text, formats
+from iotdb_cluster.files.columns import ImportOptions
+from iotdb_cluster.files.exporter import PARTS_SUFFIX, State
+from iotdb_cluster.files.importer import STATE_SUFFIX, import_file
+from iotdb_cluster.files.tool_form import quoted, unquoted
 from iotdb_cluster.types.precision import Precision
 from tests.nodes.rig import RunningNode, one_node
 

@@ -10,12 +10,12 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet
 
-from iotdb_cluster.cli.files.columns import TIME, Columns, ImportOptions
-from iotdb_cluster.cli.files.input_file import BadRow, Part, Place, Survey, UnreadableRow
-from iotdb_cluster.cli.files.time_text import UNITS, TimeReader, Times, not_a_time, unit_of
 from iotdb_cluster.client.result import ARROW_TYPES
 from iotdb_cluster.client.tables import TYPE_NAME, data_type_of, is_bytes, is_local, times_of
 from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.files.columns import TIME, Columns, ImportOptions
+from iotdb_cluster.files.input_file import BadRow, Part, Place, Survey, UnreadableRow
+from iotdb_cluster.files.time_text import UNITS, TimeReader, Times, not_a_time, unit_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 

@@ -3,7 +3,7 @@
 import csv
 import json
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass, field, replace
 from datetime import tzinfo
@@ -14,24 +14,21 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute
 
-from iotdb_cluster.cli.files.columns import TIME, Columns, ImportOptions, ValueColumn
-from iotdb_cluster.cli.files.csv_file import CsvFile
-from iotdb_cluster.cli.files.input_file import DEVICES_NAMED, InputFile, Survey, UnreadableRow
-from iotdb_cluster.cli.files.parquet_file import ParquetFile
-from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.errors import CommandRefused, RowsRefused, StatusCode, ValueRefused
+from iotdb_cluster.files.columns import TIME, Columns, ImportOptions, ValueColumn
+from iotdb_cluster.files.csv_file import CsvFile
+from iotdb_cluster.files.input_file import DEVICES_NAMED, InputFile, Survey, UnreadableRow
+from iotdb_cluster.files.parquet_file import ParquetFile
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.report import counted, plural
+from iotdb_cluster.types.report import counted
 from iotdb_cluster.types.schema import DataType
 
 STATE_SUFFIX = ".import-state"
 BAD_HEAD = ("line", "reason")
-EXCEL_DAYS = range(20_000, 80_000)
-"""How Excel counts the days from 1954 to 2119."""
 DEVICE = "\0device"
 """The name of the column of devices in a table for the cluster. No series can have this name."""
 
@@ -140,6 +137,7 @@ def import_file(
     *,
     on_progress: Callable[[Progress], None],
     say: Callable[[str], None],
+    describe: Callable[[InputFile, Survey], Iterable[str]] = lambda file, survey: (),
     resume: bool = False,
     bad_rows: Path | None = None,
 ) -> ImportResult:
@@ -330,45 +328,6 @@ def _removal_of(series: str) -> str:
         f"To change the type, export the series, remove it with its data by 'DELETE TIMESERIES {series}', and import "
         "the export again with --types"
     )
-
-
-def describe(file: InputFile, survey: Survey) -> Iterator[str]:
-    """Describe in lines how a file is read, and what looks wrong in it."""
-    if survey.first is None or survey.last is None:
-        yield "has no rows"
-        return
-    first, last = (time_text(at, file.zone, file.precision) for at in (survey.first, survey.last))
-    span = f"{survey.rows:,} {plural(survey.rows, 'row')} from {first} to {last}"
-    devices = (
-        f"{counted(len(survey.devices), 'device')} below {path_text(file.columns.path_above(survey.devices))}"
-        if survey.devices
-        else ""
-    )
-    yield ", ".join(filter(None, (span, devices, file.form)))
-    names = short_names([path_text(each.name) for each in file.columns.measured])
-    by_type: dict[str, list[str]] = {}
-    for each, name in zip(file.columns.measured, names.names, strict=True):
-        kind = "no values" if survey.types[each.heading] is None else file.types[each.heading].name
-        by_type.setdefault(kind, []).append(name)
-    for kind, found in by_type.items():
-        yield f"  {kind}: {', '.join(found)}"
-    if names.prefix:
-        yield f"  all below {names.prefix}"
-    for heading, (line, text) in survey.odd.items():
-        if file.types[heading] is DataType.TEXT:
-            yield (
-                f"  note: '{heading}' is TEXT because of '{text[:60]}' in line {line}. If that is not a value, "
-                f"say --null '{text[:60]}'; to set such rows aside, say --types '{heading}=DOUBLE' --bad-rows FILE"
-            )
-    if survey.first < 365 * file.precision.per_day and survey.last >= 0:
-        yield "  note: there are times in 1970. Numbers are milliseconds here; --time-format s, us or ns says otherwise"
-        if all(time * 1_000 // file.precision.per_second in EXCEL_DAYS for time in (survey.first, survey.last)):
-            yield "  note: Excel writes days as such numbers. Give that column a date format in Excel, and save again"
-    if survey.repeated * 100 > survey.rows:
-        yield (
-            f"  note: {survey.repeated:,} rows have the time of the row before them, and only the last value of a time "
-            "stays. If a column names the machine, say --device-column COLUMN --prefix root.plant"
-        )
 
 
 class BadRows:

@@ -12,9 +12,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from iotdb_cluster.cli.files.value_text import cast_or_none
 from iotdb_cluster.client.local_time import utc_times
 from iotdb_cluster.client.repeated_hours import RepeatedHours
+from iotdb_cluster.files.value_text import cast_or_none
 from iotdb_cluster.types.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
 

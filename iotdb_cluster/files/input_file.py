@@ -9,8 +9,8 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.cli.files.columns import Columns
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.files.columns import Columns
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 

@@ -11,12 +11,12 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet
 
-from iotdb_cluster.cli.files.binary_columns import joined, with_binary
-from iotdb_cluster.cli.files.formats import CSV, WRITERS, format_of, is_part
-from iotdb_cluster.cli.files.tool_form import write_tool_csv
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.files.binary_columns import joined, with_binary
+from iotdb_cluster.files.formats import CSV, WRITERS, format_of, is_part
+from iotdb_cluster.files.tool_form import write_tool_csv
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_text
 from iotdb_cluster.types.paths import split_series, stored_path
