@@ -20,7 +20,7 @@ from bench.failover import fail_over_times_s, header_of_group
 from bench.load import TABLET_COLUMNS, TABLET_ROWS
 from bench.measure import Rate, bare_log, rate_of
 from bench.reading import bare_bytes_per_s, points_per_s
-from iotdb_cluster.cli.local_cluster import LocalCluster, LocalNode
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.session import Session
 

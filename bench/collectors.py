@@ -23,7 +23,7 @@ from urllib.request import urlopen
 
 import psutil
 
-from iotdb_cluster.cli.local_cluster import LOOPBACK, LocalCluster, choose_ports
+from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster, choose_ports
 from iotdb_cluster.client.admin import ask_report
 
 ROWS = 1_000

@@ -3,7 +3,7 @@
 import threading
 import time
 
-from iotdb_cluster.cli.local_cluster import LocalCluster, LocalNode
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin import MetaClient, ask_report, header_of
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.partition.slots import slot_of

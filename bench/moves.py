@@ -20,7 +20,7 @@ import numpy as np
 
 from bench.command import add_output_options, measure_and_write
 from bench.steady import SteadyLoad
-from iotdb_cluster.cli.local_cluster import LocalCluster, LocalNode
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.types.report import Report

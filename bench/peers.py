@@ -27,7 +27,7 @@ from bench.load import BASE_MS, FLEET_COLUMNS, FLEET_ROWS
 from bench.measure import Rate, next_burst_ms, rate_of
 from bench.peer_servers import etcd, influxdb, install, questdb
 from bench.steady import SteadyLoad
-from iotdb_cluster.cli.local_cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.session import Session
 

@@ -19,7 +19,7 @@ import numpy as np
 
 from bench.about import about
 from bench.small_selects import PROCESSES, selects_per_s
-from iotdb_cluster.cli.local_cluster import LocalCluster, LocalNode
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.sql.parse import parse

@@ -10,7 +10,7 @@ import numpy as np
 
 from bench.bare_log import READ, read_frame
 from bench.measure import bare_log
-from iotdb_cluster.cli.local_cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.types.schema import DataType

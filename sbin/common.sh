@@ -78,5 +78,5 @@ start_node() {
   if pid="$(running_pid "$folder")"; then
     fail "the node in $folder runs already as process $pid"
   fi
-  exec "$PYTHON" -m iotdb_cluster.cli.background_node "$1" -c "$CONF_DIR"
+  exec "$PYTHON" -m iotdb_cluster.cli.local.background_node "$1" -c "$CONF_DIR"
 }

@@ -1,6 +1,7 @@
 """Options that several commands have."""
 
 import sys
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -8,6 +9,8 @@ import typer
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.types.time_zones import normalised
 
+ConfOption = Annotated[Path, typer.Option("-c", "--conf", metavar="CONF_DIR", help="Configuration folder.")]
+TimeoutOption = Annotated[float, typer.Option("--timeout", help="Seconds after which to give up.")]
 WHICH = "the running local cluster, or this machine"
 MetaOption = Annotated[
     str | None,
@@ -36,3 +39,7 @@ def zone_named(option: str | None) -> str:
 
 def complain(what: str) -> None:
     print(f"iotdb-cluster: {what}", file=sys.stderr)
+
+
+def say(what: str) -> None:
+    print(what, flush=True)

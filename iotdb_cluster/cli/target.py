@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from iotdb_cluster.cli.running_clusters import running_nodes
+from iotdb_cluster.cli.local.running_clusters import running_nodes
 from iotdb_cluster.client.cluster_secrets import remember_secret
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.session import Session

@@ -5,7 +5,7 @@ from rich import box
 from rich.console import Console
 from rich.table import Table
 
-from iotdb_cluster.cli.local_cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.shell.chart import Curve, draw_in_terminal
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.time_texts import time_text

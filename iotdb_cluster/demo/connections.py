@@ -6,7 +6,7 @@ from typing import Any
 
 from numpy.typing import NDArray
 
-from iotdb_cluster.cli.local_cluster import LocalNode
+from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.comparison import Read

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from iotdb_cluster.cli.local_cluster import STOP_TIMEOUT_S, LocalCluster, LocalNode, last_output
+from iotdb_cluster.cli.local.cluster import STOP_TIMEOUT_S, LocalCluster, LocalNode, last_output
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.node_changes import JoinWatch, Removal, RemovalResult
 from iotdb_cluster.demo.comparison import compare_all

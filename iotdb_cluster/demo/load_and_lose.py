@@ -8,7 +8,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from iotdb_cluster.cli.local_cluster import LocalCluster, LocalNode
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin import MetaClient, ask_report, header_of
 from iotdb_cluster.demo.answers import ask_in_sql
 from iotdb_cluster.demo.comparison import compare_all

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
 
-from iotdb_cluster.cli.local_cluster import LocalNode
+from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.types.report import Report
 

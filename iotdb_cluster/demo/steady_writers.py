@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import numpy as np
 
-from iotdb_cluster.cli.local_cluster import LocalNode
+from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.comparison import Read
 from iotdb_cluster.demo.connections import WRITE_TIMEOUT_MS

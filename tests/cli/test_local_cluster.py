@@ -6,7 +6,7 @@ import socket
 import pytest
 import yaml
 
-from iotdb_cluster.cli.local_cluster import LocalCluster, why_not_ready
+from iotdb_cluster.cli.local.cluster import LocalCluster, why_not_ready
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.node.config import load
 from iotdb_cluster.types.identity import Node, NodeId

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from iotdb_cluster.cli.local_cluster import LocalCluster
-from iotdb_cluster.cli.running_clusters import note_cluster, running_nodes
+from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.cli.local.running_clusters import note_cluster, running_nodes
 from iotdb_cluster.cli.target import client_nodes, meta_node
 from iotdb_cluster.client.cluster_secrets import secret_for
 from iotdb_cluster.errors import CommandRefused

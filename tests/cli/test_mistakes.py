@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from iotdb_cluster.cli import main
-from iotdb_cluster.cli.running_clusters import check_ports, note_cluster
+from iotdb_cluster.cli.local.running_clusters import check_ports, note_cluster
 from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.disk import LOCK_FILE

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from iotdb_cluster.cli.local_cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.admin import ask_report
 from tests.interop.current_clients import CLIENTS, CLIENTS_OF_ONE_NODE
 from tests.interop.original_clients import NotToBeHad

@@ -10,8 +10,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from iotdb_cluster.cli.local_cluster import LocalCluster
-from iotdb_cluster.cli.running_clusters import note_cluster
+from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.client.admin import ask_report
 from tests.process.clusters import GROUPS, Watcher, Writer, has_settled
 

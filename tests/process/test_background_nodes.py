@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from iotdb_cluster.cli.local_cluster import LOOPBACK, choose_ports
+from iotdb_cluster.cli.local.cluster import LOOPBACK, choose_ports
 from tests.process.test_commands import script
 
 pytestmark = pytest.mark.process

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from iotdb_cluster.cli.local_cluster import LOOPBACK, choose_ports
+from iotdb_cluster.cli.local.cluster import LOOPBACK, choose_ports
 from iotdb_cluster.client.admin import ask_report
 from tests.process.conftest import PROJECT, is_alive, wait_for
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from iotdb_cluster.cli.local_cluster import LOOPBACK, LocalCluster, choose_ports
-from iotdb_cluster.cli.single_node import FOLDER, SETTINGS, single_node
+from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster, choose_ports
+from iotdb_cluster.cli.local.single_node import FOLDER, SETTINGS, single_node
 from iotdb_cluster.client.session import Session
 from tests.gateway.rig import Http, gateway
 from tests.process.clusters import report_of

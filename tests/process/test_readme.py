@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from iotdb_cluster.cli.local_cluster import choose_ports
+from iotdb_cluster.cli.local.cluster import choose_ports
 from tests.process.conftest import COMMAND, PROJECT
 
 pytestmark = pytest.mark.process

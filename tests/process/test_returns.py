@@ -6,7 +6,7 @@ import psutil
 import pytest
 import yaml
 
-from iotdb_cluster.cli.local_cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.admin import ask_report
 from tests.process.clusters import (
     GROUPS,

@@ -57,7 +57,7 @@ def test_a_configuration_folder_that_is_not_there_is_named(tmp_path: Path) -> No
 
 def test_a_node_in_the_background_needs_no_more_than_a_node() -> None:
     code = (
-        "import sys, iotdb_cluster.cli.background_node;"
+        "import sys, iotdb_cluster.cli.local.background_node;"
         "extras = {'pandas', 'duckdb', 'matplotlib', 'rich', 'typer', 'prompt_toolkit'} & set(sys.modules);"
         "assert not extras, extras"
     )

@@ -8,7 +8,7 @@ from typing import Any, Self
 
 from thriftpy2.thrift import TApplicationException, TException
 
-from iotdb_cluster.cli.local_cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.types.schema import DataType

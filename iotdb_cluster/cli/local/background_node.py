@@ -225,7 +225,7 @@ def _reason(line: str) -> str:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run `python -m iotdb_cluster.cli.background_node -s|-a -c CONF_DIR` for the scripts. Return the exit status."""
+    """Start a node in the background for the scripts of `sbin/`. Returns the exit status."""
     parser = argparse.ArgumentParser(prog="start a node in the background")
     mode = parser.add_mutually_exclusive_group(required=True)
     mode.add_argument("-s", "--start", action="store_true", help="as a seed node, or again")

@@ -6,8 +6,8 @@ import sys
 import time
 from pathlib import Path
 
-from iotdb_cluster.cli.local_cluster import LocalCluster
-from iotdb_cluster.cli.running_clusters import note_cluster
+from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.client.admin import ask_report
 
 LOOK_S = 0.5

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from iotdb_cluster.cli.check import is_in_use
-from iotdb_cluster.cli.local_cluster import SECRET_FILE, LocalNode, remembered_nodes, secret_of
+from iotdb_cluster.cli.local.cluster import SECRET_FILE, LocalNode, remembered_nodes, secret_of
 from iotdb_cluster.client.cluster_secrets import remember_secret
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.node.config import load

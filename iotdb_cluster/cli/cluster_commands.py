@@ -1,0 +1,78 @@
+"""The commands that show or change a running cluster, through the meta port of one node."""
+
+import dataclasses
+import json
+from typing import Annotated
+
+import typer
+from rich.console import Console
+
+from iotdb_cluster.cli.options import (
+    MetaOption,
+    TimeoutOption,
+    say,
+)
+from iotdb_cluster.cli.status_tables import show_status
+from iotdb_cluster.cli.target import address_of, meta_node
+from iotdb_cluster.client.admin import ask_quorum, ask_report
+from iotdb_cluster.client.cluster_status import ask_cluster
+from iotdb_cluster.client.node_changes import Removal
+from iotdb_cluster.client.replica_change import ReplicaChange
+from iotdb_cluster.errors import (
+    CommandRefused,
+)
+from iotdb_cluster.types.identity import NodeId
+
+
+def status(
+    meta: MetaOption = None,
+    as_json: Annotated[bool, typer.Option("--json", help="Print JSON instead of tables.")] = False,
+) -> None:
+    """Show nodes and groups: which nodes are alive, which lead, and how far their logs are.
+
+    Exit status 0 only if a majority answers and every group has a leader.
+    """
+    asked = meta_node(meta)
+    cluster = dataclasses.replace(ask_cluster(ask_report, asked), quorum_ms=ask_quorum(asked))
+    if as_json:
+        print(json.dumps(cluster.as_json(), indent=2))
+    else:
+        show_status(cluster, Console(), asked)
+    if not cluster.can_write:
+        raise typer.Exit(1)
+
+
+def remove(
+    node: Annotated[str, typer.Argument(metavar="HOST:META_PORT", help="The node to remove, dead or alive.")],
+    meta: MetaOption = None,
+    wait: Annotated[bool, typer.Option(help="Show how it leaves, and return when it is gone.")] = True,
+    identifier: Annotated[
+        int | None, typer.Option(help="Which one, where a dead node and a new one have the same address.")
+    ] = None,
+    timeout_s: TimeoutOption = 3_600.0,
+) -> None:
+    """Remove a node from the cluster.
+
+    Exit status: 0 if the node is gone, 1 if the cluster refuses, 3 if the node still leaves.
+    """
+    target = None if identifier is None else NodeId(identifier)
+    cluster = ask_cluster(ask_report, meta_node(meta))
+    removal = Removal(address_of(node), cluster.live_addresses, say, target)
+    raise typer.Exit(removal.run(timeout_s, wait=wait))
+
+
+def replicas(
+    count: Annotated[
+        int | None, typer.Argument(metavar="N", show_default="show the number", help="From 1 to the number of nodes.")
+    ] = None,
+    meta: MetaOption = None,
+    timeout_s: TimeoutOption = 3_600.0,
+) -> None:
+    """Change how many nodes have a copy of all data, while clients write. Returns when every data group has them."""
+    cluster = ask_cluster(ask_report, meta_node(meta))
+    if cluster.replica_num is None:
+        raise CommandRefused("the cluster is not founded yet: start all of its seed nodes")
+    if count is None:
+        say(str(cluster.replica_num))
+    else:
+        ReplicaChange(count, cluster.live_addresses, say).run(timeout_s)

@@ -1,0 +1,1 @@
+"""Nodes and clusters that run on this machine."""

@@ -1,0 +1,54 @@
+"""The command `iotdb-cluster sql`."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from iotdb_cluster.cli.options import (
+    NodeOption,
+    PasswordOption,
+    UserOption,
+    ZoneOption,
+    zone_named,
+)
+from iotdb_cluster.cli.shell.run_sql import run_sql
+from iotdb_cluster.cli.shell.statements import FORMATS
+from iotdb_cluster.cli.target import logged_in
+from iotdb_cluster.errors import (
+    CommandRefused,
+)
+
+
+def sql(
+    node: NodeOption = None,
+    user: UserOption = "root",
+    password: PasswordOption = "root",
+    ask_password: Annotated[bool, typer.Option("-W", "--ask-password", help="Ask for the password.")] = False,
+    execute: Annotated[
+        list[str] | None, typer.Option("-e", "--execute", metavar="SQL", help="Carry this out and leave; repeatable.")
+    ] = None,
+    shape: Annotated[str, typer.Option("--format", metavar="|".join(FORMATS), help="How results are shown.")] = "table",
+    output: Annotated[Path | None, typer.Option("-o", "--output", help="File for the result of one query.")] = None,
+    time_zone: ZoneOption = None,
+    timeout: Annotated[float, typer.Option(help="Seconds that a call for rows may take.")] = 60,
+    todays_sql: Annotated[
+        bool, typer.Option("--todays-sql", help="Statements are those of Apache IoTDB 2.x, as in docs/sql-today.md.")
+    ] = False,
+) -> None:
+    """Run SQL statements: from a prompt, from -e, or from standard input.
+
+    A statement that fails ends the command with exit status 1, except at the prompt.
+    """
+    if shape not in FORMATS:
+        raise CommandRefused(f"--format {shape}: one of {', '.join(FORMATS)} is needed")
+    if ask_password:
+        password = typer.prompt("password", hide_input=True, err=True)
+    run_sql(
+        logged_in(
+            node, user, password, timeout_ms=int(timeout * 1000), time_zone=zone_named(time_zone), todays_sql=todays_sql
+        ),
+        "\n".join(f"{each};" for each in execute) if execute else None,
+        shape,
+        output,
+    )
