@@ -12,17 +12,17 @@ from iotdb_cluster.query.operators import RowStream
 from iotdb_cluster.query.partial_aggregates import NUMERIC
 from iotdb_cluster.query.query_context import Guard
 from iotdb_cluster.query.rows import Rows, concat_rows, empty_rows
-from iotdb_cluster.sql.conditions import Literal, LiteralKind
+from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import FillMethod, GapFill
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import CONVERTERS, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType
 
-_FILLED_BY = {
-    LiteralKind.INTEGER: NUMERIC | {DataType.TEXT},
-    LiteralKind.DECIMAL: frozenset({DataType.FLOAT, DataType.DOUBLE, DataType.TEXT}),
-    LiteralKind.STRING: frozenset({DataType.TEXT}),
-    LiteralKind.NAME: frozenset({DataType.BOOLEAN, DataType.TEXT}),
+_FILLED_BY: dict[type, frozenset[DataType]] = {
+    int: NUMERIC | {DataType.TEXT},
+    float: frozenset({DataType.FLOAT, DataType.DOUBLE, DataType.TEXT}),
+    str: frozenset({DataType.TEXT}),
+    bool: frozenset({DataType.BOOLEAN, DataType.TEXT}),
 }
 """The column types that each kind of constant can fill."""
 
@@ -176,15 +176,17 @@ def _days_of(dates: Values) -> Values:
     return days
 
 
-def _fill_constant(column: Column, data_type: DataType, logical_type: LogicalType | None, constant: Literal) -> Column:
+def _fill_constant(column: Column, data_type: DataType, logical_type: LogicalType | None, constant: Constant) -> Column:
     """Replace null cells by a constant. The column stays as it is if the constant does not fit its type."""
     is_date = logical_type is LogicalType.DATE
     if column.valid is None or logical_type is LogicalType.BLOB:
         return column
-    if constant.kind is not LiteralKind.STRING if is_date else data_type not in _FILLED_BY[constant.kind]:
+    kind = type(constant.value)
+    if kind is not str if is_date else data_type not in _FILLED_BY[kind]:
         return column
+    text = constant.value if isinstance(constant.value, str) else constant.text
     try:
-        text = f"{date.fromisoformat(constant.content):%Y%m%d}" if is_date else constant.content
+        text = f"{date.fromisoformat(text):%Y%m%d}" if is_date else text
         value = text.encode() if data_type is DataType.TEXT else CONVERTERS[data_type](text)
     except ValueError:
         return column

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
 
+from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.filters import CompareOp
 
@@ -37,6 +38,16 @@ class Literal:
     def content(self) -> str:
         """The text without the outer quotes of a STRING; backslashes stay."""
         return self.text[1:-1] if self.kind is LiteralKind.STRING else self.text
+
+    @property
+    def constant(self) -> Constant:
+        """The same constant as an expression."""
+        if self.kind is LiteralKind.NAME and self.text.lower() in ("true", "false"):
+            return Constant(self.text.lower() == "true", self.text)
+        if self.kind is LiteralKind.INTEGER and len(self.text) < 100:
+            return Constant(int(self.text), self.text)
+        is_number = self.kind in (LiteralKind.INTEGER, LiteralKind.DECIMAL)
+        return Constant(float(self.text) if is_number else self.content, self.text)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ Value = bool | int | float | str | bytes | None
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """A constant, with its text as written. Times are integers."""
+    """A constant, with its text as written. Times are integers. A word without quotes is a string in 2020."""
 
     value: Value
     text: str
@@ -138,8 +138,10 @@ _PRIORITY = {
 
 _SIGNS = {"or": "|", "and": "&", "not": "!", "negative": "-"}
 
+PathText = Callable[[str], str]
 
-def text_of(expression: Expression) -> str:
+
+def text_of(expression: Expression, path_text: PathText = current_path_text) -> str:
     """The expression as text. Apache IoTDB names the column of an expression in this way."""
     match expression:
         case Constant(str(), text) if text[:1] not in ("'", '"'):
@@ -149,25 +151,25 @@ def text_of(expression: Expression) -> str:
         case Constant(_, text):
             return text
         case Path(path, shown):
-            return current_path_text(shown or path)
+            return path_text(shown or path)
         case MergedSeries(_, name):
             return name
         case Time():
             return "Time"
         case Call(name) if name in _PRIORITY:
-            return _operation(expression)
+            return _operation(expression, path_text)
         case Call():
-            return _function(expression)
+            return _function(expression, path_text)
 
 
-def _operation(call: Call) -> str:
+def _operation(call: Call, path_text: PathText) -> str:
     name, priority = call.name, _PRIORITY[call.name]
-    first = _operand_text(call.arguments[0], priority)
+    first = _operand_text(call.arguments[0], priority, path_text)
     match name:
         case "not" | "negative":
             is_operation = isinstance(call.arguments[0], Call) and call.arguments[0].name in _PRIORITY
             is_plain = not is_operation and first[:1] != "-"
-            return _SIGNS[name] + (first if is_plain else f"({text_of(call.arguments[0])})")
+            return _SIGNS[name] + (first if is_plain else f"({text_of(call.arguments[0], path_text)})")
         case "is null" | "is not null":
             return f"{first} {name.upper()}"
         case "in" | "not in":
@@ -179,20 +181,20 @@ def _operation(call: Call) -> str:
         case "regexp" | "not regexp":
             return f"{first} {name.upper()} '{_content(call.arguments[1])}'"
         case "between" | "not between":
-            low, high = (_operand_text(each, priority) for each in call.arguments[1:])
+            low, high = (_operand_text(each, priority, path_text) for each in call.arguments[1:])
             return f"{first} {name.upper()} {low} AND {high}"
-    others = [_operand_text(each, priority) for each in call.arguments[1:]]
+    others = [_operand_text(each, priority, path_text) for each in call.arguments[1:]]
     return f" {_SIGNS.get(name, name)} ".join([first, *others])
 
 
-def _operand_text(expression: Expression, priority: int) -> str:
+def _operand_text(expression: Expression, priority: int, path_text: PathText) -> str:
     own = _PRIORITY.get(expression.name, _FUNCTION) if isinstance(expression, Call) else _FUNCTION
-    text = text_of(expression)
+    text = text_of(expression, path_text)
     return f"({text})" if own < priority else text
 
 
-def _function(call: Call) -> str:
-    texts = [text_of(argument) for argument in call.arguments]
+def _function(call: Call, path_text: PathText) -> str:
+    texts = [text_of(argument, path_text) for argument in call.arguments]
     match call.name:
         case "case":
             pairs = [f"WHEN {when} THEN {then}" for when, then in zip(texts[::2], texts[1::2], strict=False)]

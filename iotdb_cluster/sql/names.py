@@ -51,6 +51,11 @@ def name_text(node: str) -> str:
     return quoted(name_of(node)) if node.upper() in NOT_ALONE else path_text(node)
 
 
+def v2020_path_text(path: str) -> str:
+    """Write a full path or a measurement for the name of a column, in the dialect of 2020."""
+    return path_text(path) if "." in path else name_text(path)
+
+
 def _node_text(node: str) -> str:
     name = name_of(node)
     return node if node in WILDCARDS or is_plain(name) else quoted(name)

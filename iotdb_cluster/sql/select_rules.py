@@ -268,7 +268,7 @@ class SelectRules(Transformer[Token, Statement]):
 
     def gap_fill(self, token: Token, method: Token | Constant, within: Token | None) -> GapFillClause:
         if isinstance(method, Constant):
-            fill = GapFill(FillMethod.CONSTANT, method.literal)
+            fill = GapFill(FillMethod.CONSTANT, method.literal.constant)
         else:
             fill = GapFill(FillMethod[method.type], None, self._duration(within) if within else None)
         if within and fill.method is not FillMethod.PREVIOUS:

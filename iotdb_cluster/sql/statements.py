@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from iotdb_cluster.sql.conditions import Condition, Literal
+from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
@@ -108,7 +109,7 @@ class GapFill:
     """
 
     method: FillMethod
-    constant: Literal | None = None
+    constant: Constant | None = None
     within: int | None = None
 
 

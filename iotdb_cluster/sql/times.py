@@ -2,6 +2,7 @@
 
 import re
 from calendar import monthrange
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 
 from iotdb_cluster.types.datetimes import from_datetime, to_datetime
@@ -39,6 +40,15 @@ class BadTime(ValueError):
     """A time or duration that does not exist; the text says why."""
 
 
+@dataclass(frozen=True, slots=True)
+class CalendarDuration:
+    """A duration of months and days, whose lengths depend on the date and the zone, and a rest of fixed length."""
+
+    months: int
+    fixed: int
+    days: int = 0
+
+
 def is_duration(text: str) -> bool:
     """True for text of the form `1d2h`. `duration_of` may still refuse it."""
     return bool(re.fullmatch(f"(?:{_DURATION_PART.pattern})+", text, _DURATION_PART.flags))
@@ -62,6 +72,21 @@ def duration_of(text: str, precision: Precision = Precision.MS) -> int:
     if total > GREATEST_TIME:
         raise BadTime("the duration does not fit in 64 bits")
     return total
+
+
+def window_length(text: str, precision: Precision, *, calendar_months: bool) -> CalendarDuration:
+    """The length or step of the windows of GROUP BY. Raises as `duration_of` does.
+
+    Days follow the local clock if there is no shorter unit: in `1d` and `1w`, but not in `24h` or `1d2h`.
+    """
+    rest, months = duration_of(text, precision), 0
+    for number, unit in _DURATION_PART.findall(text.lower()):
+        if calendar_months and unit in ("mo", "y"):
+            rest -= int(number) * precision.from_ns(UNITS_NS[unit])
+            months += int(number) * (12 if unit == "y" else 1)
+    return (
+        CalendarDuration(months, 0, rest // precision.per_day) if is_in_days(text) else CalendarDuration(months, rest)
+    )
 
 
 def add_months(time: int, months: int, zone: tzinfo, precision: Precision) -> int:

@@ -106,5 +106,5 @@ def test_fill_linear_does_not_wait_for_a_later_text():
     ],
 )
 def test_a_constant_fills_only_columns_of_its_type(kind, text, expected):
-    found = filled(GapFill(FillMethod.CONSTANT, Literal(kind, text)), (5,))
+    found = filled(GapFill(FillMethod.CONSTANT, Literal(kind, text).constant), (5,))
     assert expected == [found[0][0], found[1][1], found[2][0]]

@@ -2,11 +2,9 @@
 
 import re
 
-from iotdb_cluster.sql.conditions import Literal, LiteralKind
 from iotdb_cluster.sql.current.expressions import parse_constant, parse_expression, parse_keep
 from iotdb_cluster.sql.current.statements import (
     REST,
-    CalendarDuration,
     ConditionGroups,
     CountGroups,
     Grouping,
@@ -20,8 +18,9 @@ from iotdb_cluster.sql.current.statements import (
     VariationGroups,
 )
 from iotdb_cluster.sql.current.tokens import Tokens, raise_semantic_error
-from iotdb_cluster.sql.expressions import Constant, Expression
+from iotdb_cluster.sql.expressions import Expression
 from iotdb_cluster.sql.statements import FillMethod, GapFill
+from iotdb_cluster.sql.times import CalendarDuration
 
 
 def query(tokens: Tokens) -> Query:
@@ -260,22 +259,11 @@ def _fill(tokens: Tokens) -> GapFill:
     elif tokens.accept("LINEAR"):
         method = FillMethod.LINEAR
     else:
-        constant = _literal(parse_constant(tokens))
+        constant = parse_constant(tokens)
+        if constant.value is None or isinstance(constant.value, bytes):
+            raise_semantic_error(f"Unsupported constant value in FILL: {constant.text}")
     within = tokens.duration() if tokens.accept(",") else None
     if within is not None and method is not FillMethod.PREVIOUS:
         raise_semantic_error("Only FILL(PREVIOUS) support specifying the time duration threshold.")
     tokens.expect(")")
     return GapFill(method, constant, within)
-
-
-def _literal(constant: Constant) -> Literal:
-    match constant.value:
-        case bool():
-            return Literal(LiteralKind.NAME, constant.text)
-        case int():
-            return Literal(LiteralKind.INTEGER, constant.text)
-        case float():
-            return Literal(LiteralKind.DECIMAL, constant.text)
-        case str(text):
-            return Literal(LiteralKind.STRING, f"'{text}'")
-    raise_semantic_error(f"Unsupported constant value in FILL: {constant.text}")

@@ -5,7 +5,8 @@ from enum import StrEnum
 from typing import ClassVar
 
 from iotdb_cluster.sql.expressions import Constant, Expression
-from iotdb_cluster.sql.statements import GapFill, Statement
+from iotdb_cluster.sql.statements import Fill, GapFill, Statement
+from iotdb_cluster.sql.times import CalendarDuration
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,18 +26,11 @@ class Item:
 
 
 @dataclass(frozen=True, slots=True)
-class CalendarDuration:
-    """A duration of months, whose length depends on the date, and a rest of fixed length."""
-
-    months: int
-    fixed: int
-
-
-@dataclass(frozen=True, slots=True)
 class TimeGroups:
     """GROUP BY time. Window k begins at `start + k * step` and has the length `unit`. No window goes beyond `end`.
 
-    A window contains its start but not its end. With `left_open`, it contains its end but not its start.
+    A window contains its start but not its end. With `left_open`, it contains its end but not its start. The closed
+    range `[a, b]` of 2020 has `end = b + 1`. There is no window unless `start < end`.
     """
 
     start: int
@@ -115,7 +109,11 @@ class IntoDevice:
 
 @dataclass(frozen=True, slots=True)
 class Query(CurrentStatement):
-    """SELECT. `levels` and `tags` merge series, and `grouping` forms groups of rows. `into` has the target devices."""
+    """SELECT. `levels` and `tags` merge series, and `grouping` forms groups of rows. `into` has the target devices.
+
+    Two fields come from clauses of 2020. `fill_at` is `WHERE time = t FILL(type[...])`: the items are paths, and there
+    is no `where`. `aligned` is False for DISABLE ALIGN. GROUP BY DEVICE is `by_device`, as ALIGN BY DEVICE is.
+    """
 
     is_query: ClassVar[bool] = True
 
@@ -135,6 +133,8 @@ class Query(CurrentStatement):
     by_device: bool = False
     last: bool = False
     into: tuple[IntoDevice, ...] = ()
+    fill_at: Fill | None = None
+    aligned: bool = True
 
 
 @dataclass(frozen=True, slots=True)

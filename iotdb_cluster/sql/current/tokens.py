@@ -5,11 +5,19 @@ from datetime import tzinfo
 from typing import NamedTuple, NoReturn
 
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.sql.current.statements import CalendarDuration
 from iotdb_cluster.sql.limits import MAX_DEPTH, MAX_TOKENS
 from iotdb_cluster.sql.names import WORD, name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
-from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME, UNITS_NS, BadTime, add_months, duration_of, timestamp_of
+from iotdb_cluster.sql.times import (
+    GREATEST_TIME,
+    LEAST_TIME,
+    UNITS_NS,
+    BadTime,
+    CalendarDuration,
+    add_months,
+    duration_of,
+    timestamp_of,
+)
 from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, node_of
 from iotdb_cluster.types.precision import Precision
 
