@@ -15,7 +15,7 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.requests.permissions import Permissions, permitted_rows
 from iotdb_cluster.requests.row_blocks import RowBlocks
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions, WrongLogin
-from iotdb_cluster.requests.statements import Statements
+from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.timeseries.blocks import ENDS
 from iotdb_cluster.types.dialect import Dialect

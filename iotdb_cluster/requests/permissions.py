@@ -19,8 +19,8 @@ from iotdb_cluster.sql.account_statements import (
     ListUsers,
     ListUsersOfRole,
 )
-from iotdb_cluster.sql.current.statements import AlterTimeseries, InsertRows
 from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.sql.tree import AlterTimeseries, InsertRows
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.paths import ROOT, is_prefix, series_path
 

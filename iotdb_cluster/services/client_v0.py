@@ -15,7 +15,7 @@ from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, S
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.tag_keys import encode_path_keys
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.query.v2020.metadata import MetadataQueries
+from iotdb_cluster.query.show.metadata import MetadataQueries
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.permissions import (
     CREATE_TIMESERIES,

@@ -16,9 +16,9 @@ from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.services.status_v3 import SqlDialectRefused, Statuses
 from iotdb_cluster.services.values_v3 import first_reply, next_reply, nothing_found
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.sql.current.statements import Item, Query, TimeGroups
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, text_of
 from iotdb_cluster.sql.times import CalendarDuration
+from iotdb_cluster.sql.tree import Item, Query, TimeGroups
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.paths import ROOT, series_path, stored_node, stored_path
 from iotdb_cluster.types.schema import (

@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from iotdb_cluster.query.query_context import QueryContext
-from iotdb_cluster.requests import statements
+from iotdb_cluster.requests.statements import executor
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.schema import LogicalType
 from iotdb_cluster.wire.structs_v3 import INTERFACE
@@ -592,9 +592,16 @@ def test_show_datanodes_names_every_node_and_where_clients_reach_it(trio):
     assert {(b"Running", node.client_address[1]) for node in trio} == {(row[1], row[3]) for row in rows}
 
 
+def test_show_available_urls_gives_the_addresses_for_a_failover(trio):
+    with current_session(trio[0]) as session:
+        assert ["RpcAddress", "RpcPort"] == list(session.run("SHOW AVAILABLE URLS").columns)
+        rows = session.rows("SHOW AVAILABLE URLS")
+    assert sorted([IP.encode(), node.client_address[1]] for node in trio) == sorted(rows)
+
+
 def test_a_query_has_the_timeout_of_its_request(trio, monkeypatch):
     found = []
-    monkeypatch.setattr(statements, "QueryContext", lambda *given: found.append(given[-1]) or QueryContext(*given))
+    monkeypatch.setattr(executor, "QueryContext", lambda *given: found.append(given[-1]) or QueryContext(*given))
     with current_session(trio[0]) as session:
         request = IDL.TSExecuteStatementReq(sessionId=0, statement="SHOW VERSION", statementId=1, timeout=5_000)
         assert 200 == session.client.executeQueryStatementV2(request).status.code

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from iotdb_cluster.errors import RemoteError
-from iotdb_cluster.query.current.show import CurrentSchemaQueries
+from iotdb_cluster.query.show.schema import CurrentSchemaQueries
 from iotdb_cluster.query.sources import LocalRows
 from iotdb_cluster.timeseries.sealed_reader import FileReader
 from iotdb_cluster.types.schema import DataType

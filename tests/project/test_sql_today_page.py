@@ -7,7 +7,7 @@ from pathlib import Path
 from iotdb_cluster.query.current.aggregates import AGGREGATES
 from iotdb_cluster.query.current.scalars import SCALARS
 from iotdb_cluster.sql.current import parse
-from iotdb_cluster.sql.current.statements import CurrentStatement
+from iotdb_cluster.sql.tree import CurrentStatement
 from tests.nodes.current_client import current_session
 from tests.nodes.rig import one_node
 

@@ -13,7 +13,7 @@ from iotdb_cluster.query.operators import RowList
 from iotdb_cluster.query.partial_aggregates import Grid
 from iotdb_cluster.query.query_context import QueryTooLarge
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.sql.current.statements import CalendarDuration, TimeGroups
+from iotdb_cluster.sql.tree import CalendarDuration, TimeGroups
 from iotdb_cluster.types.precision import Precision
 
 BEGIN, END = 1_704_063_600_000, 1_767_225_600_000

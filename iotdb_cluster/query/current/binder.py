@@ -27,7 +27,6 @@ from iotdb_cluster.query.selection import (
     KnownSeries,
     OutputColumn,
 )
-from iotdb_cluster.sql.current.statements import Query, SortBy, TimeGroups
 from iotdb_cluster.sql.expressions import (
     NULL,
     Call,
@@ -41,6 +40,7 @@ from iotdb_cluster.sql.expressions import (
 )
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.times import CalendarDuration
+from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups
 from iotdb_cluster.types.hash_order import lists_in_hash_order
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import TAG, DataType, LogicalType

@@ -8,7 +8,8 @@ import numpy as np
 
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.query.current.kinds import NUMBERS, Kind
-from iotdb_cluster.sql.current.statements import (
+from iotdb_cluster.sql.times import GREATEST_TIME, CalendarDuration, add_months
+from iotdb_cluster.sql.tree import (
     ConditionGroups,
     CountGroups,
     Grouping,
@@ -16,7 +17,6 @@ from iotdb_cluster.sql.current.statements import (
     TimeGroups,
     VariationGroups,
 )
-from iotdb_cluster.sql.times import GREATEST_TIME, CalendarDuration, add_months
 from iotdb_cluster.timeseries.frames import Column, Mask
 from iotdb_cluster.timeseries.values import TIME, Times, Values
 from iotdb_cluster.types.precision import Precision

@@ -17,9 +17,9 @@ from iotdb_cluster.query.operators import RowStream
 from iotdb_cluster.query.partial_aggregates import Grid, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.query_context import Guard, QueryTooLarge
 from iotdb_cluster.query.rows import DataTypes, Rows, concat_rows, empty_column, empty_rows
-from iotdb_cluster.sql.current.statements import Grouping, SessionGroups, TimeGroups
 from iotdb_cluster.sql.expressions import Call, Expression, MergedSeries, merged_in, replaced
 from iotdb_cluster.sql.statements import Function, Windows
+from iotdb_cluster.sql.tree import Grouping, SessionGroups, TimeGroups
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import NATIVE, TIME, Times
 from iotdb_cluster.types.precision import Precision

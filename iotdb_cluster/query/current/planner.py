@@ -41,7 +41,6 @@ from iotdb_cluster.query.rows import empty_rows
 from iotdb_cluster.query.select_last import last_point_rows
 from iotdb_cluster.query.selection import OutputColumn, Selection, Target
 from iotdb_cluster.query.sources import Sources
-from iotdb_cluster.sql.current.statements import Query, SortBy, TimeGroups
 from iotdb_cluster.sql.expressions import (
     END_OF_GROUP,
     Call,
@@ -54,6 +53,7 @@ from iotdb_cluster.sql.expressions import (
 )
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.statements import Function, GapFill
+from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups
 from iotdb_cluster.timeseries.filters import time_bounds
 from iotdb_cluster.types.schema import DataType
 

@@ -10,7 +10,6 @@ from math import prod
 from iotdb_cluster.query.current.aggregates import AGGREGATES, kind_of_aggregate
 from iotdb_cluster.query.current.kinds import NUMBERS, ExpressionRefused, Kind, kind_of
 from iotdb_cluster.query.selection import MAX_MATCHES, Catalog, KnownSeries, OutputColumn
-from iotdb_cluster.sql.current.statements import Grouping, Query, SessionGroups, SortBy, TimeGroups
 from iotdb_cluster.sql.expressions import (
     END_OF_GROUP,
     NULL,
@@ -27,6 +26,7 @@ from iotdb_cluster.sql.expressions import (
     text_of,
 )
 from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.sql.tree import Grouping, Query, SessionGroups, SortBy, TimeGroups
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, series_path
 from iotdb_cluster.types.schema import DataType
 

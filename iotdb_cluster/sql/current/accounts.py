@@ -2,8 +2,8 @@
 
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.sql.current.statements import StatementSequence
 from iotdb_cluster.sql.current.tokens import Tokens, raise_semantic_error
+from iotdb_cluster.sql.tree import StatementSequence
 
 _ALL_PATHS = "root.**"
 _OF_SERIES = ("READ_DATA", "WRITE_DATA", "READ_SCHEMA", "WRITE_SCHEMA")

@@ -2,10 +2,10 @@
 
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.current.expressions import parse_constant, parse_expression
-from iotdb_cluster.sql.current.statements import CurrentStatement, InsertRows
 from iotdb_cluster.sql.current.tokens import Tokens, checked_node, raise_semantic_error
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, paths_in
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.sql.tree import CurrentStatement, InsertRows
 from iotdb_cluster.types.paths import node_of
 
 _TIMES = ("TIME", "TIMESTAMP")

@@ -7,12 +7,12 @@ from datetime import tzinfo
 
 from iotdb_cluster.errors import SqlError, Unsupported
 from iotdb_cluster.sql.current import accounts, data, schema, select
-from iotdb_cluster.sql.current.statements import ExplainQuery, KillQueries, StatementSequence
 from iotdb_cluster.sql.current.tokens import Tokens, content_of, raise_semantic_error
 from iotdb_cluster.sql.limits import MAX_STATEMENT_CHARACTERS
 from iotdb_cluster.sql.parse import parse as parse_common
 from iotdb_cluster.sql.parse_error import ParseError
 from iotdb_cluster.sql.statements import Statement
+from iotdb_cluster.sql.tree import ExplainQuery, KillQueries, StatementSequence
 from iotdb_cluster.types.precision import Precision
 
 _UNSUPPORTED = {

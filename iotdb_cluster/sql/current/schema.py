@@ -5,7 +5,9 @@ from dataclasses import replace
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.current.expressions import parse_expression
-from iotdb_cluster.sql.current.statements import (
+from iotdb_cluster.sql.current.tokens import Tokens, raise_semantic_error
+from iotdb_cluster.sql.expressions import paths_in
+from iotdb_cluster.sql.tree import (
     Alteration,
     AlterTimeseries,
     SchemaFilter,
@@ -15,8 +17,6 @@ from iotdb_cluster.sql.current.statements import (
     StatementSequence,
     TimeFilter,
 )
-from iotdb_cluster.sql.current.tokens import Tokens, raise_semantic_error
-from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.types.paths import node_of, series_path
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import (
@@ -260,6 +260,8 @@ def show(tokens: Tokens) -> sql.Statement | None:
         return Show(ShowTarget.TTL)
     if tokens.accept("DEVICE", "TEMPLATES") or tokens.accept("SCHEMA", "TEMPLATES"):
         return ShowInfo("device templates")
+    if tokens.accept("AVAILABLE", "URLS"):
+        return ShowInfo("available urls")
     if tokens.accept("QUERY", "PROCESSLIST"):
         return ShowInfo("queries")
     if tokens.accept("CONTINUOUS", "QUERIES") or tokens.accept("CQS"):

@@ -3,7 +3,11 @@
 import re
 
 from iotdb_cluster.sql.current.expressions import parse_constant, parse_expression, parse_keep
-from iotdb_cluster.sql.current.statements import (
+from iotdb_cluster.sql.current.tokens import Tokens, raise_semantic_error
+from iotdb_cluster.sql.expressions import Expression
+from iotdb_cluster.sql.statements import FillMethod, GapFill
+from iotdb_cluster.sql.times import CalendarDuration
+from iotdb_cluster.sql.tree import (
     REST,
     ConditionGroups,
     CountGroups,
@@ -17,10 +21,6 @@ from iotdb_cluster.sql.current.statements import (
     TimeGroups,
     VariationGroups,
 )
-from iotdb_cluster.sql.current.tokens import Tokens, raise_semantic_error
-from iotdb_cluster.sql.expressions import Expression
-from iotdb_cluster.sql.statements import FillMethod, GapFill
-from iotdb_cluster.sql.times import CalendarDuration
 
 
 def query(tokens: Tokens) -> Query:

@@ -13,12 +13,12 @@ from iotdb_cluster.query.current.scalars import SCALARS
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.query_context import QueryContext
 from iotdb_cluster.query.selection import KnownSeries
-from iotdb_cluster.query.v2020.show import INT32, INT64, TEXT, SchemaQueries
+from iotdb_cluster.query.show.server import INT32, INT64, TEXT, SchemaQueries
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.sql.current.statements import Item, Query, SchemaFilter, Show, ShowInfo, ShowTarget, TimeFilter
 from iotdb_cluster.sql.expressions import Call, Expression, Path
 from iotdb_cluster.sql.names import current_path_text as path_text
 from iotdb_cluster.sql.times import LEAST_TIME
+from iotdb_cluster.sql.tree import Item, Query, SchemaFilter, Show, ShowInfo, ShowTarget, TimeFilter
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.node_patterns import NodePattern
@@ -108,6 +108,9 @@ class CurrentSchemaQueries(SchemaQueries):
                 return await self._ttl_rows(statement.patterns)
             case ShowInfo("cluster"):
                 return await self._cluster()
+            case ShowInfo("available urls"):
+                rows = [(ip, port) for _, status, ip, port, *_ in await self._data_nodes() if status == "Running"]
+                return table_answer((("RpcAddress", TEXT), ("RpcPort", INT32)), rows)
             case ShowInfo(what):
                 return self._information(what)
             case sql.ShowVersion():

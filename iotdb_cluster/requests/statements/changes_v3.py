@@ -15,11 +15,11 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.requests.changes import DataStatements
-from iotdb_cluster.requests.labels import altered
 from iotdb_cluster.requests.literal_rows import LiteralRow, LiteralRows, blocks_of_literals
+from iotdb_cluster.requests.statements.changes import DataStatements
+from iotdb_cluster.requests.statements.tags import altered
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.sql.current.statements import AlterTimeseries, InsertRows, KillQueries, StatementSequence
+from iotdb_cluster.sql.tree import AlterTimeseries, InsertRows, KillQueries, StatementSequence
 from iotdb_cluster.types.node_patterns import NodePattern
 from iotdb_cluster.types.paths import ROOT, check_series, check_storage_group, node_of, series_path, split_series
 from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind

@@ -16,11 +16,11 @@ from iotdb_cluster.query.catalog import CatalogReader
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.query_context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.requests.accounts import AccountStatements, check_privileges
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.row_blocks import blocks_of_plans
-from iotdb_cluster.requests.running_queries import RunningQueries
 from iotdb_cluster.requests.sessions import Session
+from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
+from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.writes import Writes, row_plan
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql

@@ -6,8 +6,8 @@ from typing import NamedTuple, NoReturn
 
 from iotdb_cluster.query.current.kinds import ExpressionRefused
 from iotdb_cluster.query.current.scopes import BoundQuery, Scope
-from iotdb_cluster.sql.current.statements import REST, IntoDevice
 from iotdb_cluster.sql.expressions import Expression, Path, text_of
+from iotdb_cluster.sql.tree import REST, IntoDevice
 from iotdb_cluster.types.paths import name_of, node_of, nodes_of, series_path, split_series
 
 _LEVEL = re.compile(r"\$\{([0-9]{1,4})\}")

@@ -6,29 +6,29 @@ from iotdb_cluster.errors import RequestError, SqlTreeRefused, StatusCode
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.catalog import CatalogReader
 from iotdb_cluster.query.current.planner import QueryPlanner
-from iotdb_cluster.query.current.show import CurrentSchemaQueries
 from iotdb_cluster.query.cursors import OpenQueries, OpenQuery
 from iotdb_cluster.query.explain import Explainer
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.query_context import QueryContext
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.show.schema import CurrentSchemaQueries
+from iotdb_cluster.query.show.server import SchemaQueries
 from iotdb_cluster.query.v2020.planner import SelectPlanner
-from iotdb_cluster.query.v2020.show import SchemaQueries
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.requests.accounts import AccountStatements
-from iotdb_cluster.requests.changes import DataStatements
-from iotdb_cluster.requests.changes_v3 import CurrentStatements
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, Permissions
-from iotdb_cluster.requests.running_queries import RunningQueries
-from iotdb_cluster.requests.select_into import SelectInto
 from iotdb_cluster.requests.sessions import Session, Sessions
+from iotdb_cluster.requests.statements.accounts import AccountStatements
+from iotdb_cluster.requests.statements.changes import DataStatements
+from iotdb_cluster.requests.statements.changes_v3 import CurrentStatements
+from iotdb_cluster.requests.statements.running_queries import RunningQueries
+from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.current import parse as parse_current
-from iotdb_cluster.sql.current.statements import ExplainQuery, InsertRows, Query, Show, ShowInfo, TimeFilter
 from iotdb_cluster.sql.parse import parse
+from iotdb_cluster.sql.tree import ExplainQuery, InsertRows, Query, Show, ShowInfo, TimeFilter
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.time_zones import zone_of
 

@@ -16,9 +16,9 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.query_context import QueryContext
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.selection import OutputColumn
-from iotdb_cluster.requests.into_targets import Copy, copies_of
 from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks
+from iotdb_cluster.requests.statements.into_targets import Copy, copies_of
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text

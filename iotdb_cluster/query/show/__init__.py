@@ -1,0 +1,1 @@
+"""Answers SHOW, COUNT and `fetchMetadata`."""

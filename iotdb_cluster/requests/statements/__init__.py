@@ -1,0 +1,1 @@
+"""Executes SQL statements: queries, and changes of data, schema and accounts."""
