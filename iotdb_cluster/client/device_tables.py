@@ -93,18 +93,22 @@ def blocks_of(
     time: str | None,
     zone: tzinfo,
     precision: Precision,
+    rows_max: int | None = None,
 ) -> Iterator[TableBlock]:
     """Convert a table part by part; raises `ValueRefused` for columns that can't be written.
 
     `device` is the column with the names of the devices below `prefix`, or with their paths if there is no prefix.
     """
+    if rows_max is not None and rows_max < 1:
+        raise ValueRefused(f"rows_max is at least 1, not {rows_max}")
     arrow = arrow_table(table, time, device)
     if device not in arrow.column_names:
         raise ValueRefused(f"the table has no column {device!r}: it has {', '.join(arrow.column_names)}")
     clock, kinds = columns_of(arrow, time, device)
     in_order = partial(utc_times_in_order, devices=arrow.column(device))
     times = times_of(clock, arrow.column(clock), zone, precision, in_order)
-    rows_max = max(1, BLOCK_BYTES * max(1, len(arrow)) // max(1, arrow.nbytes))
+    fitting = max(1, BLOCK_BYTES * max(1, len(arrow)) // max(1, arrow.nbytes))
+    rows_max = min(fitting, rows_max or fitting)
     for first in range(0, len(arrow), rows_max):
         part = arrow.slice(first, rows_max)
         devices = _devices(part.column(device), prefix)

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from functools import partial
 from typing import Any, Self, overload
@@ -47,6 +48,15 @@ session's."""
 
 Row = tuple[str, Time, Sequence[str], Sequence[object]]
 """Device, time, measurements, and a value or None for each of them."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServerProperties:
+    """What a node says of itself. `version` is that of the interface."""
+
+    version: str
+    time_aggregations: tuple[str, ...]
+    timestamp_precision: str
 
 
 class Session:
@@ -187,7 +197,9 @@ class Session:
     ) -> int: ...
 
     @overload
-    def insert_tablet(self, device: str, table: Table, /, *, time: str | None = None) -> int: ...
+    def insert_tablet(
+        self, device: str, table: Table, /, *, time: str | None = None, rows_max: int | None = None
+    ) -> int: ...
 
     def insert_tablet(
         self,
@@ -198,6 +210,7 @@ class Session:
         columns: Sequence[ArrayLike | Sequence[str]] | None = None,
         *,
         time: str | None = None,
+        rows_max: int | None = None,
     ) -> int:
         """Write many rows of one device from columns or a table. Returns the number of points.
 
@@ -206,14 +219,16 @@ class Session:
 
         With a table: `time` names the column of times. Without it, this is the column `Time` or `time`, or the index of
         a DataFrame. Times are timestamps or such numbers. All other columns are measurements. Nulls are gaps, and so is
-        NaN in a DataFrame. Values are converted, and errors are raised, as by `insert_table`.
+        NaN in a DataFrame. Parts, conversions and errors are those of `insert_table`.
 
         Unknown series are created with these types if the cluster allows it. Raises `ValueRefused` for other input.
         """
         if data_types is None and times is None and columns is None:
             arrow = arrow_table(measurements, time)
             devices = pa.DictionaryArray.from_arrays(np.zeros(len(arrow), np.int8), [device])
-            return self.insert_table(arrow.append_column(_DEVICE, devices), device=_DEVICE, time=time)
+            return self.insert_table(
+                arrow.append_column(_DEVICE, devices), device=_DEVICE, time=time, rows_max=rows_max
+            )
         if data_types is None or times is None or columns is None:
             raise ValueRefused("a tablet of columns takes measurements, data_types, times and columns")
         if time is not None or is_table(measurements):
@@ -263,12 +278,13 @@ class Session:
         prefix: str | None = None,
         time: str | None = None,
         on_progress: Callable[[int], None] | None = None,
+        rows_max: int | None = None,
     ) -> int:
         """Write rows of many devices from a table or a dict of numpy columns. Returns the number of points.
 
         `device` is the column with the device of each row: a name below `prefix`, or a whole path if there is no
-        prefix. The other columns are as for `insert_tablet`. The table may be of any length. It is sent in parts; after
-        each, `on_progress` gets the number of rows that are done.
+        prefix. The other columns are as for `insert_tablet`. The table may be of any length. It is sent in parts of at
+        most 8 MiB and `rows_max` rows; after each, `on_progress` gets the number of rows that are done.
 
         Numbers are converted to the type of their series if they fit. Unknown series are created with the types of the
         columns if the cluster allows it. Raises `ValueRefused` for columns that can't be written, and `RowsRefused` at
@@ -276,7 +292,7 @@ class Session:
         """
         refused: Refused = {}
         points = done = 0
-        for part in blocks_of(table, device, prefix, time, self._zone, self.precision):
+        for part in blocks_of(table, device, prefix, time, self._zone, self.precision, rows_max):
             refused |= self._rows.insert_blocks([part])
             points += part.points
             done += part.block.rows
@@ -365,6 +381,12 @@ class Session:
         """Change the time zone of the session; raises `StatusError` (403) for an unknown one."""
         self._call("setTimeZone", _request(structs.TSSetTimeZoneReq, timeZone=zone))
         self._account.time_zone = zone
+
+    def properties(self) -> ServerProperties:
+        """Ask the node for its properties."""
+        answer = self._call("getProperties", lambda session_id: (), check_answer=lambda answer: None)
+        aggregations = tuple(answer.supportedTimeAggregationOperations)
+        return ServerProperties(answer.version, aggregations, answer.timestampPrecision)
 
     # -- inside --------------------------------------------------------------------------------------------------------
 

@@ -60,8 +60,8 @@ def _check_complete(name: str, column: pa.ChunkedArray) -> None:
 
 def is_table(given: object) -> bool:
     """True for an Arrow table or a DataFrame. Does not import pandas."""
-    pandas = sys.modules.get("pandas")
-    return isinstance(given, pa.Table) or (pandas is not None and isinstance(given, pandas.DataFrame))
+    # While another thread imports pandas, the module is there without its classes.
+    return isinstance(given, (pa.Table, getattr(sys.modules.get("pandas"), "DataFrame", ())))
 
 
 def data_type_of(name: str, arrow: pa.DataType) -> DataType:

@@ -34,7 +34,7 @@ WITHOUT_EFFECT = frozenset(
         "use_batch_in_catch_up",
     }
 )
-"""Settings of the original, in lower case, that are accepted but have no effect here."""
+"""Settings of the original or of an earlier release, in lower case, that are accepted but have no effect."""
 
 SECTIONS = {
     "address": "Addresses and ports of this node.",
@@ -69,7 +69,7 @@ def load(place: Path, *, to_start: bool = True) -> Configuration:
         raise StartRefused(f"{file}: cannot be read: {error}") from error
     notices: list[str] = []
     try:
-        values = _from_properties(text, notices) if file.suffix == ".properties" else _from_yaml(text)
+        values = _from_properties(text, notices) if file.suffix == ".properties" else _from_yaml(text, notices)
         settings = settings_from(values | _secret(values, file.resolve().parent))
         if to_start:
             check_secret(settings)
@@ -187,7 +187,8 @@ class _StrictLoader(yaml.SafeLoader):
         return super().construct_mapping(node, deep=deep)
 
 
-def _from_yaml(text: str) -> dict[str, object]:
+def _from_yaml(text: str, notices: list[str]) -> dict[str, object]:
+    """The settings in a YAML file. Those without effect are added to `notices`."""
     try:
         values = yaml.load(text, Loader=_StrictLoader)  # a SafeLoader
     except yaml.YAMLError as error:
@@ -196,6 +197,8 @@ def _from_yaml(text: str) -> dict[str, object]:
         return {}
     if not isinstance(values, dict):
         raise StartRefused("must be lines of 'setting: value'")
+    for key in sorted(WITHOUT_EFFECT & values.keys()):
+        notices.append(f"{key} = {str(values.pop(key)).lower()}: has no effect here")
     seeds = values.get("seed_nodes")
     if isinstance(seeds, list):
         values["seed_nodes"] = ",".join(str(seed) for seed in seeds)

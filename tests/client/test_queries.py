@@ -5,6 +5,7 @@ import sys
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from types import ModuleType
 from typing import Any
 
 import numpy as np
@@ -27,7 +28,7 @@ ROWS = 25
 TYPES = ["BOOLEAN", "INT32", "INT64", "FLOAT", "DOUBLE", "TEXT"]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="module", autouse=True)
 def session(node: RunningNode) -> Iterator[Session]:
     with Session([node.client_address]) as opened:
         numbers = np.arange(ROWS)
@@ -354,6 +355,34 @@ def test_a_small_result_takes_one_call(session: Session, calls: list[str]) -> No
         pass
     assert [] == list(unread)
     assert ["query", "query"] == calls
+
+
+def test_a_table_goes_out_in_parts_of_at_most_rows_max(session: Session, calls: list[str]) -> None:
+    table = pa.table({"time": range(5), "v": range(5)})
+    assert 5 == session.insert_tablet("root.q.parts", table, rows_max=2)
+    assert ["insertBlocks"] * 3 == calls
+    assert [(n, n) for n in range(5)] == list(session.query("SELECT v FROM root.q.parts"))
+    with pytest.raises(ValueRefused, match="rows_max is at least 1, not 0"):
+        session.insert_tablet("root.q.parts", table, rows_max=0)
+
+
+def test_a_node_tells_its_properties(session: Session) -> None:
+    found = session.properties()
+    assert ("0.10.0-SNAPSHOT", ("max_time", "min_time"), "ms") == (
+        found.version,
+        found.time_aggregations,
+        found.timestamp_precision,
+    )
+
+
+def test_rows_are_written_while_another_thread_imports_pandas(
+    session: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A module is in `sys.modules` before it has its classes."""
+    monkeypatch.setitem(sys.modules, "pandas", ModuleType("pandas"))
+    assert 1 == session.insert_tablet("root.q.racing", ["v"], ["INT32"], np.array([1]), [np.array([1])])
+    with pytest.raises(ValueRefused, match="not list"):
+        session.insert_tablet("root.q.racing", ["v"])
 
 
 def test_a_full_page_may_be_followed_by_another_one(session: Session, calls: list[str]) -> None:

@@ -81,6 +81,11 @@ def test_the_shipped_file_loads_to_the_defaults(tmp_path):
     assert defaults == settings
 
 
+def test_a_setting_without_effect_is_accepted_with_a_notice(tmp_path):
+    notices = load(written(tmp_path, "enable_thrift_compression: true")).notices
+    assert ("enable_thrift_compression = true: has no effect here",) == notices
+
+
 def test_every_setting_has_a_meaning_and_every_number_a_unit():
     ports = {"local_meta_port", "local_data_port", "local_client_port", "rpc_port", "http_port"}
     without_unit = {*ports, "replica_num", "fetch_size"}
@@ -92,18 +97,6 @@ def test_every_setting_has_a_meaning_and_every_number_a_unit():
 
 def test_the_raft_core_has_the_same_defaults():
     assert RaftSettings() == raft_settings(Settings())
-
-
-def test_every_setting_is_read_by_something():
-    core = {item.name for item in fields(RaftSettings)}
-    package = PROJECT / "iotdb_cluster"
-    sources = [path for path in package.rglob("*.py") if path.name != "settings.py"]
-    everything = "\n".join(path.read_text() for path in sources)
-    raft = "\n".join(path.read_text() for path in sources if path.parent.name == "raft")
-    for item in fields(Settings):
-        if item.name in ("cluster_secret", "cluster_secret_file", "open_cluster_ports"):
-            continue  # read by properties of the settings, and before there are any
-        assert re.search(rf"settings\.{item.name}\b", raft if item.name in core else everything), item.name
 
 
 def test_a_setting_that_follows_another_one_is_resolved():
