@@ -1,0 +1,25 @@
+"""What a release offered to programs is still there. Adding is free; removing or renaming fails.
+
+`released.txt` only grows. `conf-*.yaml` have the settings of the file that each release shipped.
+"""
+
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.surface.offered import RELEASED, offered, output_of
+
+
+def test_everything_that_was_released_is_still_offered(tmp_path):
+    missing = set(RELEASED.read_text().splitlines()) - offered(tmp_path)
+    assert not missing, "programs rely on:\n" + "\n".join(sorted(missing))
+
+
+@pytest.mark.parametrize("file", sorted(Path(__file__).parent.glob("conf-*.yaml")), ids=lambda file: file.stem)
+def test_a_node_accepts_every_setting_that_a_release_shipped(tmp_path, file):
+    (tmp_path / "conf").mkdir()
+    shutil.copy(file, tmp_path / "conf" / "iotdb-cluster.yaml")
+    folder = output_of(sys.executable, "-m", "iotdb_cluster", "--folder", "-c", tmp_path / "conf")
+    assert f"{tmp_path}/run/node-9003\n" == folder
