@@ -1,6 +1,7 @@
 """What all tests share: where nodes inside tests log to, and which tests stay in one process."""
 
 import gc
+import hashlib
 import os
 import sys
 from collections.abc import Generator, Iterator
@@ -9,6 +10,10 @@ from pathlib import Path
 import pytest
 import structlog
 from hypothesis import settings
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--shuffle", type=int, metavar="SEED", help="run the tests in the order that this seed gives")
 
 
 def pytest_configure() -> None:
@@ -55,8 +60,10 @@ LONGEST_FIRST = ("sim", "nodes", "timeseries", "wire", "cli")
 """Folders that take longest. Begun last, one of them would keep a single process busy when all others are done."""
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Where two processes share the tests, a folder's stay together and in order: they share clusters, and memory."""
+    if (seed := config.getoption("shuffle")) is not None:
+        items.sort(key=lambda item: shuffled_place(seed, item))
     here = Path(__file__).parent
     ranks = {folder: rank for rank, folder in enumerate(LONGEST_FIRST)}
     by_folder = [(item.path.relative_to(here).parts[0], item) for item in items]
@@ -64,3 +71,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         item.add_marker(pytest.mark.xdist_group(folder))
     by_folder.sort(key=lambda pair: ranks.get(pair[0], len(ranks)))
     items[:] = [item for _, item in by_folder]
+
+
+def shuffled_place(seed: int, item: pytest.Item) -> list[bytes]:
+    """Folders and files stay together, or their fixtures would start again and again.
+
+    A place depends only on seed and name. So a selection of the tests keeps its order, which helps to find a culprit.
+    """
+    names = (item.path.parent.name, item.path.name, item.nodeid)
+    return [hashlib.sha256(f"{seed} {name}".encode()).digest() for name in names]

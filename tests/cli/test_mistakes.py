@@ -5,12 +5,12 @@ import json
 import os
 import socket
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
+from iotdb_cluster import Session
 from iotdb_cluster.cli import main
 from iotdb_cluster.cli.local.running_clusters import check_ports, note_cluster
 from iotdb_cluster.client.failover import parse_address
@@ -55,18 +55,26 @@ def nobody() -> Iterator[str]:
         yield f"127.0.0.1:{held.getsockname()[1]}"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [("sql", "-e", "SHOW TIMESERIES"), ("import", "x.csv"), ("export", "root.a", "x.csv"), ("read", "root.a.b")],
     ids=lambda command: command[0],
 )
-def test_a_port_where_nobody_listens(complaint: Callable[..., str], nobody: str, command: tuple[str, ...]) -> None:
+def test_a_port_where_nobody_listens(
+    complaint: Callable[..., str], nobody: str, command: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
     Path("x.csv").write_text("time,root.a.b\n1,1\n")
-    begun = time.monotonic()
+    logins = []
+    log_in = Session.open
+
+    def noting(session: Session, *, within_ms: int) -> Session:
+        logins.append(within_ms)
+        return log_in(session, within_ms=200)
+
+    monkeypatch.setattr(Session, "open", noting)
     said = complaint(*command, "--node", nobody)
-    # Generous, since the machine may be loaded; calls go on trying for 20 to 60 seconds.
-    assert time.monotonic() - begun < 15
+    # Other calls go on trying for 20 to 60 seconds.
+    assert [3_000] == logins
     assert f"{nobody} cannot be reached: Connection refused; is a node running there?" in said
     assert "local_client_port (55560 by default)" in said
 

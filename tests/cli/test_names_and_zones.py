@@ -140,10 +140,11 @@ def test_a_time_without_an_offset_is_in_the_zone_of_the_session_in_every_command
     assert ["2024-07-01T12:00:00.000+02:00"] == [row["Time"] for row in rows(run, "SELECT s FROM root.naive.d")]
 
 
-def test_a_chart_shows_the_clock_of_the_session(run: Run, noon: None) -> None:
-    done(run("sql", "-e", "INSERT INTO root.noon.d(timestamp, s) VALUES(2024-07-01 12:04, 2)"))
-    assert "07-01 12:00:00" in done(run("sql", "-e", "\\plot SELECT s FROM root.noon.d"))
-    assert "07-01 10:00:00" in done(run("sql", "-e", "\\plot SELECT s FROM root.noon.d", "--time-zone", "UTC"))
+def test_a_chart_shows_the_clock_of_the_session(run: Run) -> None:
+    for minute in (0, 4):
+        done(run("sql", "-e", f"INSERT INTO root.chart.d(timestamp, s) VALUES(2024-07-01 12:0{minute}, {minute})"))
+    assert "07-01 12:00:00" in done(run("sql", "-e", "\\plot SELECT s FROM root.chart.d"))
+    assert "07-01 10:00:00" in done(run("sql", "-e", "\\plot SELECT s FROM root.chart.d", "--time-zone", "UTC"))
 
 
 def test_a_time_that_no_calendar_reaches_is_a_number() -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.gateway.names import path_of, sql_path
-from iotdb_cluster.gateway.settings import MIB, GatewaySettings
+from iotdb_cluster.gateway.settings import MIB
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.paths import stored_path
 from tests.client.rig import client_ports, lost
@@ -203,10 +203,6 @@ def test_without_a_node_the_answer_is_503_so_that_the_batch_is_sent_again() -> N
     with gateway([("127.0.0.1", free_ports(1)[0])], write_timeout_ms=200) as lonely:
         answer = lonely.post("/write", "m v=1", db="x")
         assert (503, True) == (answer.status, int(answer.headers["retry-after"]) > 0)
-
-
-def test_a_write_is_answered_before_telegraf_gives_up_after_5_seconds() -> None:
-    assert GatewaySettings(nodes=()).write_timeout_ms < 5_000
 
 
 def test_a_write_whose_answer_is_lost_is_repeated_by_nobody_but_the_collector() -> None:

@@ -2,7 +2,6 @@
 
 import gc
 import gzip
-import time
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
@@ -90,13 +89,18 @@ def test_the_body_of_a_stranger_is_neither_unpacked_nor_parsed(
     assert 200 <= http.post(path, body, headers={**ROOT, **headers}).status <= 400
 
 
-def test_the_time_for_gzip_members_grows_with_their_number_only() -> None:
-    member, times = gzip.compress(b""), []
-    for count in (10_000, 80_000):
-        begun_at_s = time.process_time()
-        assert b"" == decompressed(member * count, "gzip", MIB)
-        times.append(time.process_time() - begun_at_s)
-    assert times[1] < 30 * times[0]
+def test_many_gzip_members_do_not_each_copy_the_rest_of_the_body() -> None:
+    class Body(bytes):
+        copied = 0
+
+        def __getitem__(self, place: Any) -> Any:
+            part = super().__getitem__(place)
+            self.copied += len(part)
+            return part
+
+    few, many = (Body(gzip.compress(b"") * count) for count in (5_000, 40_000))
+    assert b"" == decompressed(few, "gzip", MIB) == decompressed(many, "gzip", MIB)
+    assert len(many) <= many.copied < 12 * few.copied
 
 
 def test_a_gzip_member_may_end_anywhere() -> None:

@@ -1,6 +1,5 @@
 """Line protocol: valid lines as collectors write them, and invalid ones."""
 
-import time
 from typing import Any
 
 import pytest
@@ -8,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.gateway.line_protocol import Points, parse
+from tests.counting import calls_in
 
 NOW_MS = 1_700_000_000_000
 
@@ -190,10 +190,8 @@ def test_a_text_without_an_end_refuses_its_own_line_only() -> None:
     ],
     ids=["text", "tag", "backslashes", "number", "spaces"],
 )
-def test_a_line_of_megabytes_is_refused_within_a_second(line: str) -> None:
-    begun_at_s = time.process_time()
-    why(line)
-    assert time.process_time() - begun_at_s < 1
+def test_a_line_of_megabytes_is_refused_without_a_call_for_each_character(line: str) -> None:
+    assert calls_in(lambda: why(line)) < 1_000
 
 
 VALUES = [

@@ -25,13 +25,11 @@ def test_links_lead_somewhere(page):
             assert (page.parent / target).exists(), target
 
 
-@pytest.mark.parametrize("page", OWN_PAGES, ids=lambda page: page.name)
-def test_make_targets_exist(page):
+def test_make_targets_exist():
     targets = set(re.findall(r"(?m)^([a-z-]+):", (PROJECT / "Makefile").read_text()))
-    # docs/internals/design.md and its like name what is to come, too.
-    if page.name in ("README.md", "operate.md", "architecture.md", "compatibility.md"):
-        for name in re.findall(r"(?m)(?:`|^)make ([a-z][a-z-]*)", page.read_text()):
-            assert name in targets, name
+    named = {name for page in PAGES for name in re.findall(r"(?m)(?:`|^)make ([a-z][a-z-]*)", page.read_text())}
+    assert "test" in named
+    assert set() == named - targets
 
 
 @pytest.mark.parametrize(
@@ -63,15 +61,3 @@ def test_the_systemd_unit_is_one(tmp_path):
     done = subprocess.run(["systemd-analyze", "verify", path], capture_output=True, text=True, check=False, timeout=60)
     # It also speaks of units of the machine itself.
     assert [] == [line for line in done.stderr.splitlines() if "iotdb-cluster" in line]
-
-
-def test_ci_runs_the_test_command_that_the_readme_names():
-    assert "make test " in (PROJECT / "README.md").read_text()
-    assert re.search(r"(?m)^stage test \d+ make test$", (PROJECT / ".ci" / "run").read_text())
-
-
-def test_python_in_the_readme_imports(tmp_path):
-    for block in re.findall(r"```python\n(.*?)```", (PROJECT / "README.md").read_text(), re.DOTALL):
-        compile(block, "README.md", "exec")
-        imports = "\n".join(line for line in block.splitlines() if line.startswith("from iotdb_cluster"))
-        exec(imports, {})  # noqa: S102

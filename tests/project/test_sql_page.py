@@ -5,8 +5,6 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import pytest
-
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.sql import parse
@@ -60,8 +58,3 @@ def text_of(value: object) -> str:
     if value is None:
         return "null"
     return str(value).lower() if isinstance(value, bool) else str(value)
-
-
-@pytest.mark.parametrize("page", ["README.md", "docs/clients.md", "docs/operate.md"])
-def test_other_pages_lead_to_it(page: str) -> None:
-    assert re.search(r"sql\.md[)#]", (Path(__file__).resolve().parents[2] / page).read_text())

@@ -2,7 +2,6 @@
 
 import random
 import re
-import time
 
 import pytest
 from hypothesis import example, given
@@ -18,11 +17,11 @@ from iotdb_cluster.sql.limits import (
     MAX_WORD_CHARACTERS,
 )
 from iotdb_cluster.types.paths import MAX_LEVELS
+from tests.counting import calls_in
 from tests.sql.format import format_statement
 from tests.sql.reading import read, recorded
 
-MOST_SECONDS = 0.1
-FIXED_WORK_S = 0.004
+CALLS_FOR_A_TOKEN = 100
 SEEDS = range(1500)
 
 TEXTS = sorted({statement.text for statement in recorded()})
@@ -145,28 +144,9 @@ LARGE = {
 
 
 @pytest.mark.parametrize("name", LARGE)
-def test_large_texts_are_answered_within_a_tenth_of_a_second(name):
+def test_the_work_for_a_large_text_is_bounded_by_the_limit_of_tokens(name):
     read("SHOW VERSION")
-    # Processor time also grows if other work shares the processor. So each run is compared with fixed work next to it.
-    took = []
-    for _ in range(3):
-        usual = fixed_work_s() / FIXED_WORK_S
-        began = time.thread_time()
-        check_large(LARGE[name])
-        took.append((time.thread_time() - began) / max(1, usual))
-        if took[-1] < MOST_SECONDS:
-            return
-    raise AssertionError(f"{name}: {took} s")
-
-
-def fixed_work_s() -> float:
-    """The processor time of work that takes `FIXED_WORK_S` on an idle machine."""
-    began = time.thread_time()
-    counts: dict[str, int] = {}
-    for number in range(20_000):
-        word = str(number % 100)
-        counts[word] = counts.get(word, 0) + len(word)
-    return time.thread_time() - began
+    assert calls_in(lambda: check_large(LARGE[name])) < CALLS_FOR_A_TOKEN * MAX_TOKENS
 
 
 def check_large(text: str) -> None:

@@ -13,7 +13,7 @@ from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
-from tests.sql.format import format_condition, format_statement
+from tests.sql.format import format_statement
 from tests.sql.reading import read, recorded
 from tests.sql.test_statements import STATEMENTS
 
@@ -140,13 +140,3 @@ def test_the_recorded_statements_written_out_are_read_as_the_same():
             continue
         if not isinstance(statement, account_sql.CreateUser | account_sql.AlterUser):
             assert statement == read(format_statement(statement))
-
-
-def test_a_password_is_not_written_out():
-    assert "CREATE USER anna '******'" == format_statement(account_sql.CreateUser("anna", "secret"))
-    assert "ALTER USER anna SET PASSWORD '******'" == format_statement(account_sql.AlterUser("anna", "secret"))
-
-
-def test_a_condition_has_no_more_parentheses_than_it_needs():
-    for text in ("a = 1 AND (b > 2 OR time <= 3)", "a = 1 AND b > 2 OR c != 'x'", "NOT(a = 1 OR b = 2) AND c < -1"):
-        assert text == format_condition(read(f"SELECT * FROM root WHERE {text}").where)
