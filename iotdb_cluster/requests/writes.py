@@ -128,6 +128,9 @@ class Writes:
 
         async def attempt() -> None:
             group = await self.group_of(device, deadline, made_for=encode_plan(creation))
+            if self._cluster.ready_state().storage_group_of(device) is None:
+                # The database was created just now, and this node has not applied that entry yet.
+                await self._cluster.catch_up(deadline)
             owner = self._cluster.ready_state().storage_group_of(device) or ""
             await self._reach.one(group, encode_plan(replace(creation, storage_group=owner)), deadline)
 

@@ -599,6 +599,14 @@ def test_show_available_urls_gives_the_addresses_for_a_failover(trio):
     assert sorted([IP.encode(), node.client_address[1]] for node in trio) == sorted(rows)
 
 
+@pytest.mark.parametrize("series", ["ALIGNED TIMESERIES {}.d(s DOUBLE)", "TIMESERIES {}.d.s DOUBLE TAGS(hall=x)"])
+def test_the_first_series_of_a_database_is_created_through_every_node(trio, new_name, series):
+    for node in [*trio] * 4:
+        with current_session(node) as session:
+            status = session.run(f"CREATE {series.format(new_name())}").status
+            assert 200 == status.code, status.message
+
+
 def test_a_query_has_the_timeout_of_its_request(trio, monkeypatch):
     found = []
     monkeypatch.setattr(executor, "QueryContext", lambda *given: found.append(given[-1]) or QueryContext(*given))
