@@ -206,8 +206,12 @@ def connect(
     *,
     timeout_ms: int = 20_000,
     time_zone: str | None = None,
+    dialect: str = "2020",
 ) -> Connection:
-    """Log in to one of these nodes (`host:client_port`). If it fails, the next one is used."""
+    """Log in to one of these nodes (`host:client_port`). If it fails, the next one is used.
+
+    `dialect` is that of the SQL: `"2020"` or `"current"`.
+    """
     with translated():
-        session = Session(nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone)
+        session = Session(nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, dialect=dialect)
     return Connection(session)

@@ -20,6 +20,9 @@ ATTEMPT_TIMEOUT_MS = 5_000
 FIRST_CONTACT_S = 2.5
 """If no node answers within this time, the addresses are probably wrong. Later, a cluster may be restarting."""
 
+SLOW_S = 2.5
+"""If a patient call loses its answer after this time, the node may be busy with it rather than dead."""
+
 Address = tuple[str, int]
 
 
@@ -94,13 +97,16 @@ class Failover(Generic[C]):
         An attempt that certainly had no effect is repeated at the next node. After each round over all nodes there is a
         longer pause. An attempt with an unknown outcome is repeated only if the call is `repeatable`: a repetition must
         be harmless, even if another client wrote in between. A `patient` call gives one node all the remaining time.
-        `timeout_ms` replaces the timeout of the constructor.
+        If it was slow there, it never goes to that node again: more copies would only add to the load. `timeout_ms`
+        replaces the timeout of the constructor.
         """
         begun_s = self._now_s()
         ends_at_s = begun_s + (self._timeout_ms if timeout_ms is None else timeout_ms) / 1000
         failures = 0
+        slow_at: set[Address] = set()
         while True:
-            left_ms = int((ends_at_s - self._now_s()) * 1000)
+            asked, asked_at_s = self.address, self._now_s()
+            left_ms = int((ends_at_s - asked_at_s) * 1000)
             try:
                 return self._attempt(
                     attempt, left_ms if patient or not repeatable else min(left_ms, ATTEMPT_TIMEOUT_MS)
@@ -111,7 +117,9 @@ class Failover(Generic[C]):
                 if isinstance(error, Unreachable) and not self._has_met_one and failures >= len(self._addresses):
                     ends_at_s = min(ends_at_s, begun_s + FIRST_CONTACT_S)
                 pause_s = self._pause_after(failures)
-                if not may_repeat:
+                if patient and isinstance(error, OutcomeUnknown) and self._now_s() - asked_at_s >= SLOW_S:
+                    slow_at.add(asked)
+                if not may_repeat or self.address in slow_at:
                     raise
                 if self._now_s() + pause_s >= ends_at_s:
                     if failures > 1 and self._has_met_one:

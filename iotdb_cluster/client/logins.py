@@ -10,7 +10,7 @@ from iotdb_cluster.client.failover import Address, Failover
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
-from iotdb_cluster.types.dialect import SQL, TODAY
+from iotdb_cluster.types.dialect import SQL, SqlDialect
 from iotdb_cluster.types.identity import NodeId, Term
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
@@ -36,7 +36,7 @@ class Account:
     user: str
     password: str
     time_zone: str
-    todays_sql: bool = False
+    dialect: SqlDialect = SqlDialect.V2020
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,18 +188,15 @@ class Logins:
 
     def _log_in(self, address: Address, timeout_ms: int) -> Login:
         account = self._account
-        client = ThriftClient(
-            address,
-            SERVICE,
-            connect_timeout_ms=timeout_ms,
-            is_alive=liveness_at(address[1], SERVICE, "getProperties"),
-        )
+        # A silent node may only be busy. To give it up early helps only if there is another one.
+        is_alive = liveness_at(address[1], SERVICE, "getProperties") if len(self._addresses) > 1 else lambda host: True
+        client = ThriftClient(address, SERVICE, connect_timeout_ms=timeout_ms, is_alive=is_alive)
         try:
             request = structs.TSOpenSessionReq(
                 client_protocol=PROTOCOL_V1,
                 username=account.user,
                 password=account.password,
-                configuration={SQL: TODAY} if account.todays_sql else None,
+                configuration={SQL: account.dialect.on_wire},
             )
             answer = _retryable(lambda: client.call("openSession", (request,), timeout_ms))
             check(answer.status)

@@ -8,6 +8,7 @@ from datetime import UTC, tzinfo
 from functools import lru_cache
 from importlib import import_module
 from itertools import count
+from time import monotonic
 from typing import TYPE_CHECKING, Any, Self
 
 import numpy as np
@@ -141,11 +142,13 @@ class Result:
         if self._pages is not None:
             return joined(list(self._pages), self.types)
         while True:
+            begun_s = monotonic()
             try:
                 pages = list(self._all_pages())
             except RequestError as error:
                 self.close()
-                if not self._may_run_again or not _may_repeat(error):
+                was_slow = (monotonic() - begun_s) * 1000 >= self._opened.timeout_ms
+                if was_slow or not self._may_run_again or not _may_repeat(error):
                     raise
                 self._may_run_again = False
                 self._is_over = False

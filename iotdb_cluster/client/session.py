@@ -23,6 +23,7 @@ from iotdb_cluster.client.statuses import check, check_tablet
 from iotdb_cluster.client.tables import Table, arrow_table, is_table, times_of
 from iotdb_cluster.client.values import packed_column, packed_times, text_of, time_of, type_of
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
@@ -70,7 +71,8 @@ class Session:
       the zone of this machine.
     - `direct`: send the rows and tablets of a device to the leader of its group, if its address is among `nodes`. No
       node has to forward them then. Without it, all calls go to one node.
-    - `todays_sql`: statements are those of Apache IoTDB 2.x (docs/sql-today.md), not those of 2020 (docs/sql.md).
+    - `dialect` of SQL: `"2020"`, the default, or `"current"`, that of Apache IoTDB 2 (docs/sql.md has the differences).
+      `todays_sql=True` means `dialect="current"`.
 
     All errors are `RequestError`s with the `code` of the interface.
     """
@@ -85,11 +87,12 @@ class Session:
         repeatable: bool = False,
         time_zone: str | None = None,
         direct: bool = False,
+        dialect: str | None = None,
         todays_sql: bool = False,
     ) -> None:
         given = [nodes] if isinstance(nodes, str) else nodes
         addresses = [parse_address(node) if isinstance(node, str) else node for node in given]
-        self._account = Account(user, password, time_zone or local_time_zone(), todays_sql)
+        self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect, todays_sql))
         self._logins = Logins(addresses, self._account, timeout_ms, direct=direct and len(addresses) > 1)
         self._rows = RowCalls(self._logins, repeatable=repeatable)
         self._sql = SqlCalls(self._logins, timeout_ms)
@@ -355,9 +358,19 @@ class Session:
     # -- the session ---------------------------------------------------------------------------------------------------
 
     @property
+    def dialect(self) -> str:
+        """The dialect of SQL: `2020` or `current`. To set it logs in again, which ends the open queries."""
+        return self._account.dialect.value
+
+    @dialect.setter
+    def dialect(self, name: str) -> None:
+        self._account.dialect = _dialect_of(name)
+        self._logins.close()
+
+    @property
     def todays_sql(self) -> bool:
-        """As given to the session."""
-        return self._account.todays_sql
+        """True if the dialect is `current`."""
+        return self._account.dialect is SqlDialect.CURRENT
 
     @property
     def time_zone(self) -> str:
@@ -409,6 +422,16 @@ class Session:
             return answer
 
         return self._logins.failover_for(device).run(attempt, repeatable=self._repeatable)
+
+
+def _dialect_of(name: str | None, todays_sql: bool = False) -> SqlDialect:
+    if name is None:
+        return SqlDialect.CURRENT if todays_sql else SqlDialect.V2020
+    if name not in tuple(SqlDialect):
+        raise ValueRefused(f"there is no dialect {name!r}: choose 'current' or '2020'")
+    if todays_sql and name != SqlDialect.CURRENT:
+        raise ValueRefused(f"todays_sql means the dialect 'current', not '{name}': give only one of them")
+    return SqlDialect(name)
 
 
 def _request(struct: Callable[..., Any], **fields: object) -> Callable[[int], tuple[Any]]:

@@ -34,7 +34,7 @@ from iotdb_cluster.services.row_batches import RowBatch, answer_to_rows, rows_of
 from iotdb_cluster.services.values_v0 import first_reply, next_reply, tablet_of
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.dialect import SQL, TODAY, Dialect
+from iotdb_cluster.types.dialect import SQL, Dialect, SqlDialect
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import BlockPlan, CreateTimeseriesPlan, PlanKind
@@ -74,7 +74,7 @@ class ClientService:
 
     async def open_session(self, request: structs.TSOpenSessionReq, connection: Caller) -> structs.TSOpenSessionResp:
         session = await self._clients.log_in(connection, request.username, request.password)
-        if (request.configuration or {}).get(SQL) == TODAY:
+        if (request.configuration or {}).get(SQL) == SqlDialect.CURRENT.on_wire:
             session.sql = Dialect.V1
         precision = self._node.precision
         return structs.TSOpenSessionResp(

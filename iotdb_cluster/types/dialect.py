@@ -1,9 +1,21 @@
-"""Which interface a client speaks."""
+"""Which interface a client speaks, and which dialect of SQL a session of our own client has."""
 
-from enum import Enum
+from enum import Enum, StrEnum
 
-SQL, TODAY = "sql", "today"
-"""With this in the configuration of `openSession`, a client of 2020 has its statements read as today's SQL."""
+SQL = "sql"
+"""The key in the configuration of `openSession` by which our client chooses a dialect. Clients of 2020 send none."""
+
+
+class SqlDialect(StrEnum):
+    """The dialects as users name them."""
+
+    V2020 = "2020"
+    CURRENT = "current"
+
+    @property
+    def on_wire(self) -> str:
+        """The value for `SQL`. Nodes of release 0.1 know only `today`, and ignore other values."""
+        return "today" if self is SqlDialect.CURRENT else self.value
 
 
 class Dialect(Enum):

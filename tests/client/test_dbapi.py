@@ -148,3 +148,13 @@ def test_a_text_comes_back_as_it_was_and_does_nothing_else(connection: iotdb_clu
     cursor.execute("INSERT INTO root.pep.texts(timestamp, t) VALUES(?, ?)", (1, text))
     assert [(1, text)] == cursor.execute("SELECT t FROM root.pep.texts WHERE t = ?", (text,)).fetchall()
     assert [(1,)] == cursor.execute("SELECT count(t) FROM root.pep.texts").fetchall()
+
+
+def test_a_connection_has_the_dialect_that_it_asks_for(node):
+    with iotdb_cluster.connect([node.client_address], dialect="current") as connection, connection.cursor() as cursor:
+        assert "Version" == cursor.execute("SHOW VERSION").description[0][0]
+        connection.session.dialect = "2020"
+        assert "version" == cursor.execute("SHOW VERSION").description[0][0].strip()
+        assert ("2020", False) == (connection.session.dialect, connection.session.todays_sql)
+    with pytest.raises(iotdb_cluster.Error, match="there is no dialect 'today': choose 'current' or '2020'"):
+        iotdb_cluster.connect([node.client_address], dialect="today")

@@ -1,0 +1,60 @@
+"""A node that is slow to answer a query never gets a second copy of it."""
+
+import threading
+
+import pytest
+
+from iotdb_cluster.client import logins
+from iotdb_cluster.client.failover import Failover
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import OutcomeUnknown
+from iotdb_cluster.rpc import channel
+from tests.client.rig import client_ports, status
+
+
+class Connection:
+    def __init__(self, address, timeout_ms):
+        self.host = address[0]
+
+    def close(self):
+        pass
+
+
+def asked_hosts(hosts, seconds_each):
+    """Where a query goes if each node loses its answer after so many seconds."""
+    asked = []
+
+    def attempt(connection, timeout_ms):
+        asked.append(connection.host)
+        raise OutcomeUnknown("does not answer any more")
+
+    failover = Failover(
+        [(host, 1) for host in hosts], Connection, 60_000, now_s=lambda: len(asked) * seconds_each, pause=lambda s: None
+    )
+    with pytest.raises(OutcomeUnknown):
+        failover.run(attempt, repeatable=True, patient=True)
+    return "".join(asked)
+
+
+@pytest.mark.parametrize("hosts", ["a", "abc"])
+def test_a_slow_query_goes_to_each_node_at_most_once(hosts):
+    assert hosts == asked_hosts(hosts, 5)
+
+
+def test_a_query_whose_connection_ends_at_once_is_sent_again():
+    assert asked_hosts("ab", 1).startswith("abab")
+
+
+def test_a_session_waits_for_its_only_node_even_if_that_answers_no_probe(monkeypatch):
+    probed = threading.Event()
+    monkeypatch.setattr(channel, "SILENT_MS", 20)
+    monkeypatch.setattr(logins, "liveness_at", lambda *where: lambda host: probed.set())
+
+    def slow(connection):
+        probed.wait(0.2)
+        return status()
+
+    with client_ports(1) as ((port,), (server,)), Session([server.address]) as session:
+        port.answers.append(slow)
+        session.query("COUNT TIMESERIES root").close()
+    assert ["statement"] == [method for method, _ in port.calls]
