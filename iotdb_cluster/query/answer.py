@@ -5,10 +5,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from iotdb_cluster.query.operators import Pages, RowList
+from iotdb_cluster.query.operators.streams import Pages, RowList
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import OutputColumn
-from iotdb_cluster.query.sources import Sources
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import NATIVE, TIME, array_of
 from iotdb_cluster.types.schema import DataType

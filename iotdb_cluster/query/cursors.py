@@ -10,8 +10,8 @@ from dataclasses import replace
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.query.answer import Answer
-from iotdb_cluster.query.fragment_calls import RunningQuery
-from iotdb_cluster.query.query_context import QueryContext, QueryKilled
+from iotdb_cluster.query.context import QueryContext, QueryKilled
+from iotdb_cluster.query.remote.calls import RunningQuery
 from iotdb_cluster.query.rows import Rows
 
 

@@ -7,8 +7,8 @@ from typing import TypeVar
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.metagroup.view import ClusterView
-from iotdb_cluster.query.fragment_calls import FragmentCalls, ReadRequest
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.types.identity import Node

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from iotdb_cluster.query.conditions import Bound
+from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.sql.statements import Function
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
@@ -42,7 +42,7 @@ Catalog = Mapping[str, Sequence[KnownSeries]]
 """The matching series of each pattern, in the order of creation."""
 
 
-class ComparedCatalog:
+class CatalogKey:
     """A catalog as an argument of a cached function. Equal ones have the same series."""
 
     __slots__ = ("catalog", "matches")
@@ -52,7 +52,7 @@ class ComparedCatalog:
         self.matches = sum(map(len, catalog.values()))
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, ComparedCatalog) and self.catalog == other.catalog
+        return isinstance(other, CatalogKey) and self.catalog == other.catalog
 
     def __hash__(self) -> int:
         # To hash each series would take longer than to compare them.
@@ -98,6 +98,6 @@ class Selection:
     series: tuple[KnownSeries, ...]
     targets: tuple[Target, ...]
     places: tuple[int, ...]
-    condition: Bound | None = None
+    condition: Predicate | None = None
     device: str | None = None
     windows: range | None = None

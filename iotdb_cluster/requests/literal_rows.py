@@ -8,9 +8,9 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.errors import MetadataRefused
-from iotdb_cluster.query.catalog import CatalogReader
-from iotdb_cluster.query.current.kinds import Kind, stored_as
+from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.row_blocks import RowBlocks, RowColumn, layout_of
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.tree import InsertRows
@@ -38,7 +38,7 @@ class LiteralRows:
     """Types the rows of INSERT statements, which count on the series that those before them create."""
 
     now: int
-    kinds: dict[str, Kind] = field(default_factory=dict)
+    kinds: dict[str, SqlType] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
     """The measurements that are meant by paths with an alias."""
 
@@ -86,12 +86,12 @@ def blocks_of_literals(rows: Sequence[LiteralRow]) -> RowBlocks:
     return layout.filled(np.array([row.time for row in rows], TIME), data, starts, lengths - prefixes)
 
 
-def _props(kind: Kind, *, aligned: bool) -> tuple[tuple[str, str], ...]:
+def _props(kind: SqlType, *, aligned: bool) -> tuple[tuple[str, str], ...]:
     logical = ((LOGICAL_TYPE, kind.name),) if isinstance(kind, LogicalType) else ()
     return (((ALIGNED, "true"),) if aligned else ()) + logical
 
 
-def kind_of_new(constant: Constant) -> Kind:
+def kind_of_new(constant: Constant) -> SqlType:
     """The type of a new series: whole numbers are DOUBLE, so that 21 can be followed by 21.5."""
     match constant.value:
         case bool():
@@ -113,7 +113,7 @@ def _is_date(text: str) -> bool:
         return False
 
 
-def value_of(constant: Constant, kind: Kind, name: str) -> bool | int | float | bytes:
+def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float | bytes:
     """A constant as a value of this type; raises 303 for one that cannot be one."""
     value = constant.value
     match kind, value:

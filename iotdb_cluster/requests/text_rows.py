@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
-from iotdb_cluster.query.catalog import CatalogReader
 from iotdb_cluster.query.result_bytes import packed_values
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.timeseries.values import array_of, converted
 from iotdb_cluster.types.paths import series_path, stored_nodes
 from iotdb_cluster.types.schema import DataType

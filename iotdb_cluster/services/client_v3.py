@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
-from iotdb_cluster.query.catalog import CatalogReader
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Caller, Session

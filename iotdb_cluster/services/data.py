@@ -11,7 +11,7 @@ from iotdb_cluster.payloads.batches import NO_MORE, encode_batch
 from iotdb_cluster.payloads.filters import decode_filter
 from iotdb_cluster.payloads.scalars import encode_value
 from iotdb_cluster.query.fragments.series_checks import SeriesChecks
-from iotdb_cluster.query.slot_checks import series_of_group
+from iotdb_cluster.query.scan.slot_checks import series_of_group
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert

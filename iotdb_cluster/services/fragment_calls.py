@@ -8,9 +8,10 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.payloads.schemas import decode_schemas, encode_schemas
-from iotdb_cluster.query.condition_bytes import decode_condition, encode_condition
 from iotdb_cluster.query.cursors import OpenQueries
-from iotdb_cluster.query.fragment_calls import (
+from iotdb_cluster.query.fragments.service import Fragments
+from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.query.remote.calls import (
     ExtentAnswer,
     ExtentRequest,
     RowsPage,
@@ -20,8 +21,7 @@ from iotdb_cluster.query.fragment_calls import (
     WindowsOfSeries,
     WindowsRequest,
 )
-from iotdb_cluster.query.fragments.service import Fragments
-from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.query.remote.condition_bytes import decode_condition, encode_condition
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert

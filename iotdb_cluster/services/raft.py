@@ -22,7 +22,7 @@ from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.payloads.plans import stored_plan, target_of
 from iotdb_cluster.payloads.schemas import encode_schemas
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.slot_checks import series_of_group
+from iotdb_cluster.query.scan.slot_checks import series_of_group
 from iotdb_cluster.raft.messages import HeartbeatAnswer, Verdict
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.replication.waiting import NotLeader

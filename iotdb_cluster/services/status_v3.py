@@ -15,8 +15,8 @@ from iotdb_cluster.errors import (
     StorageGroupsBelow,
     Unsupported,
 )
+from iotdb_cluster.query.context import QueryKilled
 from iotdb_cluster.query.cursors import NoSuchQuery
-from iotdb_cluster.query.query_context import QueryKilled
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.wire import structs_v3 as structs

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
-from iotdb_cluster.query.catalog import CatalogReader
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.records import block_of_record, blocks_of_records
 from iotdb_cluster.requests.row_blocks import RowBlocks

@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.requests.statements import executor
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.schema import LogicalType

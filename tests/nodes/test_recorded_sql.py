@@ -6,8 +6,8 @@ from itertools import cycle
 
 import pytest
 
-from iotdb_cluster.query import reverse_scan, row_scan
 from iotdb_cluster.query.fragments import rows as fragment_rows
+from iotdb_cluster.query.scan import reverse_scan, row_scan
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import FOLDER, REFUSED, answer_of, comparable, recorded
 from tests.nodes.rig import one_node

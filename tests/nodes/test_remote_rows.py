@@ -5,10 +5,10 @@ import struct
 import pytest
 
 from iotdb_cluster.errors import NoLeader
-from iotdb_cluster.query.condition_bytes import encode_condition
-from iotdb_cluster.query.conditions import AllOf, AnyOf, Never, TimeTest, ValueTest, time_test
-from iotdb_cluster.query.row_scan import SERIES_OF_A_CALL
-from iotdb_cluster.query.sources import RemoteRows
+from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, TimeTest, ValueTest, time_test
+from iotdb_cluster.query.remote.condition_bytes import encode_condition
+from iotdb_cluster.query.scan.row_scan import SERIES_OF_A_CALL
+from iotdb_cluster.query.scan.sources import RemoteRows
 from iotdb_cluster.services.fragment_calls import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from iotdb_cluster.query.sources import RemoteRows
+from iotdb_cluster.query.scan.sources import RemoteRows
 from tests.nodes.asking import ask
 from tests.nodes.current_client import FLOAT, INT32, TEXT, V0_13, CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of

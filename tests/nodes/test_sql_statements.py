@@ -7,8 +7,8 @@ import time
 import pytest
 
 from iotdb_cluster.errors import RemoteError
+from iotdb_cluster.query.scan.sources import LocalRows
 from iotdb_cluster.query.show.schema import CurrentSchemaQueries
-from iotdb_cluster.query.sources import LocalRows
 from iotdb_cluster.timeseries.sealed_reader import FileReader
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire.codec import ApplicationError

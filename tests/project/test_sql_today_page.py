@@ -4,8 +4,8 @@ import re
 from datetime import UTC
 from pathlib import Path
 
-from iotdb_cluster.query.current.aggregates import AGGREGATES
-from iotdb_cluster.query.current.scalars import SCALARS
+from iotdb_cluster.query.functions.aggregates import AGGREGATES
+from iotdb_cluster.query.functions.scalars import SCALARS
 from iotdb_cluster.sql.current import parse
 from iotdb_cluster.sql.tree import CurrentStatement
 from tests.nodes.current_client import current_session

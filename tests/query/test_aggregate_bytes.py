@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.query.aggregate_bytes import decode_aggregates, encode_aggregates
-from iotdb_cluster.query.partial_aggregates import Grid, PartialAggregates
+from iotdb_cluster.query.functions.partial_aggregates import Grid, PartialAggregates
+from iotdb_cluster.query.remote.aggregate_bytes import decode_aggregates, encode_aggregates
 from iotdb_cluster.sql.statements import Function, Windows
 from iotdb_cluster.timeseries.values import array_of
 from iotdb_cluster.types.schema import DataType

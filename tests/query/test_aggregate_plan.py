@@ -1,6 +1,6 @@
 """The cached part of an aggregation."""
 
-from iotdb_cluster.query.aggregate_plan import aggregate_plan
+from iotdb_cluster.query.aggregate.aggregate_plan import aggregate_plan
 from iotdb_cluster.query.selection import KnownSeries, Selection, Target
 from iotdb_cluster.sql.statements import Function
 from iotdb_cluster.types.identity import GroupId

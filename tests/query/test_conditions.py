@@ -4,9 +4,9 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from iotdb_cluster.query import conditions
-from iotdb_cluster.query.condition_bytes import decode_condition, encode_condition
-from iotdb_cluster.query.conditions import AllOf, AnyOf, Never, PointFilters, ValueTest, holds, necessary, time_test
+from iotdb_cluster.query import predicates
+from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, PointFilters, ValueTest, holds, necessary, time_test
+from iotdb_cluster.query.remote.condition_bytes import decode_condition, encode_condition
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.timeseries.filters import fulfilled
 from iotdb_cluster.timeseries.frames import Column, Points
@@ -52,7 +52,7 @@ def test_pushdown_to_some_columns_loses_no_row(condition, columns, positions):
     whole = holds(condition, rows)
     part = necessary(condition, positions)
     kept = np.ones(len(rows), np.bool_) if part is None else holds(part, rows)
-    assert part is None or conditions.tested_positions(part) <= positions
+    assert part is None or predicates.tested_positions(part) <= positions
     assert not (whole & ~kept).any(), "a row is left out at which the condition holds"
     # The columns of a row that was left out come as gaps: no row may hold for that reason.
     gaps = [
@@ -86,8 +86,8 @@ def test_point_filters_lose_no_row(condition, columns, position):
 
 def test_filters_of_many_columns_take_linear_time(monkeypatch):
     looks = []
-    original = conditions._necessary
-    monkeypatch.setattr(conditions, "_necessary", lambda *args: looks.append(args) or original(*args))
+    original = predicates._necessary
+    monkeypatch.setattr(predicates, "_necessary", lambda *args: looks.append(args) or original(*args))
     tests = AllOf(tuple([value_test(position, CompareOp.GT, 0) for position in range(1_000)]))
     filters = PointFilters(AllOf((tests, time_test(CompareOp.GT, 5))))
     assert all(filters.of(position) is not None for position in range(1_000))

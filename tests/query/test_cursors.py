@@ -3,9 +3,9 @@
 import pytest
 
 from iotdb_cluster.query.answer import table_answer
+from iotdb_cluster.query.context import QueryContext, QueryKilled
 from iotdb_cluster.query.cursors import NoSuchQuery, OpenQueries, OpenQuery
-from iotdb_cluster.query.fragment_calls import RunningQuery
-from iotdb_cluster.query.query_context import QueryContext, QueryKilled
+from iotdb_cluster.query.remote.calls import RunningQuery
 from iotdb_cluster.settings import Settings
 from tests.nodes.clocks import HandClock
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.query.current.evaluation import Batch
+from iotdb_cluster.query.functions.evaluation import Batch
 from iotdb_cluster.sql.current.expressions import parse_expression
 from iotdb_cluster.sql.current.tokens import Tokens
 from iotdb_cluster.sql.expressions import Path

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from iotdb_cluster.query.fill import FillGaps
+from iotdb_cluster.query.operators.fill import FillGaps
 from iotdb_cluster.query.rows import Rows, concat_rows
 from iotdb_cluster.sql.conditions import Literal, LiteralKind
 from iotdb_cluster.sql.statements import FillMethod, GapFill

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.query.query_context import QueryContext, QueryEnded, QueryTooLarge, QueryTooLong
+from iotdb_cluster.query.context import QueryContext, QueryEnded, QueryTooLarge, QueryTooLong
 from iotdb_cluster.settings import MIB, Settings
 from tests.nodes.clocks import HandClock
 

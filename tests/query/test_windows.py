@@ -7,11 +7,11 @@ from zoneinfo import ZoneInfo
 import numpy as np
 import pytest
 
-from iotdb_cluster.query.current.groups import runs_of_windows, window_groups
-from iotdb_cluster.query.current.operators import UnlessTooLarge, regular_windows
-from iotdb_cluster.query.operators import RowList
-from iotdb_cluster.query.partial_aggregates import Grid
-from iotdb_cluster.query.query_context import QueryTooLarge
+from iotdb_cluster.query.context import QueryTooLarge
+from iotdb_cluster.query.functions.groups import runs_of_windows, window_groups
+from iotdb_cluster.query.functions.partial_aggregates import Grid
+from iotdb_cluster.query.operators.expressions import UnlessTooLarge, regular_windows
+from iotdb_cluster.query.operators.streams import RowList
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.sql.tree import CalendarDuration, TimeGroups
 from iotdb_cluster.types.precision import Precision

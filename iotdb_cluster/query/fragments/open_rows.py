@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.readers import RemoteReader
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.query.operators import Pages, RowStream
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.operators.streams import Pages, RowStream
 from iotdb_cluster.query.rows import DataTypes, Rows
 from iotdb_cluster.types.identity import GroupId, NodeId
 

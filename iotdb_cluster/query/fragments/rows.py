@@ -6,16 +6,16 @@ from typing import Any
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.query.conditions import Bound, PointFilters, tested_positions
-from iotdb_cluster.query.fragment_calls import RowsPage, RowsRequest
+from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.fragments.open_rows import OpenRows
 from iotdb_cluster.query.fragments.series_checks import SeriesChecks
-from iotdb_cluster.query.merge import BATCH_ROWS, MergeByTime
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.operators import Project, RowStream
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.operators.merge import BATCH_ROWS, MergeByTime
+from iotdb_cluster.query.operators.streams import Project, RowStream
+from iotdb_cluster.query.predicates import PointFilters, Predicate, tested_positions
+from iotdb_cluster.query.remote.calls import RowsPage, RowsRequest
 from iotdb_cluster.query.result_bytes import packed_rows
-from iotdb_cluster.query.sources import LocalRows
+from iotdb_cluster.query.scan.sources import LocalRows
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
@@ -98,7 +98,7 @@ def _check(request: RowsRequest) -> None:
         paths.check_series(path)
 
 
-def _batch_rows(request: RowsRequest, condition: Bound | None) -> int:
+def _batch_rows(request: RowsRequest, condition: Predicate | None) -> int:
     """The batch size for each series. If no value is tested, `limit` rows of each series are enough."""
     if request.limit is None or (condition is not None and tested_positions(condition)):
         return BATCH_ROWS

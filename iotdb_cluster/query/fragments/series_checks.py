@@ -5,7 +5,7 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError, UnknownGroup
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.slot_checks import check_held, check_readable
+from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 

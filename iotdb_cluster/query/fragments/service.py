@@ -6,15 +6,22 @@ from functools import partial
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused
-from iotdb_cluster.query.aggregate_bytes import MAX_CELLS, encode_aggregates
-from iotdb_cluster.query.aggregators import (
+from iotdb_cluster.query.aggregate.aggregators import (
     LAST_FUNCTIONS,
     Aggregator,
     LastPointAggregator,
     SequentialAggregator,
     SeriesAggregator,
 )
-from iotdb_cluster.query.fragment_calls import (
+from iotdb_cluster.query.aggregate.local_aggregator import local_aggregator
+from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
+from iotdb_cluster.query.context import Guard, QueryTooLarge, QueryTooLong
+from iotdb_cluster.query.fragments.rows import RowFragments, open_series
+from iotdb_cluster.query.fragments.series_checks import SeriesChecks
+from iotdb_cluster.query.functions.partial_aggregates import Grid, SeriesAggregates, result_type
+from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
+from iotdb_cluster.query.remote.calls import (
     ExtentAnswer,
     ExtentRequest,
     ReadRequest,
@@ -22,14 +29,7 @@ from iotdb_cluster.query.fragment_calls import (
     WindowsOfSeries,
     WindowsRequest,
 )
-from iotdb_cluster.query.fragments.rows import RowFragments, open_series
-from iotdb_cluster.query.fragments.series_checks import SeriesChecks
-from iotdb_cluster.query.local_aggregator import local_aggregator
-from iotdb_cluster.query.local_series import LocalSeries, WantedSeries
-from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.partial_aggregates import Grid, SeriesAggregates, result_type
-from iotdb_cluster.query.query_context import Guard, QueryTooLarge, QueryTooLong
-from iotdb_cluster.query.slot_checks import check_held, check_readable
+from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.statements import ConsistencyLevel
@@ -43,7 +43,7 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 
 
 class Fragments:
-    """Handles the calls in `query/fragment_calls.py`."""
+    """Handles the calls in `query/remote/calls.py`."""
 
     def __init__(self, node: NodeParts) -> None:
         self._node = node

@@ -4,10 +4,10 @@ import json
 from typing import Any
 
 from iotdb_cluster.errors import MetadataRefused, RequestError
-from iotdb_cluster.query.catalog import CatalogReader
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.functions.partial_aggregates import result_type
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.partial_aggregates import result_type
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.sql.conditions import TIME
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.sql.statements import Function

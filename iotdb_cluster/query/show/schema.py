@@ -7,11 +7,11 @@ from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode, Unsupported
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
-from iotdb_cluster.query.current.aggregates import AGGREGATES
-from iotdb_cluster.query.current.planner import QueryPlanner
-from iotdb_cluster.query.current.scalars import SCALARS
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.functions.aggregates import AGGREGATES
+from iotdb_cluster.query.functions.scalars import SCALARS
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.query.show.server import INT32, INT64, TEXT, SchemaQueries
 from iotdb_cluster.sql import statements as sql

@@ -5,9 +5,9 @@ from collections.abc import Collection, Sequence
 from iotdb_cluster.errors import RequestError, StatusCode, Unsupported
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
-from iotdb_cluster.query.catalog import CatalogReader
+from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.names import path_text

@@ -10,15 +10,15 @@ from functools import lru_cache
 from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.query.conditions import AllOf, AnyOf, Bound, Never, tested_positions, time_test, value_test
-from iotdb_cluster.query.partial_aggregates import result_type
+from iotdb_cluster.query.functions.partial_aggregates import result_type
+from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, Predicate, tested_positions, time_test, value_test
 from iotdb_cluster.query.rows import DataTypes
 from iotdb_cluster.query.selection import (
     BOUND_MATCHES,
     BOUND_STATEMENTS,
     MAX_MATCHES,
     Catalog,
-    ComparedCatalog,
+    CatalogKey,
     KnownSeries,
     OutputColumn,
     Selection,
@@ -91,13 +91,13 @@ def bind(select: Select, catalog: Catalog, zone: tzinfo, precision: Precision) -
     `zone` is the time zone of the session. Windows of days and months need it.
     """
     # Clients repeat statements with other windows.
-    without_windows, compared = replace(select, windows=None), ComparedCatalog(catalog)
+    without_windows, compared = replace(select, windows=None), CatalogKey(catalog)
     bind_again = _bind_known if compared.matches <= BOUND_MATCHES else _bind
     bound = replace(bind_again(without_windows, compared), select=select)
     return bound if select.windows is None else _with_windows(bound, window_count(select.windows, zone, precision))
 
 
-def _bind(select: Select, compared: ComparedCatalog) -> BoundSelect:
+def _bind(select: Select, compared: CatalogKey) -> BoundSelect:
     catalog = compared.catalog
     prefixes = devices_of(select, catalog) if select.by_device else select.prefixes
     patterns = [*selected_patterns(select), *condition_patterns(select, prefixes)]
@@ -201,7 +201,7 @@ class _Parts:
         self.targets.append(Target(self.position_of(series), function))
         self.places.append(place)
 
-    def selection(self, condition: Bound | None, device: str | None) -> Selection:
+    def selection(self, condition: Predicate | None, device: str | None) -> Selection:
         series = tuple([series for _, series in self.series.values()])
         return Selection(series, tuple(self.targets), tuple(self.places), condition, device)
 
@@ -240,7 +240,7 @@ def _column(item: SelectItem, name: str, series: KnownSeries) -> OutputColumn:
 
 def _condition(
     select: Select, prefixes: Sequence[str], catalog: Catalog, parts: _Parts, lacking: frozenset[str] | None
-) -> Bound | None:
+) -> Predicate | None:
     if select.where is None:
         return None
     return _bound(without_not(select.where), prefixes, catalog, parts, lacking)
@@ -252,7 +252,7 @@ def _bound(
     catalog: Catalog,
     parts: _Parts,
     lacking: frozenset[str] | None,
-) -> Bound:
+) -> Predicate:
     match condition:
         case sql.TimeComparison(op, time):
             return time_test(op, time)
@@ -262,7 +262,7 @@ def _bound(
             return AnyOf(tuple([_bound(term, prefixes, catalog, parts, lacking) for term in terms]))
         case sql.Comparison(path, op, literal):
             # If a path matches several series, all must fulfil the comparison (interface page "SQL", "WHERE").
-            tests: dict[str, Bound] = {}
+            tests: dict[str, Predicate] = {}
             for pattern in _patterns(path, prefixes):
                 if lacking is not None and path in lacking and not catalog[pattern]:
                     return Never()

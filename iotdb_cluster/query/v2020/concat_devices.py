@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import numpy as np
 
-from iotdb_cluster.query.operators import RowStream
+from iotdb_cluster.query.operators.streams import RowStream
 from iotdb_cluster.query.rows import Rows, empty_column, empty_rows
 from iotdb_cluster.query.selection import Selection
 from iotdb_cluster.query.v2020.binder import BoundSelect

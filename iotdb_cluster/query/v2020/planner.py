@@ -1,20 +1,20 @@
 """Plans a SELECT of 2020: from the statement to a stream of rows."""
 
-from iotdb_cluster.query.aggregate_plan import aggregate_plan
-from iotdb_cluster.query.aggregate_scan import AggregateScan
+from iotdb_cluster.query.aggregate.aggregate_plan import aggregate_plan
+from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
+from iotdb_cluster.query.aggregate.fill_at_time import FillAtTime
+from iotdb_cluster.query.aggregate.select_last import COLUMNS, last_point_rows
 from iotdb_cluster.query.answer import Answer
-from iotdb_cluster.query.catalog import CatalogReader
-from iotdb_cluster.query.fill import FillGaps
+from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.operators import Concat, Limit, Pages, Project, RowStream
-from iotdb_cluster.query.query_context import QueryContext
-from iotdb_cluster.query.row_scan import RowScan
-from iotdb_cluster.query.select_last import COLUMNS, last_point_rows
+from iotdb_cluster.query.operators.fill import FillGaps
+from iotdb_cluster.query.operators.streams import Concat, Limit, Pages, Project, RowStream
+from iotdb_cluster.query.scan.catalog import CatalogReader
+from iotdb_cluster.query.scan.row_scan import RowScan
+from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import Selection
-from iotdb_cluster.query.sources import Sources
 from iotdb_cluster.query.v2020.binder import BoundSelect, bind, condition_patterns, devices_of, selected_patterns
 from iotdb_cluster.query.v2020.concat_devices import ConcatDevices
-from iotdb_cluster.query.v2020.fill_at_time import FillAtTime
 from iotdb_cluster.query.v2020.point_lookup import PointLookup
 from iotdb_cluster.sql.calendar import regular_runs
 from iotdb_cluster.sql.names import path_text

@@ -1,13 +1,13 @@
 """Finds single points for FILL: the last one before a time, and the first one after it."""
 
-from iotdb_cluster.query.conditions import time_range
-from iotdb_cluster.query.merge import BATCH_ROWS
+from iotdb_cluster.query.aggregate.fill_at_time import Point
+from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.operators.merge import BATCH_ROWS
+from iotdb_cluster.query.predicates import time_range
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import KnownSeries
-from iotdb_cluster.query.sources import Sources
-from iotdb_cluster.query.v2020.fill_at_time import Point
 from iotdb_cluster.timeseries.values import python_value
 
 FIRST_SPAN_MS = 3_600_000

@@ -12,9 +12,9 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.payloads.entries import encode_close_file
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.query.catalog import CatalogReader
+from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.query_context import CONSISTENCY_STRONG, QueryContext
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.row_blocks import blocks_of_plans

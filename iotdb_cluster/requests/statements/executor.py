@@ -4,13 +4,13 @@ from collections.abc import Sequence
 
 from iotdb_cluster.errors import RequestError, SqlTreeRefused, StatusCode
 from iotdb_cluster.query.answer import Answer
-from iotdb_cluster.query.catalog import CatalogReader
-from iotdb_cluster.query.current.planner import QueryPlanner
+from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.cursors import OpenQueries, OpenQuery
-from iotdb_cluster.query.explain import Explainer
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.plan.explain import Explainer
+from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.show.schema import CurrentSchemaQueries
 from iotdb_cluster.query.show.server import SchemaQueries
 from iotdb_cluster.query.v2020.planner import SelectPlanner

@@ -4,8 +4,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, NoReturn
 
-from iotdb_cluster.query.current.kinds import ExpressionRefused
-from iotdb_cluster.query.current.scopes import BoundQuery, Scope
+from iotdb_cluster.query.functions.sql_types import ExpressionRefused
+from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.sql.expressions import Expression, Path, text_of
 from iotdb_cluster.sql.tree import REST, IntoDevice
 from iotdb_cluster.types.paths import name_of, node_of, nodes_of, series_path, split_series

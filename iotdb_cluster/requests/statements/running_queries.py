@@ -7,8 +7,8 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.answer import Answer, table_answer
 from iotdb_cluster.query.cursors import NoSuchQuery, OpenQueries
-from iotdb_cluster.query.fragment_calls import RunningQuery
 from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.query.remote.calls import RunningQuery
 from iotdb_cluster.query.show.server import ALIVE_TIMEOUT_MS
 from iotdb_cluster.requests.permissions import MAINTAIN, Permissions
 from iotdb_cluster.requests.sessions import Session

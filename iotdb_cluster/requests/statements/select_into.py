@@ -8,13 +8,13 @@ import numpy as np
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import Busy, NoLeader, NotReady, OutcomeUnknown
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
-from iotdb_cluster.query.catalog import CatalogReader
-from iotdb_cluster.query.current.kinds import ExpressionRefused
-from iotdb_cluster.query.current.planner import QueryPlanner
-from iotdb_cluster.query.current.scopes import BoundQuery
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.functions.sql_types import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.plan.planner import QueryPlanner
+from iotdb_cluster.query.plan.scopes import BoundQuery
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks

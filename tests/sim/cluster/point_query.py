@@ -3,10 +3,10 @@
 from collections.abc import Coroutine, Sequence
 from typing import Any
 
-from iotdb_cluster.query.catalog import CatalogReader
-from iotdb_cluster.query.query_context import QueryContext
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.scan.catalog import CatalogReader
+from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import Catalog, KnownSeries
-from iotdb_cluster.query.sources import Sources
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.scene import Scene
 

@@ -14,7 +14,7 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.sealing import Sealer
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import OutcomeUnknown
-from iotdb_cluster.query.local_members import LocalMembers
+from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.raft import effects as fx
 from iotdb_cluster.raft.events import Compact
 from iotdb_cluster.replication.raft_member import RaftMember

@@ -1,0 +1,1 @@
+"""Computes aggregates: where the points are stored if possible, otherwise from rows."""

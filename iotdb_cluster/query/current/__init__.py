@@ -1,1 +1,0 @@
-"""Queries in today's SQL: expressions, binding to series, planning, and operators whose columns are expressions."""

@@ -1,0 +1,1 @@
+"""Binds a SELECT to series, and plans its operators."""

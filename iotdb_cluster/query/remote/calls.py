@@ -1,0 +1,124 @@
+"""The calls of a query to members of data groups on other nodes. Both sides use these values."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from iotdb_cluster.query.predicates import Predicate
+from iotdb_cluster.query.result_bytes import PackedRows
+from iotdb_cluster.sql.statements import Function, Windows
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
+from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+
+
+@dataclass(frozen=True, slots=True)
+class ReadRequest:
+    """The data group, the consistency level of the read, and the remaining time."""
+
+    group: GroupId
+    consistency: str
+    timeout_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesRequest(ReadRequest):
+    """Find the series that match patterns, in the given slots of the group."""
+
+    patterns: Sequence[str]
+    slots: Sequence[Slot]
+
+
+@dataclass(frozen=True, slots=True)
+class WindowsOfSeries:
+    """Functions over the points of one series that fulfil a filter."""
+
+    path: str
+    data_type: DataType
+    condition: Filter | None
+    functions: frozenset[Function]
+
+
+@dataclass(frozen=True, slots=True)
+class WindowsRequest(ReadRequest):
+    """Partial results of functions for each window of some series. Without `windows`, one result over all points."""
+
+    series: Sequence[WindowsOfSeries]
+    windows: Windows | None
+
+
+@dataclass(frozen=True, slots=True)
+class RowsRequest(ReadRequest):
+    """Read the rows at which a condition is true and at least one of the first `wanted` series has a value."""
+
+    series: Sequence[tuple[str, DataType]]
+    wanted: int
+    condition: Predicate | None
+    """Its columns are positions in `series`."""
+    limit: int | None
+    max_rows: int
+    """The size of the first page."""
+    requester: NodeId
+    query_id: int
+    """`end_query` closes all readers with this id."""
+
+
+@dataclass(frozen=True, slots=True)
+class RowsPage:
+    """Some rows, and the reader for the next ones. It is None on the last page."""
+
+    reader: int | None
+    rows: PackedRows
+
+
+@dataclass(frozen=True, slots=True)
+class ExtentRequest(ReadRequest):
+    """Measure how much data some series have between two times, both included."""
+
+    reads: Sequence[tuple[str, int, int]]
+
+
+@dataclass(frozen=True, slots=True)
+class ExtentAnswer:
+    """The amount of data."""
+
+    files: int
+    rows_in_files: int
+    rows_in_memory: int
+
+
+@dataclass(frozen=True, slots=True)
+class RunningQuery:
+    """An open query of a client, as SHOW QUERIES lists it. `started` is the time of day, as the time of a point."""
+
+    id: str
+    started: int
+    elapsed_ms: int
+    statement: str
+
+
+class FragmentCalls(Protocol):
+    """The calls to a member on another node. They change no data, so another member may be tried after a failure."""
+
+    async def find_series(self, at: Node, request: SeriesRequest) -> Sequence[Sequence[TimeseriesSchema]]:
+        """The series of each pattern, in the order of creation. Raises `SlotMoving` if a slot cannot be read there."""
+
+    async def windows(self, at: Node, request: WindowsRequest) -> Sequence[bytes]:
+        """Partial aggregates of each series, as bytes (`query/remote/aggregate_bytes.py`)."""
+
+    async def extent(self, at: Node, request: ExtentRequest) -> ExtentAnswer:
+        """The amount of data, for EXPLAIN."""
+
+    async def open_rows(self, at: Node, request: RowsRequest) -> RowsPage:
+        """The first page of rows."""
+
+    async def next_rows(self, at: Node, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> RowsPage:
+        """The next page of rows."""
+
+    async def running_queries(
+        self, at: Node, user: str, query_id: str, timeout_ms: int, *, kill: bool
+    ) -> Sequence[RunningQuery]:
+        """The open queries of a node's clients. `OpenQueries.running` explains the arguments."""
+
+    def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
+        """Close the readers of a query. No answer is awaited, because idle readers are closed anyway."""

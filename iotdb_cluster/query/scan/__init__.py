@@ -1,0 +1,1 @@
+"""Finds series and reads their rows, on this node or on others."""

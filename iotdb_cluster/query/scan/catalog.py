@@ -1,0 +1,224 @@
+"""Finds the series that match the patterns of a statement, in all data groups."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
+
+from iotdb_cluster.errors import PathIllegal, RequestError, StatusCode
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.pending import gather
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.query.remote.calls import SeriesRequest
+from iotdb_cluster.query.scan.local_members import LocalMembers
+from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, only_owned, owner_of, storage_groups_met
+from iotdb_cluster.query.selection import BOUND_MATCHES, BOUND_STATEMENTS, Catalog, CatalogKey, KnownSeries
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.hash_order import tree_order
+from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.node_patterns import NodePattern
+from iotdb_cluster.types.paths import Pattern, split_series
+from iotdb_cluster.types.schema import TimeseriesSchema
+
+Found = dict[str, dict[GroupId, Sequence[KnownSeries]]]
+
+
+class _Routes:
+    """Where the matches of some patterns can be, according to one state of the meta group."""
+
+    def __init__(self, state: MetaState, patterns: tuple[str, ...]) -> None:
+        self.state = state
+        self.patterns: dict[GroupId, list[str]] = {}
+        """The data groups that can have matches, each with its patterns."""
+        self.in_several: set[str] = set()
+        """The patterns that can have matches in several storage groups."""
+        self.need_meta = False
+        """False if all patterns lie in known storage groups. Storage groups do not nest, so no others can match."""
+        slots: dict[GroupId, set[Slot]] = {}
+        for path in patterns:
+            pattern = _parsed(path)
+            owners = {each: owner_of(state, each) for each in storage_groups_met(state, pattern)}
+            for group in sorted(set(owners.values())):
+                self.patterns.setdefault(group, []).append(path)
+            for storage_group, group in owners.items():
+                slots.setdefault(group, set()).add(slot_of(storage_group))
+            if len(owners) > 1:
+                self.in_several.add(path)
+            self.need_meta = self.need_meta or pattern.has_wildcard or state.storage_group_of(pattern.path) is None
+        self.slots = {group: sorted(found) for group, found in slots.items()}
+        """The slots of each data group that can have matches."""
+
+
+_ROUTES: BoundedCache[tuple[str, ...], _Routes] = BoundedCache(BOUND_MATCHES)
+_ROUTES_LEAST_SIZE = BOUND_MATCHES // (4 * BOUND_STATEMENTS)
+"""Routes keep their state alive, so there are only a few of them."""
+
+_KNOWN: BoundedCache[tuple[str, GroupId], tuple[Sequence[TimeseriesSchema], tuple[KnownSeries, ...]]]
+_KNOWN = BoundedCache(4 * BOUND_MATCHES)
+"""The last matches of patterns. A repeated statement gets the same objects, which are quickly compared."""
+
+
+class CatalogReader:
+    """Finds series for one query.
+
+    Local members first catch up with their leaders, as the query's consistency level demands, once for the query.
+    """
+
+    def __init__(self, node: NodeParts, context: QueryContext) -> None:
+        self._node = node
+        self._context = context
+        self.members = LocalMembers(node, context)
+        """Read the found series from these members."""
+        self._meta_is_level = False
+
+    async def find(self, patterns: Iterable[str]) -> Catalog:
+        """The series of each pattern, sorted by storage group, then in the order of creation.
+
+        If a device has no series of a name, its series with this alias is found. Raises 401 for an invalid pattern.
+        """
+        distinct = tuple(dict.fromkeys(patterns))
+        attempts = 0
+
+        async def attempt() -> Catalog:
+            nonlocal attempts
+            self._context.check()
+            if attempts:  # A slot has moved to another group. The newest partition table says to which one.
+                self._meta_is_level = False
+                await self._catch_up((), with_meta=True)
+                await self.members.catch_up_again()
+            attempts += 1
+            return await self._found(distinct)
+
+        return await self._node.reach.until_open(attempt, self._context.deadline)
+
+    async def named(self, patterns: Sequence[str]) -> dict[str, Sequence[KnownSeries]]:
+        """The series that match patterns of today's SQL exactly. Patterns of 2020 also match all series below them.
+
+        They come in the order of Apache IoTDB.
+        """
+        parsed = {pattern: NodePattern.parse(pattern) for pattern in patterns}
+        catalog = await self.find([each.wide for each in parsed.values()])
+        found: dict[str, Sequence[KnownSeries]] = {}
+        for pattern, each in parsed.items():
+            compared = CatalogKey({pattern: catalog[each.wide]})
+            select_again = _exact_known if compared.matches <= BOUND_MATCHES else _exact
+            found[pattern] = select_again(each, compared)
+        return found
+
+    async def _found(self, patterns: tuple[str, ...]) -> Catalog:
+        routes = self._routes(patterns)
+        if routes.need_meta:
+            await self._catch_up(routes.patterns, with_meta=True)
+            # The catch-up may have brought new storage groups, and with them other data groups.
+            routes = self._routes(patterns)
+        await self._catch_up(routes.patterns, with_meta=False)
+        found = await self._ask(routes)
+        if len(found) < len(patterns) and self._context.is_strong and not self._meta_is_level:
+            # This node's copy of the meta log may be old: a storage group may be new, or may be in another group now.
+            await self._catch_up((), with_meta=True)
+            missed = self._routes(tuple([path for path in patterns if path not in found]))
+            await self._catch_up(missed.patterns, with_meta=False)
+            found |= await self._ask(missed)
+            routes = self._routes(patterns)
+        return {path: _ordered(routes, path, found[path]) if path in found else () for path in patterns}
+
+    async def level_with_meta(self) -> MetaState:
+        """The meta group's state, as fresh as the query's consistency level demands."""
+        await self._catch_up((), with_meta=True)
+        return self._node.cluster.ready_state()
+
+    # -- which groups ------------------------------------------------------------------------------------------------
+
+    def _routes(self, patterns: tuple[str, ...]) -> _Routes:
+        state = self._node.cluster.ready_state()
+        routes = _ROUTES.get(patterns)
+        if routes is None or routes.state is not state:
+            routes = _Routes(state, patterns)
+            if len(patterns) <= BOUND_MATCHES:
+                _ROUTES.put(patterns, routes, max(len(patterns), _ROUTES_LEAST_SIZE))
+        return routes
+
+    async def _catch_up(self, groups: Iterable[GroupId], *, with_meta: bool) -> None:
+        context = self._context
+        waiting = [self.members.catch_up(groups)]
+        if with_meta and context.is_strong and not self._meta_is_level:
+            waiting.append(self._node.cluster.catch_up(context.deadline))
+        await gather(waiting)
+        self._meta_is_level |= with_meta
+
+    # -- asking them -------------------------------------------------------------------------------------------------
+
+    async def _ask(self, routes: _Routes) -> Found:
+        """The series of the patterns that have some. A group's series count only if it owns their slot."""
+        found: Found = {}
+
+        def add(pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> None:
+            if owned := only_owned(routes.state, group, schemas):
+                found.setdefault(pattern, {})[group] = _known(pattern, group, owned)
+
+        remote: list[GroupId] = []
+        for group, patterns in routes.patterns.items():
+            member = self.members.find(group)
+            if member is None:
+                remote.append(group)
+                continue
+            slots, context = routes.slots[group], self._context
+            await check_readable(self._node, member, slots, context.deadline, is_strong=context.is_strong)
+            for pattern in patterns:
+                add(pattern, group, member.store.series(pattern, in_creation_order=True, by_alias=True))
+            check_held(member, slots)
+        asked = [self._ask_remote_member(group, routes.patterns[group], routes.slots[group]) for group in remote]
+        for group, answer in zip(remote, await gather(asked), strict=True):
+            for pattern, schemas in answer.items():
+                add(pattern, group, schemas)
+        return found
+
+    async def _ask_remote_member(
+        self, group: GroupId, patterns: Sequence[str], slots: Sequence[Slot]
+    ) -> dict[str, Sequence[TimeseriesSchema]]:
+        context = self._context
+        request = SeriesRequest(group, context.consistency, context.left_ms, patterns, slots)
+
+        _, found = await self._node.ask_remote_member(self._node.calls.find_series, request, context)
+        return dict(zip(patterns, found, strict=True))
+
+
+def _known(pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> tuple[KnownSeries, ...]:
+    """The matches of a pattern in a data group."""
+    known = _KNOWN.get((pattern, group))
+    if known is None or known[0] != schemas:
+        known = schemas, tuple([KnownSeries(schema, group) for schema in schemas])
+        if len(schemas) <= BOUND_MATCHES:
+            _KNOWN.put((pattern, group), known, len(schemas))
+    return known[1]
+
+
+def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[KnownSeries]]) -> Sequence[KnownSeries]:
+    """The matches of a pattern in all data groups, sorted by storage group."""
+    if len(groups) == 1 and pattern not in routes.in_several:
+        (found,) = groups.values()
+        return found
+    series = [each for group in sorted(groups) for each in groups[group]]
+    devices = {split_series(each.path)[0] for each in series}
+    owners = {device: routes.state.storage_group_of(device) or "" for device in devices}
+    if len(set(owners.values())) == 1:
+        return series
+    return sorted(series, key=lambda each: owners[split_series(each.path)[0]])
+
+
+def _exact(parsed: NodePattern, compared: CatalogKey) -> Sequence[KnownSeries]:
+    """The series that a pattern of today's SQL matches exactly, in the order of Apache IoTDB."""
+    ((pattern, found),) = compared.catalog.items()
+    series = [known for known in found if parsed.matches(known.named_as(pattern))]
+    order = tree_order([known.path for known in series]) if len(series) > 1 else range(len(series))
+    return tuple([series[position] for position in order])
+
+
+_exact_known = lru_cache(8 * BOUND_STATEMENTS)(_exact)
+
+
+def _parsed(pattern: str) -> Pattern:
+    try:
+        return Pattern.parse(pattern)
+    except PathIllegal as refusal:
+        raise RequestError(refusal.message, code=StatusCode.SQL_PARSE_ERROR) from refusal

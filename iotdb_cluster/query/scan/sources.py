@@ -1,0 +1,229 @@
+"""Opens series: in a store of this node, or by calls to another member of their data group."""
+
+from collections.abc import Mapping, Sequence
+
+from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.errors import SlotMoving
+from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.query.operators.merge import RowSource
+from iotdb_cluster.query.predicates import Predicate, filter_of
+from iotdb_cluster.query.remote.calls import RowsPage, RowsRequest
+from iotdb_cluster.query.result_bytes import unpacked_rows
+from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.query.scan.local_members import LocalMembers
+from iotdb_cluster.query.scan.slot_checks import check_held
+from iotdb_cluster.query.selection import KnownSeries
+from iotdb_cluster.timeseries.frames import Column
+from iotdb_cluster.timeseries.group_reader import GroupReader
+from iotdb_cluster.timeseries.series_reader import SeriesReader
+from iotdb_cluster.timeseries.values import Value
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.identity import GroupId, Node
+
+
+class LocalRows:
+    """The points of a series in a store of this node, as rows."""
+
+    def __init__(self, data_types: DataTypes, reader: SeriesReader) -> None:
+        self.data_types = data_types
+        self._reader = reader
+
+    async def next_rows(self, max_rows: int) -> Rows:
+        """The next points as rows; none at the end."""
+        times, values = self._reader.next_batch(max_rows)
+        return Rows(times, (Column(values),)) if len(times) else empty_rows(self.data_types)
+
+    def close(self) -> None:
+        """Free files and memory."""
+        self._reader.close()
+
+
+class RemoteReaders:
+    """The readers that one query has open on other nodes. They are closed together."""
+
+    def __init__(self, node: NodeParts, context: QueryContext) -> None:
+        self.context = context
+        self._node = node
+        self._asked: set[tuple[GroupId, Node]] = set()
+
+    async def open(self, request: RowsRequest) -> tuple[Node, RowsPage]:
+        """Open a reader. Returns its first page and its member, because only this member has the next pages."""
+
+        async def ask(member: Node, asked: RowsRequest) -> RowsPage:
+            was_asked = (asked.group, member) in self._asked
+            self._asked.add((asked.group, member))
+            page = await self._node.calls.open_rows(member, asked)
+            if page.reader is None and not was_asked:
+                # The first page has all rows, so the member keeps no reader open.
+                self._asked.discard((asked.group, member))
+            return page
+
+        return await self._node.ask_remote_member(ask, request, self.context)
+
+    async def next_rows(self, at: Node, group: GroupId, reader: int, max_rows: int) -> RowsPage:
+        """The next page."""
+        self.context.check()
+        return await self._node.calls.next_rows(at, group, reader, max_rows, self.context.left_ms)
+
+    def close(self) -> None:
+        """End the query on all members that may have a reader open."""
+        asked, self._asked = self._asked, set()
+        for group, member in sorted(asked, key=lambda pair: (pair[0], pair[1].identifier)):
+            self._node.calls.end_query(member, group, self.context.id)
+
+
+class RemoteRows:
+    """Rows of series of one data group, read by calls to a member on another node.
+
+    The columns are the first `wanted` series. The member tests the condition, which may need the other series, too. All
+    pages come from this member, because only it has the reader. Before the first page, another member may be tried.
+    """
+
+    def __init__(
+        self,
+        node: NodeParts,
+        readers: RemoteReaders,
+        series: Sequence[KnownSeries],
+        *,
+        wanted: int,
+        condition: Predicate | None,
+        limit: int | None,
+    ) -> None:
+        self.data_types: DataTypes = tuple([each.data_type for each in series[:wanted]])
+        self._node = node
+        self._readers = readers
+        self._group = series[0].group
+        self._series = series
+        self._condition = condition
+        self._limit = limit
+        self._open: tuple[Node, int] | None = None
+        self._has_begun = False
+
+    async def next_rows(self, max_rows: int) -> Rows:
+        """The next rows; none at the end."""
+        if not self._has_begun:
+            self._has_begun = True
+            return self._taken(*await self._readers.open(self._request(max_rows)))
+        while self._open is not None:
+            member, reader = self._open
+            rows = self._taken(member, await self._readers.next_rows(member, self._group, reader, max_rows))
+            if len(rows):
+                return rows
+        return empty_rows(self.data_types)
+
+    def close(self) -> None:
+        """Ask for no more pages. `RemoteReaders.close` closes the reader on the other node."""
+        self._open = None
+
+    def _request(self, max_rows: int) -> RowsRequest:
+        context = self._readers.context
+        return RowsRequest(
+            group=self._group,
+            consistency=context.consistency,
+            timeout_ms=context.left_ms,
+            series=[(each.path, each.data_type) for each in self._series],
+            wanted=len(self.data_types),
+            condition=self._condition,
+            limit=self._limit,
+            max_rows=max_rows,
+            requester=self._node.context.me.identifier,
+            query_id=context.id,
+        )
+
+    def _taken(self, member: Node, page: RowsPage) -> Rows:
+        """Unpack the rows of a page, and keep the reader of the next page."""
+        self._open = None if page.reader is None else (member, page.reader)
+        return unpacked_rows(page.rows, self.data_types)
+
+
+class Sources:
+    """Opens the series of one query and looks up their last points."""
+
+    def __init__(self, node: NodeParts, context: QueryContext, members: LocalMembers) -> None:
+        self._node = node
+        self._members = members
+        self.remote = RemoteReaders(node, context)
+
+    def open(self, series: KnownSeries, condition: Predicate | None, limit: int | None = None) -> RowSource:
+        """The points of one series that fulfil a condition. The caller needs at most `limit` of them."""
+        if self.is_local(series):
+            return self.open_local(series, filter_of(condition, 0))
+        return self.open_remote([series], wanted=1, condition=condition, limit=limit)
+
+    def open_local(self, series: KnownSeries, condition: Filter | None) -> LocalRows:
+        """A series in a store of this node."""
+        return LocalRows((series.data_type,), self.read(series, condition))
+
+    def open_remote(
+        self, series: Sequence[KnownSeries], *, wanted: int, condition: Predicate | None, limit: int | None
+    ) -> RemoteRows:
+        """Rows of series of one data group, read on another node."""
+        return RemoteRows(self._node, self.remote, series, wanted=wanted, condition=condition, limit=limit)
+
+    def is_local(self, series: KnownSeries) -> bool:
+        """True if the query reads this series on this node."""
+        return self.has_group(series.group)
+
+    def has_group(self, group: GroupId) -> bool:
+        """True if the query reads the series of a data group on this node."""
+        return self._members.find(group) is not None
+
+    def read(self, series: KnownSeries, condition: Filter | None) -> SeriesReader:
+        """Open a series of this node."""
+        member = self._member(series.group)
+        reader = member.store.open_series(series.path, condition)
+        try:
+            self._check_held(member, series)
+        except SlotMoving:
+            reader.close()
+            raise
+        if reader.data_type is series.data_type:
+            return reader
+        # The series was deleted after it was found. One of another type is a new series with the same name.
+        reader.close()
+        return SeriesReader(None, [], None)
+
+    def open_devices(self, by_group: Mapping[GroupId, Mapping[str, KnownSeries]], count: int) -> list[GroupReader]:
+        """Open devices of local data groups, each given with one of its series, to read `count` series.
+
+        Devices whose series were deleted have no reader.
+        """
+        found: list[GroupReader] = []
+        try:
+            for group, members in by_group.items():
+                member = self._member(group)
+                readers = member.store.open_devices(members, count)
+                found += readers
+                check_held(member, {slot_of(reader.storage_group) for reader in readers})
+                for device in set(members).difference(*[reader.devices for reader in readers]):
+                    self._check_held(member, members[device])
+        except BaseException:
+            for reader in found:
+                reader.close()
+            raise
+        return found
+
+    def last_point(self, series: KnownSeries, first: int, last: int) -> tuple[int, Value] | None:
+        """The last point of a series of this node between two times, both included."""
+        member = self._member(series.group)
+        found = member.store.last_point(series.path, series.data_type, first, last)
+        self._check_held(member, series)
+        return found
+
+    def close(self) -> None:
+        """Close the readers on other nodes."""
+        self.remote.close()
+
+    def _member(self, group: GroupId) -> DataGroupMember:
+        member = self._members.find(group)
+        if member is None:
+            raise SlotMoving(f"this node gave up its replica of the data group of header {group} during the query")
+        return member
+
+    def _check_held(self, member: DataGroupMember, series: KnownSeries) -> None:
+        """Raise `SlotMoving` if the slot of the series has moved away since the series was found."""
+        storage_group = self._node.cluster.state.storage_group_of(series.path)
+        if storage_group is not None:
+            check_held(member, (slot_of(storage_group),))
