@@ -125,7 +125,7 @@ class Gateway:
         async def endpoint(request: Request) -> Response:
             begun_at_s = time.perf_counter()
             response = await answer(request)
-            self._requests.statements.tags(path, str(response.status_code)).observe(time.perf_counter() - begun_at_s)
+            self._requests.labels(path, str(response.status_code)).observe(time.perf_counter() - begun_at_s)
             return response
 
         return endpoint
