@@ -1,18 +1,18 @@
-# All settings of a node, with their defaults. `make fix` generates this file from settings.py:
-# copy it to change settings. Units: _ms milliseconds, _mb MiB, _bytes bytes.
+# All settings of a node, with their defaults. `make fix` generates this file from settings.py.
+# Units: _ms milliseconds, _s seconds, _mb MiB, _bytes bytes.
 
 # ---- Addresses and ports of this node.
 
 # The address that this node gives to others: IPv4, IPv6 or a host name.
 local_ip: "127.0.0.1"
 
-# Port of the meta group's service (RaftService, TSMetaService).
+# Port for the meta group and for operators.
 local_meta_port: 9003
 
-# Port of the data groups' service (RaftService, TSDataService).
+# Port for the data groups.
 local_data_port: 40010
 
-# Port for clients, both those of 2020 and current ones.
+# Port for clients.
 local_client_port: 55560
 
 # Second port for clients: the default of Apache IoTDB's own clients. 0: none. If another program uses it, the
@@ -28,22 +28,22 @@ bind_address: ""
 # brackets for IPv6. Only read when a node starts for the first time.
 seed_nodes: "127.0.0.1:9003:40010,127.0.0.1:9004:40011,127.0.0.1:9005:40012"
 
-# Nodes of clusters with different names refuse each other.
+# Nodes of clusters with different names reject each other.
 cluster_name: "default"
 
 # Copies of all data, each on another node. With 3, one node may fail; with 1 or 2, none. Only read when the
-# cluster is founded; later, 'iotdb-cluster replicas N' changes it.
+# cluster is bootstrapped; later, 'iotdb-cluster replicas N' changes it.
 replica_num: 3
 
-# The unit of the times of points: ms, us or ns. Only read when the cluster is founded; it can't be changed.
+# The unit of the times of points: ms, us or ns. Only read when the cluster is bootstrapped.
 timestamp_precision: "ms"
 
-# ---- Connections and messages, on all three ports.
+# ---- Connections and messages.
 
-# Maximum number of connections to each port. Further ones are refused with a message.
+# Maximum number of connections to each port. Further ones are rejected with a message.
 max_concurrent_client_num: 1024
 
-# Maximum time to wait for the answer of another node.
+# Maximum time to wait for the response of another node.
 connection_time_out_ms: 20000
 
 # Maximum size of a message.
@@ -55,12 +55,12 @@ element_max_count: 1000000
 # Maximum time to receive one message.
 frame_timeout_ms: 20000
 
-# Maximum time for a client to receive an answer.
+# Maximum time for a client to receive a response.
 send_timeout_ms: 20000
 
 # ---- Sessions, queries and writes of clients.
 
-# A write that takes longer is answered 701 (outcome unknown). 0: connection_time_out_ms.
+# A write that takes longer fails with an unknown outcome. 0: connection_time_out_ms.
 write_deadline_ms: 0
 
 # Create unknown series on insert, with a type that fits the value.
@@ -72,7 +72,7 @@ read_consistency: "strong"
 # Maximum number of log entries that a mid read may be behind. Beyond, it is a strong read.
 mid_lag_max_entries: 1000
 
-# Maximum number of points in one answer of a reader.
+# Maximum number of points in one response of a reader.
 fetch_size: 10000
 
 # Maximum number of open readers on this node.
@@ -84,13 +84,13 @@ reader_idle_ms: 300000
 # Maximum time for a statement, or for fetching more rows.
 query_timeout_ms: 60000
 
-# A query that needs more memory ends with an error.
+# A query that needs more memory fails.
 query_memory_limit_mb: 256
 
 # Maximum number of open queries on this node.
 query_open_max_count: 1000
 
-# Close a session after this time without a call.
+# Close a session after this time without a request.
 session_idle_ms: 3600000
 
 # Time zone of a session that names none.
@@ -100,10 +100,10 @@ time_zone: "+08:00"
 username: "root"
 
 # First password of that account. Change it before other machines can connect. Only read when the cluster is
-# founded; later, ALTER USER changes it on all nodes.
+# bootstrapped; later, ALTER USER changes it on all nodes.
 password: "root"
 
-# ---- The HTTP gateway, a separate process next to the node (docs/ingest.md).
+# ---- The HTTP gateway, a separate process next to the node.
 
 # Port of the gateway that the node starts for collectors, Grafana, Prometheus and browsers. 0: none.
 http_port: 18080
@@ -112,7 +112,7 @@ http_port: 18080
 http_bind_address: "127.0.0.1"
 
 # Client ports of the other nodes: HOST:PORT, separated by commas. The gateway asks them if this node does not
-# answer, and shows their state. Empty: the seed nodes with this node's local_client_port.
+# respond, and shows their state. Empty: the seed nodes with this node's local_client_port.
 http_nodes: ""
 
 # A file with the certificate chain in PEM form. Enables HTTPS.
@@ -134,9 +134,8 @@ cluster_secret: ""
 # A file with the cluster_secret, to keep it apart from the settings.
 cluster_secret_file: ""
 
-# Whether the meta port and the data port accept the original's calls from callers without the secret. They
-# can then read, write and change nodes without a password. true, false, or auto: true on loopback, else
-# false.
+# Whether the meta port and the data port accept requests from callers without the secret. They can then read,
+# write and change nodes without a password. true, false, or auto: true on loopback, else false.
 open_cluster_ports: "auto"
 
 # ---- Timeouts and limits of the Raft groups. Use the same values on all nodes.
@@ -159,33 +158,33 @@ election_timeout_max_ms: 1500
 # A leader steps down if an entry is not committed within this time.
 leader_stall_timeout_ms: 5000
 
-# Maximum bytes of log entries in one call.
+# Maximum bytes of log entries in one request.
 append_max_bytes: 4194304
 
-# Maximum number of log entries in one call.
+# Maximum number of log entries in one request.
 append_max_entries: 4096
 
-# Maximum uncommitted bytes of a group. Beyond that, it refuses writes as busy.
+# Maximum uncommitted bytes of a group. Beyond that, it rejects writes as busy.
 uncommitted_max_bytes: 67108864
 
-# Maximum uncommitted entries of a group. Beyond that, it refuses writes as busy.
+# Maximum uncommitted entries of a group. Beyond that, it rejects writes as busy.
 uncommitted_max_entries: 100000
 
-# Maximum number of unanswered append calls to one follower.
+# Maximum number of append requests in flight to one follower.
 inflight_appends_max: 1
 
 # Maximum time to hand leadership over.
 transfer_timeout_ms: 1500
 
-# Maximum time to wait for the answer to a heartbeat, a vote request or log entries.
+# Maximum time to wait for the response to a heartbeat, a vote request or log entries.
 raft_call_timeout_ms: 1500
 
 # Maximum time for a follower to install a snapshot. After that, it is sent again.
 snapshot_timeout_ms: 600000
 
-# ---- Folders, files and memory.
+# ---- Directories, files and memory.
 
-# The node's folder. A relative path begins at the folder above the configuration folder. Empty:
+# The data directory. A relative path starts at the parent of the configuration directory. Empty:
 # run/node-<local_meta_port>.
 data_dir: ""
 
@@ -213,7 +212,7 @@ slot_move_call_timeout_ms: 5000
 # A move of data without any progress for this time is aborted and started again.
 slot_move_timeout_s: 600
 
-# With less free disk space, writes are answered 503.
+# With less free disk space, writes are rejected.
 disk_reserve_mb: 512
 
 # Time between two checks for expired points.
@@ -227,7 +226,7 @@ log_level: "info"
 # text, json, or auto: text on a terminal, else JSON.
 log_format: "auto"
 
-# A file to log to (relative: in the node's folder). Empty: standard error.
+# A file to log to (relative: in the data directory). Empty: standard error.
 log_file: ""
 
 # Size at which a log file is renamed and a new one begins.

@@ -7,18 +7,19 @@ import argparse
 import faulthandler
 import os
 import sys
+import threading
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
 import structlog
 
 from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
-from iotdb_cluster.node.config import check_address, load
+from iotdb_cluster.node.config import PID_FILE, check_address, load
 from iotdb_cluster.node.logging import set_up_logging
+from iotdb_cluster.settings import Settings
 
-PID_FILE = "node.pid"
-"""In the node's folder while it serves, for `sbin/stop-node.sh`."""
-
+POLL_S = 0.5
 REMOVAL_TIMEOUT_S = 3_600.0
 """How long a removal is watched; its data may take a while to move."""
 
@@ -30,7 +31,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """
     parser = argparse.ArgumentParser(prog="python -m iotdb_cluster", description="A node of the cluster.")
     mode = parser.add_mutually_exclusive_group(required=True)
-    mode.add_argument("-s", "--start", action="store_true", help="start a node; the first start founds the cluster")
+    mode.add_argument("-s", "--start", action="store_true", help="start a node, or bootstrap a cluster")
     mode.add_argument(
         "-a", "--add", action="store_true", help="start a node and add it to the cluster of its seed nodes"
     )
@@ -41,12 +42,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
         metavar=("IP", "META_PORT"),
         help="remove a node, by asking the seed nodes in turn; exit status 0 when it is gone",
     )
-    mode.add_argument("--folder", action="store_true", help="only print the node's folder")
+    mode.add_argument("--folder", action="store_true", help="only print the data directory")
     parser.add_argument(
-        "-c", "--conf", type=Path, default=Path("conf"), metavar="CONF_DIR", help="configuration folder (default: conf)"
+        "-c",
+        "--conf",
+        type=Path,
+        default=Path("conf"),
+        metavar="CONF_DIR",
+        help="default: conf",
     )
     parser.add_argument(
-        "--show-address", action="store_true", help="with -s: print the address to open in a browser when it can be"
+        "--show-address", action="store_true", help="with -s: print the configuration in use, and the console's address"
     )
     options = parser.parse_args(arguments)
     try:
@@ -85,6 +91,8 @@ def start(conf: Path, *, joins: bool = False, show_address: bool = False) -> int
     """Run the node that `conf` describes; returns its exit status, raises `ClusterError` when it cannot start."""
     # A wrong setting is told before the node's libraries are loaded, which takes a second.
     configuration = load(conf)
+    if show_address:
+        print(configuration.summary, flush=True)
     check_address(configuration.settings)
     # A crash, such as from a bad sector under a mapped file, ends the process at once. This prints the stack first.
     faulthandler.enable()
@@ -95,7 +103,12 @@ def start(conf: Path, *, joins: bool = False, show_address: bool = False) -> int
     log = structlog.get_logger()
     for notice in configuration.notices:
         log.warning("configuration_notice", file=str(configuration.file), notice=notice)
-    gateway = GatewaySupervisor(configuration.settings, _show if show_address else lambda address: None)
+
+    def on_address(address: str) -> None:
+        if show_address:
+            threading.Thread(target=_show_when_serving, args=(configuration.settings, address), daemon=True).start()
+
+    gateway = GatewaySupervisor(configuration.settings, on_address)
     pid_file = Path(configuration.settings.data_dir, PID_FILE)
     # Without a file for the log, the reason is in the last lines on the terminal already.
     show_end = _complain if configuration.settings.log_file else lambda reason: None
@@ -111,8 +124,21 @@ def _complain(reason: str) -> None:
     print(f"iotdb-cluster: {reason}", file=sys.stderr, flush=True)
 
 
-def _show(address: str) -> None:
-    print(f"open {address}", flush=True)
+def _show_when_serving(settings: Settings, console: str) -> None:
+    """Print what the node waits for, and the address of its console once it serves."""
+    from iotdb_cluster.client.admin import ask_report
+    from iotdb_cluster.client.cluster_secrets import remember_secret
+    from iotdb_cluster.client.node_changes import start_progress
+
+    own = (settings.local_ip, settings.local_meta_port)
+    remember_secret([own], settings.cluster_secret)
+    shown = ""
+    while not ((state := start_progress(ask_report(own))).is_up and state.is_settled):
+        if state.is_settled and state.words != shown:
+            print(f"node started: {state.words}", flush=True)
+            shown = state.words
+        time.sleep(POLL_S)
+    print(f"open {console}", flush=True)
 
 
 def _write_pid(path: Path) -> None:

@@ -7,7 +7,7 @@ invalid value, with one line that names the setting and the value.
 import ipaddress
 import re
 import secrets
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, fields
 from difflib import get_close_matches
 from typing import Any, TypeVar
@@ -152,17 +152,13 @@ COUNT = _between(1, 1_000_000_000)
 class Settings:
     """All settings of a node. Units: `_ms` milliseconds, `_s` seconds, `_mb` MiB, `_bytes` bytes."""
 
-    # The first names and defaults are those of the original.
+    # The first names and defaults are those of IoTDB 0.10.
     local_ip: str = _setting(
         "address", "127.0.0.1", "The address that this node gives to others: IPv4, IPv6 or a host name.", _advertised
     )
-    local_meta_port: int = _setting(
-        "address", 9003, "Port of the meta group's service (RaftService, TSMetaService).", PORT
-    )
-    local_data_port: int = _setting(
-        "address", 40010, "Port of the data groups' service (RaftService, TSDataService).", PORT
-    )
-    local_client_port: int = _setting("address", 55560, "Port for clients, both those of 2020 and current ones.", PORT)
+    local_meta_port: int = _setting("address", 9003, "Port for the meta group and for operators.", PORT)
+    local_data_port: int = _setting("address", 40010, "Port for the data groups.", PORT)
+    local_client_port: int = _setting("address", 55560, "Port for clients.", PORT)
     rpc_port: int = _setting(
         "address",
         RPC_PORT,
@@ -181,48 +177,48 @@ class Settings:
         _seeds,
     )
     cluster_name: str = _setting(
-        "cluster", "default", "Nodes of clusters with different names refuse each other.", _not_empty
+        "cluster", "default", "Nodes of clusters with different names reject each other.", _not_empty
     )
     replica_num: int = _setting(
         "cluster",
         3,
         "Copies of all data, each on another node. With 3, one node may fail; with 1 or 2, none. Only read when the "
-        "cluster is founded; later, 'iotdb-cluster replicas N' changes it.",
+        "cluster is bootstrapped; later, 'iotdb-cluster replicas N' changes it.",
         _between(1, 99),
     )
     timestamp_precision: str = _setting(
         "cluster",
         Precision.MS.value,
-        "The unit of the times of points: ms, us or ns. Only read when the cluster is founded; it can't be changed.",
+        "The unit of the times of points: ms, us or ns. Only read when the cluster is bootstrapped.",
         _one_of(*Precision),
     )
     data_dir: str = _setting(
         "storage",
         "",
-        "The node's folder. A relative path begins at the folder above the configuration folder. "
+        "The data directory. A relative path starts at the parent of the configuration directory. "
         "Empty: run/node-<local_meta_port>.",
     )
 
     max_concurrent_client_num: int = _setting(
         "network",
         1024,
-        "Maximum number of connections to each port. Further ones are refused with a message.",
+        "Maximum number of connections to each port. Further ones are rejected with a message.",
         _between(1, 100_000),
     )
     connection_time_out_ms: int = _setting(
-        "network", 20_000, "Maximum time to wait for the answer of another node.", TIME_MS
+        "network", 20_000, "Maximum time to wait for the response of another node.", TIME_MS
     )
     frame_max_mb: int = _setting("network", 64, "Maximum size of a message.", _between(1, 1024))
     element_max_count: int = _setting(
         "network", 1_000_000, "Maximum number of elements in all lists, maps and structs of one message.", COUNT
     )
     frame_timeout_ms: int = _setting("network", 20_000, "Maximum time to receive one message.", TIME_MS)
-    send_timeout_ms: int = _setting("network", 20_000, "Maximum time for a client to receive an answer.", TIME_MS)
+    send_timeout_ms: int = _setting("network", 20_000, "Maximum time for a client to receive a response.", TIME_MS)
 
     write_deadline_ms: int = _setting(
         "clients",
         0,
-        "A write that takes longer is answered 701 (outcome unknown). 0: connection_time_out_ms.",
+        "A write that takes longer fails with an unknown outcome. 0: connection_time_out_ms.",
         _between(0, 86_400_000),
     )
     enable_auto_create_schema: bool = _setting(
@@ -241,7 +237,7 @@ class Settings:
         COUNT,
     )
     fetch_size: int = _setting(
-        "clients", 10_000, "Maximum number of points in one answer of a reader.", _between(1, 10_000_000)
+        "clients", 10_000, "Maximum number of points in one response of a reader.", _between(1, 10_000_000)
     )
     read_open_max_count: int = _setting("clients", 1000, "Maximum number of open readers on this node.", COUNT)
     reader_idle_ms: int = _setting(
@@ -250,16 +246,16 @@ class Settings:
     query_timeout_ms: int = _setting(
         "clients", 60_000, "Maximum time for a statement, or for fetching more rows.", TIME_MS
     )
-    query_memory_limit_mb: int = _setting("clients", 256, "A query that needs more memory ends with an error.", SIZE_MB)
+    query_memory_limit_mb: int = _setting("clients", 256, "A query that needs more memory fails.", SIZE_MB)
     query_open_max_count: int = _setting("clients", 1000, "Maximum number of open queries on this node.", COUNT)
-    session_idle_ms: int = _setting("clients", 3_600_000, "Close a session after this time without a call.", TIME_MS)
+    session_idle_ms: int = _setting("clients", 3_600_000, "Close a session after this time without a request.", TIME_MS)
     time_zone: str = _setting("clients", "+08:00", "Time zone of a session that names none.", _zone)
     username: str = _setting("clients", "root", "The main account, which may do everything.", _not_empty)
     password: str = _setting(
         "clients",
         "root",
         "First password of that account. Change it before other machines can connect. Only read when the cluster is "
-        "founded; later, ALTER USER changes it on all nodes.",
+        "bootstrapped; later, ALTER USER changes it on all nodes.",
         secret=True,
     )
 
@@ -276,7 +272,7 @@ class Settings:
         "http",
         "",
         "Client ports of the other nodes: HOST:PORT, separated by commas. The gateway asks them if this node does not "
-        "answer, and shows their state. Empty: the seed nodes with this node's local_client_port.",
+        "respond, and shows their state. Empty: the seed nodes with this node's local_client_port.",
     )
     http_tls_cert: str = _setting("http", "", "A file with the certificate chain in PEM form. Enables HTTPS.")
     http_tls_key: str = _setting("http", "", "The file with the private key of http_tls_cert.")
@@ -299,7 +295,7 @@ class Settings:
     open_cluster_ports: str = _setting(
         "security",
         "auto",
-        "Whether the meta port and the data port accept the original's calls from callers without the secret. They can "
+        "Whether the meta port and the data port accept requests from callers without the secret. They can "
         "then read, write and change nodes without a password. true, false, or auto: true on loopback, else false.",
         _one_of("auto", "true", "false"),
     )
@@ -327,21 +323,21 @@ class Settings:
         "raft", 5_000, "A leader steps down if an entry is not committed within this time.", TIME_MS
     )
     append_max_bytes: int = _setting(
-        "raft", 4 * MIB, "Maximum bytes of log entries in one call.", _between(1024, 512 * MIB)
+        "raft", 4 * MIB, "Maximum bytes of log entries in one request.", _between(1024, 512 * MIB)
     )
-    append_max_entries: int = _setting("raft", 4_096, "Maximum number of log entries in one call.", COUNT)
+    append_max_entries: int = _setting("raft", 4_096, "Maximum number of log entries in one request.", COUNT)
     uncommitted_max_bytes: int = _setting(
-        "raft", 64 * MIB, "Maximum uncommitted bytes of a group. Beyond that, it refuses writes as busy.", COUNT
+        "raft", 64 * MIB, "Maximum uncommitted bytes of a group. Beyond that, it rejects writes as busy.", COUNT
     )
     uncommitted_max_entries: int = _setting(
-        "raft", 100_000, "Maximum uncommitted entries of a group. Beyond that, it refuses writes as busy.", COUNT
+        "raft", 100_000, "Maximum uncommitted entries of a group. Beyond that, it rejects writes as busy.", COUNT
     )
     inflight_appends_max: int = _setting(
-        "raft", 1, "Maximum number of unanswered append calls to one follower.", _between(1, 64)
+        "raft", 1, "Maximum number of append requests in flight to one follower.", _between(1, 64)
     )
     transfer_timeout_ms: int = _setting("raft", 1_500, "Maximum time to hand leadership over.", TIME_MS)
     raft_call_timeout_ms: int = _setting(
-        "raft", 1_500, "Maximum time to wait for the answer to a heartbeat, a vote request or log entries.", TIME_MS
+        "raft", 1_500, "Maximum time to wait for the response to a heartbeat, a vote request or log entries.", TIME_MS
     )
     snapshot_timeout_ms: int = _setting(
         "raft", 600_000, "Maximum time for a follower to install a snapshot. After that, it is sent again.", TIME_MS
@@ -378,7 +374,7 @@ class Settings:
         _between(1, 86_400),
     )
     disk_reserve_mb: int = _setting(
-        "storage", 512, "With less free disk space, writes are answered 503.", _between(0, 1_048_576)
+        "storage", 512, "With less free disk space, writes are rejected.", _between(0, 1_048_576)
     )
 
     ttl_check_interval_ms: int = _setting("storage", 60_000, "Time between two checks for expired points.", TIME_MS)
@@ -389,7 +385,9 @@ class Settings:
     log_format: str = _setting(
         "logging", "auto", "text, json, or auto: text on a terminal, else JSON.", _one_of("auto", "text", "json")
     )
-    log_file: str = _setting("logging", "", "A file to log to (relative: in the node's folder). Empty: standard error.")
+    log_file: str = _setting(
+        "logging", "", "A file to log to (relative: in the data directory). Empty: standard error."
+    )
     log_file_max_mb: int = _setting(
         "logging", 64, "Size at which a log file is renamed and a new one begins.", _between(1, 10_240)
     )
@@ -457,7 +455,7 @@ def _check(name: str, value: object, kind: type, check: Check | None, *, is_show
     shown = repr(value) if is_shown else "(not shown)"
     # bool is an int to Python, but `replica_num: true` is a mistake.
     if type(value) is not kind:
-        wanted = {int: "a whole number", bool: "true or false", str: "a text"}[kind]
+        wanted = {int: "a whole number", bool: "true or false", str: "a string"}[kind]
         raise StartRefused(f"{name} = {shown}: must be {wanted}")
     if check is not None and (fault := check(value)):
         raise StartRefused(f"{name} = {shown}: {fault}")
@@ -467,15 +465,3 @@ def similar_name(name: str, known: Iterable[str]) -> str:
     """A hint at the setting with the most similar name, to be appended to a message. Empty if there is none."""
     near = get_close_matches(name.lower(), sorted(known), 1)
     return f"; did you mean {near[0]}?" if near else ""
-
-
-def settings_from(values: Mapping[str, object]) -> Settings:
-    """Create settings from a mapping. Raises `StartRefused` for an unknown name, too."""
-    known = {item.name for item in fields(Settings)}
-    for name in sorted(values, key=str):
-        if name not in known:
-            raise StartRefused(f"{name}: there is no such setting{similar_name(str(name), known)}")
-    given = dict(values)
-    if isinstance(given.get("open_cluster_ports"), bool):
-        given["open_cluster_ports"] = str(given["open_cluster_ports"]).lower()
-    return Settings(**given)  # type: ignore[arg-type]  # checked one by one in __post_init__

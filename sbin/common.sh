@@ -44,39 +44,11 @@ read_options() {
   CONF_DIR="$(cd "$named" 2>/dev/null && pwd)" || fail "$named: there is no such configuration folder; -c names one"
 }
 
-# The folder of the node that CONF_DIR describes; what is wrong with the configuration is on standard error.
-node_folder() {
-  (cd "$HOME_DIR" && "$PYTHON" -m iotdb_cluster --folder -c "$CONF_DIR")
-}
-
-# True while process $1 is a node. One that has ended has no command line any more, also where nothing asks for its exit
-# status (a container without an init keeps it as a zombie, which a signal still reaches).
-is_node() {
-  tr '\0' ' ' 2>/dev/null < "/proc/$1/cmdline" | grep -q 'iotdb_cluster'
-} 2>/dev/null
-
-# True when process $1 has closed its files and ports. It loses its command line a moment before that.
-has_ended() {
-  ! grep -qs '^State:' "/proc/$1/status" || grep -qs '^State:[[:space:]]*[ZX]' "/proc/$1/status"
-}
-
-# Prints the process that serves from folder $1, if there is one. A number that another process got meanwhile is not it.
-running_pid() {
-  local pid
-  [ -s "$1/node.pid" ] && pid="$(cat "$1/node.pid")" && is_node "$pid" || return 1
-  echo "$pid"
-}
-
 # Runs a node with mode $1: in the foreground, or in the background until it serves or has to wait for other nodes.
 start_node() {
-  local folder pid
   cd "$HOME_DIR" || exit 1
   if [ "$BACKGROUND" -eq 0 ]; then
     exec "$PYTHON" -m iotdb_cluster "$1" -c "$CONF_DIR"
-  fi
-  folder="$(node_folder)" || exit 2
-  if pid="$(running_pid "$folder")"; then
-    fail "the node in $folder runs already as process $pid"
   fi
   exec "$PYTHON" -m iotdb_cluster.cli.local.background_node "$1" -c "$CONF_DIR"
 }

@@ -28,9 +28,9 @@ def status(
     meta: MetaOption = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON instead of tables.")] = False,
 ) -> None:
-    """Show nodes and groups: which nodes are alive, which lead, and how far their logs are.
+    """Show nodes, groups, leaders and replication progress.
 
-    Exit status 0 only if a majority answers and every group has a leader.
+    The exit status is 0 only if a majority responds and every group has a leader.
     """
     asked = meta_node(meta)
     cluster = dataclasses.replace(ask_cluster(ask_report, asked), quorum_ms=ask_quorum(asked))
@@ -45,15 +45,20 @@ def status(
 def remove(
     node: Annotated[str, typer.Argument(metavar="HOST:META_PORT", help="The node to remove, dead or alive.")],
     meta: MetaOption = None,
-    wait: Annotated[bool, typer.Option(help="Show how it leaves, and return when it is gone.")] = True,
+    wait: Annotated[bool, typer.Option(help="Show the progress, and return when the node is gone.")] = True,
     identifier: Annotated[
-        int | None, typer.Option(help="Which one, where a dead node and a new one have the same address.")
+        int | None, typer.Option(metavar="N", help="Which node, if a dead one and a new one have the same address.")
     ] = None,
     timeout_s: TimeoutOption = 3_600.0,
 ) -> None:
     """Remove a node from the cluster.
 
-    Exit status: 0 if the node is gone, 1 if the cluster refuses, 3 if the node still leaves.
+    The exit status is 0 if the node is gone, 1 if the cluster rejects the removal, and 3 if it continues in the
+    background.
+
+    \b
+    Example:
+      iotdb-cluster remove 10.0.0.4:9003
     """
     target = None if identifier is None else NodeId(identifier)
     cluster = ask_cluster(ask_report, meta_node(meta))
@@ -62,16 +67,17 @@ def remove(
 
 
 def replicas(
-    count: Annotated[
-        int | None, typer.Argument(metavar="N", show_default="show the number", help="From 1 to the number of nodes.")
-    ] = None,
+    count: Annotated[int | None, typer.Argument(metavar="N", help="From 1 to the number of nodes.")] = None,
     meta: MetaOption = None,
     timeout_s: TimeoutOption = 3_600.0,
 ) -> None:
-    """Change how many nodes have a copy of all data, while clients write. Returns when every data group has them."""
+    """Show or change the number of replicas.
+
+    Clients can go on writing. The command returns when every data group has the new number.
+    """
     cluster = ask_cluster(ask_report, meta_node(meta))
     if cluster.replica_num is None:
-        raise CommandRefused("the cluster is not founded yet: start all of its seed nodes")
+        raise CommandRefused("the cluster is not bootstrapped yet: start all of its seed nodes")
     if count is None:
         say(str(cluster.replica_num))
     else:

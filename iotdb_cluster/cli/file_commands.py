@@ -117,7 +117,7 @@ def export(
     form: FormOption = "plain",
     time_zone: ZoneOption = None,
 ) -> None:
-    """Write series into a CSV, JSON or Parquet file; `import` takes CSV and Parquet again.
+    """Write series into a CSV, JSON or Parquet file.
 
     The file appears when it is complete. If a large export ends early, its rows so far stay beside the file, and
     --resume continues from there.

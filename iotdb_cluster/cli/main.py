@@ -1,17 +1,28 @@
-"""The console command `iotdb-cluster`.
-
-Commands for people take `--node HOST:CLIENT_PORT`, commands for operators `--meta HOST:META_PORT`.
-"""
+"""The command `iotdb-cluster`: assembles its subcommands, and turns errors into messages."""
 
 import os
 import sys
-from typing import Annotated
+from collections.abc import Callable
+from typing import Annotated, Any
 
 import typer
 
 from iotdb_cluster.cli.cluster_commands import remove, replicas, status
 from iotdb_cluster.cli.file_commands import export, import_, read
-from iotdb_cluster.cli.node_commands import add, check, gateway, local, rejoin, replace, secret, start
+from iotdb_cluster.cli.node_commands import (
+    add,
+    check,
+    demo,
+    examples,
+    gateway,
+    init,
+    local,
+    rejoin,
+    replace,
+    secret,
+    start,
+    stop,
+)
 from iotdb_cluster.cli.options import (
     complain,
 )
@@ -27,17 +38,28 @@ from iotdb_cluster.version import VERSION
 
 app = typer.Typer(
     name="iotdb-cluster",
-    help="A time-series database cluster: start nodes, look after them, bring data in and out.",
+    help="A time-series database cluster. To try it, run 'iotdb-cluster demo' or 'iotdb-cluster start --single'.",
     no_args_is_help=True,
     add_completion=False,
     pretty_exceptions_enable=False,
-    rich_markup_mode="markdown",
+    rich_markup_mode=None,
+    context_settings={"help_option_names": ["-h", "--help"]},
 )
 
-for command in (start, add, replace, rejoin, check, local, secret, status, remove, replicas, sql, export, read):
+PASS_ON: dict[str, Any] = {
+    "context_settings": {"ignore_unknown_options": True, "allow_extra_args": True},
+    "add_help_option": False,
+}
+"""For commands that are programs of their own, and parse their options themselves."""
+
+command: Callable[..., None]
+app.command(**PASS_ON)(demo)
+for command in (examples, init, start, stop, local, sql):
     app.command()(command)
 app.command("import")(import_)
-app.command(context_settings={"ignore_unknown_options": True, "allow_extra_args": True}, add_help_option=False)(gateway)
+for command in (export, read, status, add, remove, replace, rejoin, replicas, check, secret):
+    app.command()(command)
+app.command(**PASS_ON)(gateway)
 
 
 def _show_version(wanted: bool) -> None:
@@ -58,7 +80,7 @@ def _options(
 def main() -> None:
     """Run the command line. An error is one line on standard error and exit status 1."""
     try:
-        app()
+        app(prog_name="iotdb-cluster")
     except BrokenPipeError:
         # The reader of the output has closed it, as `head` does. Python must not write to it again at its end.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

@@ -1,138 +1,202 @@
-"""The commands that run or check a node on this machine."""
+"""The commands that set up, run or check a node on this machine."""
 
 import os
+import shutil
 import sys
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, NoReturn
 
 import typer
 
 from iotdb_cluster.cli.check import check_node
 from iotdb_cluster.cli.local.background_node import BackgroundNode
 from iotdb_cluster.cli.local.foreground import run_local
+from iotdb_cluster.cli.local.new_configuration import write_configurations
 from iotdb_cluster.cli.local.running_clusters import check_ports
-from iotdb_cluster.cli.local.single_node import single_node
-from iotdb_cluster.cli.options import (
-    ConfOption,
-    TimeoutOption,
-    say,
-)
+from iotdb_cluster.cli.local.single_node import CONFIGURED, conf_to_start, single_conf
+from iotdb_cluster.cli.local.stop_node import stop_node
+from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.examples import EXAMPLES
+from iotdb_cluster.node.config import files_in
 from iotdb_cluster.settings import new_secret
 from iotdb_cluster.types.identity import NodeId
 
+AnyConfOption = Annotated[
+    Path | None,
+    typer.Option(
+        "-c", "--conf", metavar="CONF_DIR", show_default="./conf, else as --single", help="Configuration directory."
+    ),
+]
+SingleOption = Annotated[bool, typer.Option("--single", help="Use the single node in ~/.iotdb-cluster.")]
+BackgroundOption = Annotated[bool, typer.Option("-d", help="Run the node in the background.")]
 
-def start(
-    conf: Annotated[
-        Path | None,
-        typer.Option(
-            "-c",
-            "--conf",
-            metavar="CONF_DIR",
-            show_default="conf, or a node of its own in ~/.iotdb-cluster",
-            help="Configuration folder.",
-        ),
+
+def init(
+    hosts: Annotated[
+        list[str] | None, typer.Argument(metavar="HOST", help="The address or name of each machine.")
     ] = None,
-    background: Annotated[bool, typer.Option("-d", help="In the background; return when it serves or waits.")] = False,
+    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Where to write.")] = Path(),
+    password: Annotated[
+        str | None,
+        typer.Option(metavar="TEXT", show_default="random, or root without hosts", help="First password of root."),
+    ] = None,
+    systemd: Annotated[bool, typer.Option("--systemd", help="Also write a systemd unit.")] = False,
 ) -> None:
-    """Run a node, in the foreground; the first start founds the cluster with its seed nodes.
+    """Write the configuration for one machine or several.
 
-    Without a configuration this is a cluster of one node, whose data is in ~/.iotdb-cluster.
+    Without hosts, the node accepts connections from this machine only. Several hosts get one directory each, with a
+    shared secret. Existing configurations are never overwritten.
 
-    With -d it runs in the background. The command returns 0 when the node serves, or when it waits for other nodes, and
-    says which. If the node ends, the command shows its last message and returns its exit status.
+    \b
+    Examples:
+      iotdb-cluster init
+      iotdb-cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --systemd
     """
-    conf = conf or single_node(say)
+    say("\n".join(write_configurations(folder, hosts or [], password, systemd=systemd)))
+
+
+def start(conf: AnyConfOption = None, single: SingleOption = False, background: BackgroundOption = False) -> None:
+    """Start a node. The first start bootstraps the cluster.
+
+    With -d, the command returns 0 when the node serves or waits for other nodes, and prints which. If the node exits,
+    the command prints its last message and returns its exit status.
+
+    \b
+    Examples:
+      iotdb-cluster start --single -d
+      iotdb-cluster start -c /etc/iotdb-cluster
+    """
+    _check_one_of(conf, single)
+    conf = conf or conf_to_start(single=single)
     check_ports(conf)
-    if background:
-        node = BackgroundNode(conf, say)
-        status = node.start()
-        if status == 0 and node.settings.http_port:
-            say(f"open http{'s' if node.settings.http_tls_cert else ''}://127.0.0.1:{node.settings.http_port}")
-        raise typer.Exit(status)
-    # Replace this process by the node, which does not need the libraries of the command.
-    os.execv(sys.executable, [sys.executable, "-m", "iotdb_cluster", "-s", "--show-address", "-c", str(conf)])
+    if not background:
+        _replace_process("iotdb_cluster", "-s", "--show-address", "-c", str(conf))
+    raise typer.Exit(BackgroundNode(conf, say).start(show_address=True))
+
+
+def stop(conf: AnyConfOption = None, single: SingleOption = False) -> None:
+    """Stop a node on this machine, and wait until it exits."""
+    _check_one_of(conf, single)
+    usual = [single_conf()] if single else [CONFIGURED, single_conf()]
+    say(stop_node([conf] if conf else [each for each in usual if files_in(each)]))
 
 
 def add(
-    conf: ConfOption = Path("conf"),
-    background: Annotated[bool, typer.Option("-d", help="In the background; return when it is in.")] = False,
-    timeout_s: TimeoutOption = 3_600.0,
+    conf: ConfOption = CONFIGURED, background: BackgroundOption = False, timeout_s: TimeoutOption = 3_600.0
 ) -> None:
-    """Run a node, in the foreground, and add it to the running cluster of its seed nodes.
+    """Start a new node and add it to a running cluster.
 
-    With -d it runs in the background, and the command shows the progress until the node is in.
+    Its seed_nodes must name running nodes. With -d, the command shows the progress and returns when the node has
+    joined.
     """
-    if background:
-        BackgroundNode(conf, say).add(timeout_s)
-        return
-    os.execv(sys.executable, [sys.executable, "-m", "iotdb_cluster", "-a", "-c", str(conf)])
+    if not background:
+        _replace_process("iotdb_cluster", "-a", "-c", str(conf))
+    BackgroundNode(conf, say).add(timeout_s)
 
 
 def replace(
     old: Annotated[int, typer.Argument(metavar="OLD_IDENTIFIER", help="The node to remove, dead or alive.")],
-    conf: ConfOption = Path("conf"),
+    conf: ConfOption = CONFIGURED,
     timeout_s: TimeoutOption = 3_600.0,
 ) -> None:
-    """Add a new node in the background, then remove an old one, which may have the same address.
+    """Add a new node in the background, then remove an old one.
 
-    Exit status 0 only if the old one is gone.
+    Both may have the same address. 'iotdb-cluster status' shows the identifiers. The exit status is 0 only if the old
+    node is gone.
     """
     raise typer.Exit(BackgroundNode(conf, say).replace(NodeId(old), timeout_s))
 
 
-def rejoin(conf: ConfOption = Path("conf"), timeout_s: TimeoutOption = 3_600.0) -> None:
-    """Replace a node whose folder is damaged by a new one. The old content of the folder is kept beside the new one."""
+def rejoin(conf: ConfOption = CONFIGURED, timeout_s: TimeoutOption = 3_600.0) -> None:
+    """Replace a node whose data directory is damaged.
+
+    The old content is kept in the subdirectory left-IDENTIFIER.
+    """
     raise typer.Exit(BackgroundNode(conf, say).rejoin(timeout_s))
 
 
-def local(
-    nodes: Annotated[int, typer.Option(help="How many nodes.")],
-    folder: Annotated[Path, typer.Option("--dir", help="Folder of the cluster; the same again is the same cluster.")],
-    client_port: Annotated[
-        int | None, typer.Option(help="Client port of the first node; the others count up. Default: free ports.")
-    ] = None,
-) -> None:
-    """Run a cluster of node processes on this machine.
-
-    Prints one line of JSON when it is ready, and runs until it is interrupted.
-    """
-    run_local(nodes, folder, client_port)
-
-
-def gateway(context: typer.Context) -> None:
-    """Serve collectors, Grafana, Prometheus and browsers over HTTP, for a running cluster.
-
-    'iotdb-cluster gateway --help' shows its options.
-    """
-    os.execv(sys.executable, [sys.executable, "-m", "iotdb_cluster.gateway", *context.args])
-
-
-def secret() -> None:
-    """Print a new cluster_secret, which all machines of a cluster have to know."""
-    print(new_secret())
-
-
 def check(
-    folder: Annotated[Path, typer.Argument(metavar="DIR", help="Folder of a node that does not run.")],
+    folder: Annotated[Path, typer.Argument(metavar="DIR", help="The data directory of a stopped node.")],
     without_damaged: Annotated[
-        bool, typer.Option("--set-aside", help="Let a node without others start without its damaged data files.")
+        bool, typer.Option("--set-aside", help="Quarantine damaged data files (single node only).")
     ] = False,
 ) -> None:
-    """Show damage in the folder of a node, without changing anything. Exit status 1 if there is any."""
+    """Look for damage in a data directory.
+
+    Without --set-aside, nothing is changed. The exit status is 1 if there is damage.
+    """
     findings = check_node(folder)
     if without_damaged:
         # It takes a tenth of a second, which other commands need not wait for.
         from iotdb_cluster.cli.set_aside import set_damaged_aside
 
         for file in set_damaged_aside(folder):
-            print(
-                f"set aside: {file.folder_path} with {file.rows} rows of {file.storage_group}, now in {folder}/damaged"
-            )
+            say(f"set aside: {file.folder_path} with {file.rows} rows of {file.storage_group}, now in {folder}/damaged")
         findings = check_node(folder)
     for finding in findings:
         kind = "damaged" if finding.is_damage else "note"
-        print(f"{kind}: {finding.path or folder}, offset {finding.offset}: {finding.what}")
+        say(f"{kind}: {finding.path or folder}, offset {finding.offset}: {finding.what}")
     damaged = sum(finding.is_damage for finding in findings)
-    print(f"{folder}: {damaged} damaged" if damaged else f"{folder}: nothing is damaged")
+    say(f"{folder}: {damaged} damaged" if damaged else f"{folder}: nothing is damaged")
     if damaged:
         raise typer.Exit(1)
+
+
+def local(
+    nodes: Annotated[int, typer.Option(metavar="N", help="Number of nodes.")],
+    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Directory of the cluster, new or existing.")],
+    client_port: Annotated[
+        int | None,
+        typer.Option(metavar="PORT", show_default="free ports", help="Client port of the first node; others count up."),
+    ] = None,
+) -> None:
+    """Run several nodes on this machine, for trying things out.
+
+    Prints one line of JSON when the cluster is ready, and runs until it is interrupted.
+
+    \b
+    Example:
+      iotdb-cluster local --nodes 3 --dir my-cluster --client-port 55560
+    """
+    run_local(nodes, folder, client_port)
+
+
+def demo(context: typer.Context) -> None:
+    """Load sample data into three nodes, kill one, and verify."""
+    _replace_process("iotdb_cluster.demo", *context.args)
+
+
+def gateway(context: typer.Context) -> None:
+    """Run an HTTP gateway for a running cluster."""
+    _replace_process("iotdb_cluster.gateway", *context.args)
+
+
+def examples(
+    folder: Annotated[Path, typer.Argument(metavar="DIR", help="Where to write.")] = Path("examples"),
+) -> None:
+    """Write sample data, Grafana dashboards and alert rules.
+
+    Existing files are kept.
+    """
+    folder.mkdir(parents=True, exist_ok=True)
+    for file in sorted(EXAMPLES.glob("[!_]*")):
+        if (folder / file.name).exists():
+            say(f"kept {folder / file.name}")
+        else:
+            say(f"wrote {shutil.copyfile(file, folder / file.name)}")
+
+
+def secret() -> None:
+    """Print a new value for cluster_secret."""
+    say(new_secret())
+
+
+def _check_one_of(conf: Path | None, single: bool) -> None:
+    if conf and single:
+        raise CommandRefused("-c and --single name different nodes; pass only one of them")
+
+
+def _replace_process(module: str, *arguments: str) -> NoReturn:
+    """Continue as another program, which does not need the libraries of the commands."""
+    os.execv(sys.executable, [sys.executable, "-m", module, *arguments])

@@ -9,18 +9,18 @@ import typer
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.types.time_zones import normalised
 
-ConfOption = Annotated[Path, typer.Option("-c", "--conf", metavar="CONF_DIR", help="Configuration folder.")]
-TimeoutOption = Annotated[float, typer.Option("--timeout", help="Seconds after which to give up.")]
+ConfOption = Annotated[Path, typer.Option("-c", "--conf", metavar="CONF_DIR", help="Configuration directory.")]
+TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.")]
 WHICH = "the running local cluster, or this machine"
 MetaOption = Annotated[
     str | None,
-    typer.Option("--meta", metavar="HOST:META_PORT", envvar="IOTDB_META", show_default=WHICH, help="A node."),
+    typer.Option("--meta", metavar="HOST:META_PORT", envvar="IOTDB_META", show_default=WHICH, help="Any node."),
 ]
 NodeOption = Annotated[
     str | None,
-    typer.Option("--node", metavar="HOST:CLIENT_PORT", envvar="IOTDB_NODE", show_default=WHICH, help="A node."),
+    typer.Option("--node", metavar="HOST:CLIENT_PORT", envvar="IOTDB_NODE", show_default=WHICH, help="Any node."),
 ]
-UserOption = Annotated[str, typer.Option(envvar="IOTDB_USER", help="User name.")]
+UserOption = Annotated[str, typer.Option(metavar="NAME", envvar="IOTDB_USER", help="User name.")]
 PasswordOption = Annotated[str, typer.Option(envvar="IOTDB_PASSWORD", help="Password.")]
 ZoneOption = Annotated[
     str | None,

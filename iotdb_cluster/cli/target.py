@@ -6,11 +6,12 @@ from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.cli.local.running_clusters import running_nodes
+from iotdb_cluster.cli.local.single_node import single_conf
 from iotdb_cluster.client.cluster_secrets import remember_secret
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, RemoteError, RequestError, StartRefused, StatusCode, Unreachable
-from iotdb_cluster.node.config import load
+from iotdb_cluster.node.config import files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
 
@@ -78,7 +79,7 @@ def meta_node(meta: str | None) -> Address:
 
 def configured_node() -> Settings:
     """The settings of this machine's node, or the defaults if it has none. Raises `StartRefused` for a bad file."""
-    folder = next((each for each in CONF_FOLDERS if any(each.glob("iotdb-cluster.*"))), None)
+    folder = next((each for each in (*CONF_FOLDERS, single_conf()) if files_in(each)), None)
     return Settings() if folder is None else load(folder, to_start=False).settings
 
 

@@ -1,12 +1,12 @@
-"""Runs the main job: `python -m iotdb_cluster.demo [--scene NAME] [--keep] [--dir DIR] [--data DIR]`."""
+"""Runs the main job: `iotdb-cluster demo`."""
 
-import argparse
 import shutil
 import sys
-from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
+from typing import Annotated, Literal
 
+import typer
 from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
@@ -15,46 +15,63 @@ from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.demo.grow_and_shrink import grow_and_shrink
 from iotdb_cluster.demo.load_and_lose import NODE_COUNT, load_and_lose
 from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.examples import EXAMPLES
 
 SCENES = {"load-and-lose": load_and_lose, "grow-shrink": grow_and_shrink}
 
+app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_markup_mode=None)
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a scene; the exit status is 0 only if nothing is missing or different."""
-    parser = argparse.ArgumentParser(prog="python -m iotdb_cluster.demo", description=__doc__)
-    parser.add_argument("--scene", choices=sorted(SCENES), default="load-and-lose")
-    parser.add_argument("--keep", action="store_true", help="leave the cluster running")
-    parser.add_argument("--dir", type=Path, default=Path("run"), help="where the cluster and the plot go")
-    parser.add_argument("--data", type=Path, default=Path("data"), help="the stations' CSV files")
-    options = parser.parse_args(arguments)
+
+@app.command(context_settings={"help_option_names": ["-h", "--help"]})
+def demo(
+    scene: Annotated[
+        Literal["load-and-lose", "grow-shrink"], typer.Option(help="grow-shrink also adds and removes nodes.")
+    ] = "load-and-lose",
+    keep: Annotated[bool, typer.Option("--keep", help="Leave the cluster running.")] = False,
+    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="For the cluster and the plot.")] = Path("run"),
+    data: Annotated[
+        Path, typer.Option(metavar="DIR", show_default="the sample data", help="Directory of the CSV files.")
+    ] = EXAMPLES,
+) -> None:
+    """Load sample data into three nodes, kill one, and verify.
+
+    The exit status is 0 only if every node returns every point unchanged.
+    """
+    raise typer.Exit(run_scene(scene, folder, data, keep=keep))
+
+
+def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = False) -> int:
+    """Run a scene in a new directory below `parent`. Returns the exit status."""
     console = Console(highlight=False)
     begun = datetime.now().astimezone()
-    folder = (options.dir / f"demo-{begun:%Y%m%d-%H%M%S}").resolve()
+    folder = (parent / f"demo-{begun:%Y%m%d-%H%M%S}").resolve()
     try:
         cluster = LocalCluster.open(
             folder / "cluster",
             node_count=NODE_COUNT,
             ask=ask_report,
-            detached=options.keep,
-            with_gateways=options.keep,
+            detached=keep,
+            with_gateways=keep,
         )
     except ClusterError as error:
         console.print(f"[bold red]{error}[/]")
         return 1
     good = False
     try:
-        good = SCENES[options.scene](cluster, options.data, folder / "temperatures.png", console)
+        good = SCENES[scene](cluster, data, folder / "temperatures.png", console)
     except ClusterError as error:
         console.print(f"[bold red]{error}[/]")
     finally:
         console.print(f"{(datetime.now().astimezone() - begun).total_seconds():.0f} s in all")
-        if options.keep and any(node.is_running for node in cluster.nodes):
+        if keep and any(node.is_running for node in cluster.nodes):
             _tell_how_to_reach(cluster, console)
         else:
             cluster.stop()
             # After a failure the logs of the nodes are needed.
             if good:
                 shutil.rmtree(folder / "cluster")
+                if not any(folder.iterdir()):
+                    folder.rmdir()
     return 0 if good else 1
 
 
@@ -65,10 +82,10 @@ def _tell_how_to_reach(cluster: LocalCluster, console: Console) -> None:
     command = Path(sys.executable).parent / "iotdb-cluster"
     console.print(f"  {command} status", soft_wrap=True)
     console.print(f"  {command} read root.site00.greensboro.temperature", soft_wrap=True)
-    console.print(f"  to stop it: kill {pids}; its folder: {cluster.folder}", soft_wrap=True)
+    console.print(f"  to stop it: kill {pids}; its directory: {cluster.folder}", soft_wrap=True)
     running = next(node for node in cluster.nodes if node.is_running)
     console.print(f"\nopen {running.console}")
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    app(prog_name="iotdb-cluster demo")

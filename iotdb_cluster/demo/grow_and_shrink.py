@@ -17,12 +17,11 @@ from iotdb_cluster.client.node_changes import JoinWatch, Removal, RemovalResult
 from iotdb_cluster.demo.comparison import compare_all
 from iotdb_cluster.demo.connections import TabletWriter, create_storage_groups, reader_of
 from iotdb_cluster.demo.loader import Loader
-from iotdb_cluster.demo.plot import draw_temperatures
 from iotdb_cluster.demo.slot_watch import SlotWatch
 from iotdb_cluster.demo.stations import SITE_COUNT, STATIONS, load_station, sites_of
 from iotdb_cluster.demo.steady_writers import SteadyWriters
 from iotdb_cluster.demo.time_line import TimeLine
-from iotdb_cluster.demo.verdict import comparison_table, tell_verdict
+from iotdb_cluster.demo.verdict import comparison_table, tell_temperatures, tell_verdict
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.report import Report
 
@@ -69,8 +68,7 @@ def grow_and_shrink(cluster: LocalCluster, data: Path, plot: Path, console: Cons
         comparisons = compare_all(sites, len(nodes), reader_of(nodes))
         faults = writers.faults(len(nodes), reader_of(nodes))
     console.print(comparison_table(sites, comparisons, [node.name for node in nodes]))
-    draw_temperatures({each.site.station.name: each.temperature for each in comparisons if each.node == 0}, plot)
-    console.print(f"temperatures, as read back: {plot}")
+    tell_temperatures(comparisons, plot, console)
     console.print(line.table(watch, (early.report, late.report, writers.report)))
     return (
         _tell_moves(watch, console) & _tell_small_writes(writers, faults, console) & tell_verdict(comparisons, console)

@@ -14,9 +14,8 @@ from iotdb_cluster.demo.answers import ask_in_sql
 from iotdb_cluster.demo.comparison import compare_all
 from iotdb_cluster.demo.connections import TabletWriter, create_storage_groups, reader_of
 from iotdb_cluster.demo.loader import Loader
-from iotdb_cluster.demo.plot import draw_temperatures
 from iotdb_cluster.demo.stations import STATIONS, Site, load_station, sites_of
-from iotdb_cluster.demo.verdict import comparison_table, tell_verdict
+from iotdb_cluster.demo.verdict import comparison_table, tell_temperatures, tell_verdict
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.types.report import Report
@@ -52,8 +51,7 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
 
     comparisons = compare_all(sites, NODE_COUNT, reader_of(cluster.nodes))
     console.print(comparison_table(sites, comparisons, [node.name for node in cluster.nodes]))
-    draw_temperatures({each.site.station.name: each.temperature for each in comparisons if each.node == 0}, plot)
-    console.print(f"temperatures, as read back: {plot}")
+    tell_temperatures(comparisons, plot, console)
     is_equal = tell_verdict(comparisons, console)
     return ask_in_sql(cluster, sites, console) and is_equal
 
@@ -119,8 +117,8 @@ def _tell_outage(loader: Loader, loss: Loss, console: Console) -> None:
     longest, site = report.longest_wait_s(loss.at_s)
     silence = report.longest_silence_s(loss.at_s, max(end for _, end, _ in report.acknowledged))
     console.print(
-        f"{loss.node.name}, leader of {loss.led} of {NODE_COUNT} data groups, was ended with SIGKILL half way and "
-        f"started again from its folder"
+        f"{loss.node.name}, leader of {loss.led} of {NODE_COUNT} data groups, was killed with SIGKILL half way and "
+        f"started again from its directory"
     )
     console.print(
         f"the cluster could not write for [bold]{longest:.2f} s[/] where that node led (the longest wait, {site}); "

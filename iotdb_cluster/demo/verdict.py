@@ -1,6 +1,8 @@
 """Prints the results of the comparison with the files."""
 
 from collections.abc import Sequence
+from importlib.util import find_spec
+from pathlib import Path
 
 from rich import box
 from rich.console import Console
@@ -8,6 +10,17 @@ from rich.table import Table
 
 from iotdb_cluster.demo.comparison import Comparison
 from iotdb_cluster.demo.stations import Site
+
+
+def tell_temperatures(comparisons: Sequence[Comparison], plot: Path, console: Console) -> None:
+    """Draw the temperatures into a file, if matplotlib is installed."""
+    if find_spec("matplotlib") is None:
+        console.print("no picture is drawn; 'pip install matplotlib' enables it")
+        return
+    from iotdb_cluster.demo.plot import draw_temperatures
+
+    draw_temperatures({each.site.station.name: each.temperature for each in comparisons if each.node == 0}, plot)
+    console.print(f"temperatures, as read back: {plot}")
 
 
 def comparison_table(sites: Sequence[Site], comparisons: Sequence[Comparison], nodes: Sequence[str]) -> Table:

@@ -1,13 +1,13 @@
 """Runs a gateway: `python -m iotdb_cluster.gateway --node HOST:PORT`; `iotdb-cluster gateway` does the same."""
 
-import argparse
 import os
 import sys
 import threading
-from collections.abc import Sequence
 from pathlib import Path
+from typing import Annotated
 
 import structlog
+import typer
 
 from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.errors import StartRefused
@@ -16,22 +16,57 @@ from iotdb_cluster.gateway.settings import MIB, GatewaySettings
 
 DEFAULT_NODE = "127.0.0.1:55560"
 
+app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_markup_mode=None)
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a gateway until it is told to stop; returns the exit status, 2 for a refused start."""
-    options = _parser().parse_args(arguments)
+
+@app.command(context_settings={"help_option_names": ["-h", "--help"]})
+def gateway(
+    node: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="HOST:CLIENT_PORT", show_default=f"IOTDB_NODE, or {DEFAULT_NODE}", help="A node; repeat for others."
+        ),
+    ] = None,
+    host: Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on.")] = "127.0.0.1",
+    port: Annotated[int, typer.Option("--port", metavar="PORT", help="Port to listen on.")] = 18080,
+    tls_cert: Annotated[Path | None, typer.Option(metavar="FILE", help="PEM certificate chain, for HTTPS.")] = None,
+    tls_key: Annotated[Path | None, typer.Option(metavar="FILE", help="Its private key.")] = None,
+    body_max_mb: Annotated[int, typer.Option(metavar="MB", help="Largest request, after decompression.")] = 32,
+    until_input_ends: Annotated[
+        bool, typer.Option("--until-input-ends", help="Exit when standard input closes.")
+    ] = False,
+) -> None:
+    """Run an HTTP gateway for a running cluster.
+
+    It serves collectors, Grafana, Prometheus and browsers. Every node starts one by itself, so this command is for
+    other machines.
+
+    \b
+    Example:
+      iotdb-cluster gateway --node 10.0.0.1:55560 --node 10.0.0.2:55560
+    """
     _set_up_log()
     try:
-        process = GatewayProcess(_settings(options))
-        if options.until_input_ends:
+        if (tls_cert is None) != (tls_key is None):
+            missing = "--tls-key" if tls_cert else "--tls-cert"
+            raise StartRefused(f"{missing} is missing: HTTPS needs --tls-cert and --tls-key")
+        settings = GatewaySettings(
+            nodes=tuple(map(parse_address, node or [os.environ.get("IOTDB_NODE", DEFAULT_NODE)])),
+            host=host,
+            port=port,
+            tls_cert=tls_cert,
+            tls_key=tls_key,
+            body_max_bytes=body_max_mb * MIB,
+        )
+        process = GatewayProcess(settings)
+        if until_input_ends:
             threading.Thread(target=_stop_at_end_of_input, args=(process,), daemon=True).start()
         # This line tells the parent process the address, and that the gateway accepts connections.
         print(process.address, flush=True)
         run_gateway(process)
     except (StartRefused, ValueError) as error:
         print(f"iotdb-cluster gateway: {error}", file=sys.stderr)
-        return 2
-    return 0
+        raise typer.Exit(2) from error
 
 
 def _stop_at_end_of_input(process: GatewayProcess) -> None:
@@ -55,45 +90,5 @@ def _set_up_log() -> None:
     )
 
 
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
-        prog="iotdb-cluster gateway",
-        description="Serve collectors, Grafana, Prometheus and browsers over HTTP. Users log in as they do at a node.",
-    )
-    default_node = os.environ.get("IOTDB_NODE", DEFAULT_NODE)
-    parser.add_argument(
-        "--node",
-        action="append",
-        metavar="HOST:CLIENT_PORT",
-        help=f"a node of the cluster; repeat it for nodes to fall back to (default: {default_node})",
-    )
-    parser.add_argument("--host", default="127.0.0.1", help="address to listen on (default: 127.0.0.1)")
-    parser.add_argument("--port", type=int, default=18080, help="port to listen on (default: 18080)")
-    parser.add_argument("--tls-cert", type=Path, metavar="FILE", help="certificate chain in PEM form, for HTTPS")
-    parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its private key")
-    parser.add_argument("--body-max-mb", type=int, default=32, help="largest body, also unpacked (default: 32)")
-    parser.add_argument(
-        "--until-input-ends",
-        action="store_true",
-        help="stop when standard input closes, as when the parent process ends",
-    )
-    parser.set_defaults(default_node=default_node)
-    return parser
-
-
-def _settings(options: argparse.Namespace) -> GatewaySettings:
-    if (options.tls_cert is None) != (options.tls_key is None):
-        missing = "--tls-key" if options.tls_cert else "--tls-cert"
-        raise StartRefused(f"{missing} is missing: HTTPS needs --tls-cert and --tls-key")
-    return GatewaySettings(
-        nodes=tuple(map(parse_address, options.node or [options.default_node])),
-        host=options.host,
-        port=options.port,
-        tls_cert=options.tls_cert,
-        tls_key=options.tls_key,
-        body_max_bytes=options.body_max_mb * MIB,
-    )
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    app(prog_name="iotdb-cluster gateway")

@@ -66,7 +66,7 @@ def test_without_a_local_cluster_the_configured_node_is_meant(tmp_path: Path, mo
     # Only operators need the secret, so other users may lack the right to read the file.
     file.write_text("local_ip: [")
     assert [("127.0.0.1", 55560)] == client_nodes(None)
-    with pytest.raises(CommandRefused, match="iotdb-cluster.yaml: is not YAML: .*; --meta or IOTDB_META names a node"):
+    with pytest.raises(CommandRefused, match="iotdb-cluster.yaml: line 1 is not YAML: .*; --meta or IOTDB_META names"):
         meta_node(None)
 
 

@@ -3,8 +3,8 @@
 import contextlib
 import dataclasses
 import io
+import sys
 from collections import Counter
-from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
@@ -20,19 +20,19 @@ from iotdb_cluster.demo.slot_watch import SlotWatch
 from iotdb_cluster.demo.stations import STATIONS, Points, load_station, sites_of
 from iotdb_cluster.demo.steady_writers import SteadyWriters
 from iotdb_cluster.demo.time_line import TimeLine
+from iotdb_cluster.demo.verdict import tell_temperatures
 from iotdb_cluster.errors import CommandRefused, OutcomeUnknown, StartRefused
+from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.tables import TableLayout
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import Report
 
-DATA = Path(__file__).resolve().parents[2] / "data"
-
 
 @pytest.fixture(scope="module")
 def sites():
-    return sites_of([load_station(DATA / f"{name}.csv") for name in STATIONS])
+    return sites_of([load_station(EXAMPLES / f"{name}.csv") for name in STATIONS])
 
 
 def expected_reader(sites):
@@ -51,7 +51,7 @@ def expected_reader(sites):
 
 def test_every_cell_of_the_files_is_expected(sites):
     for site in sites[:2]:
-        lines = (DATA / f"{site.station.name}.csv").read_text().splitlines()[1:]
+        lines = (EXAMPLES / f"{site.station.name}.csv").read_text().splitlines()[1:]
         assert 8760 == len(lines)
         assert sum(cell != "" for line in lines for cell in line.split(",")[1:]) == site.station.point_count
 
@@ -89,7 +89,7 @@ def test_a_data_group_without_a_site_stops_it(sites, monkeypatch):
 
 def test_a_missing_file_stops_it():
     with pytest.raises(StartRefused, match="there is no such file"):
-        load_station(DATA / "nowhere.csv")
+        load_station(EXAMPLES / "nowhere.csv")
 
 
 # ---- how it ends
@@ -103,7 +103,7 @@ def test_the_exit_status_is_0_only_when_all_was_right(monkeypatch, tmp_path, sce
         return scene == "all right"
 
     monkeypatch.setitem(main_job.SCENES, "load-and-lose", play)
-    assert status == main_job.main(["--dir", str(tmp_path)])
+    assert status == main_job.run_scene("load-and-lose", tmp_path)
     # What went wrong can be looked into.
     assert status == len(list(tmp_path.glob("*/cluster")))
 
@@ -135,6 +135,12 @@ def test_a_single_spoilt_point_is_found(sites, spoil, expected):
     bad = [each for each in compare_all(sites, 3, read) if not each.is_equal]
     assert [("root.site05", 1)] == [(each.site.storage_group, each.node) for each in bad]
     assert expected == (bad[0].missing, bad[0].extra, bad[0].different)
+
+
+def test_without_matplotlib_only_the_picture_is_skipped(monkeypatch, tmp_path, capsys):
+    monkeypatch.setitem(sys.modules, "matplotlib", None)
+    tell_temperatures([], tmp_path / "t.png", Console())
+    assert "pip install matplotlib" in capsys.readouterr().out
 
 
 def test_the_plot_is_written(sites, tmp_path):

@@ -1,21 +1,18 @@
 """The main job's SQL: right answers are told from wrong ones."""
 
-from pathlib import Path
-
 import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.answers import one_of_each
 from iotdb_cluster.demo.questions import ask_site
 from iotdb_cluster.demo.stations import STATIONS, load_station, sites_of
+from iotdb_cluster.examples import EXAMPLES
 from tests.nodes.rig import one_node
-
-DATA = Path(__file__).resolve().parents[2] / "data"
 
 
 @pytest.fixture(scope="module")
 def sites():
-    return sites_of([load_station(DATA / f"{name}.csv", rows_max=2_000) for name in STATIONS])
+    return sites_of([load_station(EXAMPLES / f"{name}.csv", rows_max=2_000) for name in STATIONS])
 
 
 def test_one_site_of_each_station_is_asked(sites):

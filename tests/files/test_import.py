@@ -9,6 +9,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from iotdb_cluster.cli import main
+from iotdb_cluster.examples import EXAMPLES
 from tests.nodes.rig import RunningNode, one_node
 
 Run = Callable[..., Result]
@@ -57,7 +58,7 @@ def test_the_table_of_a_factory_as_excel_writes_it(run: Run) -> None:
 
 
 def test_the_station_of_the_readme_gets_good_types_by_itself(run: Run) -> None:
-    done = run("import", str(Path(__file__).parents[2] / "data" / "sand_point.csv"))
+    done = run("import", str(EXAMPLES / "sand_point.csv"))
     assert "94122 points\n" == done.stdout
     found = types(run, "root.weather.sand_point")
     assert {"DOUBLE"} == set(found.values())

@@ -4,15 +4,15 @@ The requests were recorded between the plugin itself and a gateway.
 """
 
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.examples import EXAMPLES
 from tests.gateway.rig import ROOT, Http
 
-DASHBOARD = Path(__file__).parents[2] / "docs" / "grafana" / "weather.json"
+DASHBOARD = EXAMPLES / "grafana-weather.json"
 MINUTE_MS = 60_000
 START = 1_765_900_800_000
 END = START + 3 * MINUTE_MS

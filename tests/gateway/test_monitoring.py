@@ -12,12 +12,11 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from iotdb_cluster.client.admin import ask_health
+from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.gateway.monitoring import READY
 from iotdb_cluster.types.report import Report
 from tests.gateway.rig import Http, gateway
 from tests.nodes.rig import RunningNode, free_ports, new_nodes, wait_for
-
-MONITORING = Path(__file__).parents[2] / "docs" / "monitoring"
 
 
 @pytest.fixture(scope="module")
@@ -125,7 +124,11 @@ def test_prometheus_takes_the_metrics_and_the_alert_rules(http: Http) -> None:
     checked = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, check=False)
     assert (0, b"") == (checked.returncode, checked.stderr)
     rules = subprocess.run(
-        ["promtool", "test", "rules", "alerts_test.yml"], cwd=MONITORING, capture_output=True, text=True, check=False
+        ["promtool", "test", "rules", "alerts_test.yml"],
+        cwd=Path(__file__).parent,
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert 0 == rules.returncode, rules.stdout + rules.stderr
 
@@ -143,7 +146,7 @@ scrape_configs:
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="Debian's package prometheus is not installed")
 def test_prometheus_scrapes_a_gateway_and_loads_the_alert_rules(http: Http, tmp_path: Path) -> None:
     config = tmp_path / "prometheus.yml"
-    config.write_text(SCRAPE.format(target=http.url.removeprefix("http://"), rules=MONITORING / "alerts.yml"))
+    config.write_text(SCRAPE.format(target=http.url.removeprefix("http://"), rules=EXAMPLES / "alerts.yml"))
     (port,) = free_ports(1)
     options = [f"--config.file={config}", f"--storage.tsdb.path={tmp_path}", f"--web.listen-address=127.0.0.1:{port}"]
     prometheus = Http(f"http://127.0.0.1:{port}")
@@ -169,7 +172,7 @@ def test_the_dashboard_uses_only_existing_metrics(http: Http, database: str) -> 
     assert 401 == http.post("/write", "m v=1", headers={}, db=database).status
     assert 401 == http.post("/write", "m v=1", headers={"Authorization": "Token root:wrong"}, db=database).status
     there = {name for name, *_ in metrics(http)}
-    dashboard = (MONITORING.parent / "grafana" / "cluster.json").read_text()
+    dashboard = (EXAMPLES / "grafana-cluster.json").read_text()
     asked = set(re.findall(r"\b(?:iotdb|process)_[a-z_]+", dashboard))
     # A node alone has no other one to answer its heartbeats.
     assert {"iotdb_peer_round_trip_seconds_bucket"} == asked - there

@@ -10,9 +10,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import note_cluster
+from iotdb_cluster.cli.local.single_node import FOLDER, SETTINGS
 from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.node.config_text import as_yaml
 from tests.process.clusters import GROUPS, Watcher, Writer, has_settled
 
 PROJECT = Path(__file__).resolve().parents[2]
@@ -106,6 +108,16 @@ def run_command() -> Callable[..., subprocess.CompletedProcess[str]]:
         )
 
     return run
+
+
+def home_with_free_ports(home: Path) -> dict[str, object]:
+    """Configure the single node of a home directory with free ports. Returns its settings."""
+    ((meta, data, client), (http, _, _)) = choose_ports(2, None)
+    ports = {"local_meta_port": meta, "local_data_port": data, "local_client_port": client, "http_port": http}
+    settings = {**SETTINGS, **ports, "rpc_port": 0, "seed_nodes": f"127.0.0.1:{meta}:{data}"}
+    (home / FOLDER / "conf").mkdir(parents=True)
+    (home / FOLDER / "conf" / "iotdb-cluster.yaml").write_text(as_yaml(settings))
+    return settings
 
 
 def wait_for(condition: Callable[[], object], what: str, timeout_s: float = 30.0) -> None:

@@ -12,12 +12,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster, choose_ports
-from iotdb_cluster.cli.local.single_node import FOLDER, SETTINGS, single_node
+from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
+from iotdb_cluster.cli.local.single_node import FOLDER, conf_to_start
 from iotdb_cluster.client.session import Session
 from tests.gateway.rig import Http, gateway
 from tests.process.clusters import report_of
-from tests.process.conftest import COMMAND, wait_for
+from tests.process.conftest import COMMAND, home_with_free_ports, wait_for
 
 pytestmark = pytest.mark.process
 
@@ -37,14 +37,7 @@ def get(port: int, path: str) -> int:
 @pytest.fixture
 def at_home(tmp_path: Path) -> Iterator[tuple[subprocess.Popen[str], int]]:
     """`iotdb-cluster start` without a configuration, with free ports; its process, and the gateway's port."""
-    ((meta, data, client), (http, _, _)) = choose_ports(2, None)
-    conf = tmp_path / FOLDER / "conf"
-    conf.mkdir(parents=True)
-    ports = {"local_meta_port": meta, "local_data_port": data, "local_client_port": client, "http_port": http}
-    text = SETTINGS.replace("9003:40010", f"{meta}:{data}") + "".join(
-        f"{name}: {port}\n" for name, port in ports.items()
-    )
-    (conf / "iotdb-cluster.yaml").write_text(text)
+    http = home_with_free_ports(tmp_path)["http_port"]
     process = subprocess.Popen(
         [*COMMAND, "start"], cwd=tmp_path, env=os.environ | {"HOME": str(tmp_path)}, stdout=subprocess.PIPE, text=True
     )
@@ -86,13 +79,12 @@ def test_the_first_start_writes_a_configuration_and_later_ones_keep_it(
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
-    said: list[str] = []
-    conf = single_node(said.append)
-    assert [f"the data is in {tmp_path / FOLDER}"] == said
+    conf = conf_to_start(single=False)
+    assert tmp_path / FOLDER / "conf" == conf
     (conf / "iotdb-cluster.yaml").write_text("replica_num: 3\n")
-    assert "replica_num: 3\n" == (single_node(said.append) / "iotdb-cluster.yaml").read_text()
+    assert "replica_num: 3\n" == (conf_to_start(single=False) / "iotdb-cluster.yaml").read_text()
     Path("conf").mkdir()
-    assert Path("conf") == single_node(said.append)
+    assert (Path("conf"), conf) == (conf_to_start(single=False), conf_to_start(single=True))
 
 
 def test_local_clusters_have_a_gateway_for_each_node(tmp_path: Path) -> None:

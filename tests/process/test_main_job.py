@@ -22,7 +22,7 @@ def test_a_kept_cluster_is_reached_and_stopped_as_it_says(monkeypatch, tmp_path,
         return True
 
     monkeypatch.setitem(main_job.SCENES, "load-and-lose", play)
-    assert 0 == main_job.main(["--dir", str(tmp_path), "--keep"])
+    assert 0 == main_job.run_scene("load-and-lose", tmp_path, keep=True)
     said = capsys.readouterr().out
     pids = [int(pid) for pid in re.search(r"to stop it: kill ([\d ]+);", said).group(1).split()]
     try:

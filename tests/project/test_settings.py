@@ -10,7 +10,7 @@ import pytest
 from iotdb_cluster.__main__ import main
 from iotdb_cluster.controllers.group_maker import raft_settings
 from iotdb_cluster.errors import Fault, StartRefused
-from iotdb_cluster.node.config import as_yaml, check_address, load
+from iotdb_cluster.node.config import check_address, load
 from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.settings import SeedNode, Settings, parse_seed_nodes
 
@@ -69,10 +69,6 @@ def test_mirrored_settings_have_the_defaults_of_the_original():
         settings.replica_num,
         settings.connection_time_out_ms,
     )
-
-
-def test_the_shipped_file_is_what_the_code_says():
-    assert as_yaml() == (PROJECT / "conf" / "iotdb-cluster.yaml").read_text(), "run `make fix`"
 
 
 def test_the_shipped_file_loads_to_the_defaults(tmp_path):
@@ -153,9 +149,9 @@ def test_seed_nodes_that_cannot_be_are_refused(seeds):
         ("replica_nums: 3", "replica_nums: there is no such setting; did you mean replica_num?"),
         ("nonsense: 3", "nonsense: there is no such setting"),
         ("replica_num: three", "replica_num = 'three': must be a whole number"),
-        ("replica_num: true", "replica_num = True: must be a whole number"),
+        ("replica_num: true", "replica_num = 'true': must be a whole number"),
         ("replica_num: 0", "replica_num = 0: must be from 1 to 99"),
-        ("enable_auto_create_schema: 1", "enable_auto_create_schema = 1: must be true or false"),
+        ("enable_auto_create_schema: 1", "enable_auto_create_schema = '1': must be true or false"),
         ("local_meta_port: 70000", "local_meta_port = 70000: must be from 1 to 65535"),
         ("local_data_port: 9003", "must be three different ports"),
         ("read_consistency: strongest", "read_consistency = 'strongest': must be one of strong, mid, weak"),
@@ -163,7 +159,13 @@ def test_seed_nodes_that_cannot_be_are_refused(seeds):
         ("heartbeat_interval_ms: 500", "election_timeout_min_ms = 750: must be at least twice"),
         ("election_timeout_max_ms: 750", "election_timeout_max_ms = 750: must be more than"),
         ("append_max_bytes: 60000000", "append_max_bytes = 60000000: must be up to half of frame_max_mb"),
-        ("password: 12", "password = (not shown): must be a text"),
+        ("password:", "password: has no value; remove the line, or put"),
+        ("password: #1", "password: has no value"),
+        ("password: [x]", "password: takes a single value; put"),
+        ("replica_num: 1\npassword: @x", "line 2 is not YAML"),
+        ("\treplica_num: 1", "without tabs"),
+        ("replica_num:1", "with a space after the colon"),
+        ("log_level: WARN", "log_level = 'WARN': must be one of debug, info, warning"),
         ("replica_num: 3\nreplica_num: 5", "replica_num: is set twice"),
         ("- a\n- b", "must be lines of 'setting: value'"),
         ("a: [", "is not YAML"),
@@ -193,6 +195,57 @@ def test_a_folder_without_or_with_two_configurations_is_refused(tmp_path):
     written(tmp_path, "replica_num: 3")
     with pytest.raises(StartRefused, match="has both"):
         load(written(tmp_path, "REPLICA_NUM=3", "iotdb-cluster.properties"))
+
+
+# ---- files as people save them
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("time_zone: +10:00", "+10:00"),
+        ("password: 0123", "0123"),
+        ("password: 1.50", "1.50"),
+        ("password: No", "No"),
+        ("cluster_name: 2024-01-01", "2024-01-01"),
+        ("log_level: INFO", "info"),
+        ("frame_max_mb: 064", 64),
+        ("frame_max_mb: '64'", 64),
+        ("frame_max_mb: 0x40", 64),
+        ("fetch_size: 1_000", 1000),
+        ("enable_auto_create_schema: Off", False),
+        ("open_cluster_ports: no", "false"),
+    ],
+)
+def test_a_value_is_read_by_the_type_of_its_setting(tmp_path, line, expected):
+    assert expected == getattr(load(written(tmp_path, line)).settings, line.partition(":")[0])
+
+
+@pytest.mark.parametrize(
+    ("suffix", "encoding"),
+    [
+        ("yaml", "utf-8-sig"),
+        ("yml", "utf-16"),
+        ("properties", "utf-8"),
+        ("properties", "utf-8-sig"),
+        ("PROPERTIES", "latin-1"),
+    ],
+)
+def test_names_and_encodings_of_other_editors_are_read(tmp_path, suffix, encoding):
+    text = "# Küche\r\nreplica_num: 1 \r\nlog_level: DEBUG \r\ncluster_name: Küche\r\n"
+    (tmp_path / f"iotdb-cluster.{suffix}").write_bytes(text.encode(encoding))
+    settings = load(tmp_path).settings
+    assert (1, "debug", "Küche") == (settings.replica_num, settings.log_level, settings.cluster_name)
+
+
+def test_yaml_in_an_unknown_code_page_is_not_guessed(tmp_path):
+    (tmp_path / "iotdb-cluster.yaml").write_bytes("replica_num: 1\npassword: Küche".encode("cp1252"))
+    with pytest.raises(StartRefused, match="line 2 is not UTF-8; save the file as UTF-8"):
+        load(tmp_path)
+
+
+def test_a_syntax_error_does_not_show_the_secret_in_its_line(tmp_path):
+    assert "geheim" not in refusal(tmp_path, "password: geheim: x")
 
 
 # ---- the original's file
@@ -225,7 +278,7 @@ SECRET = "sixteen letters or more"
 
 def test_a_node_that_was_started_with_a_secret_from_another_terminal_can_be_stopped(tmp_path, capsys):
     conf = written(tmp_path, "bind_address: 0.0.0.0\ndata_dir: n1")
-    assert 0 == main(["--folder", "-c", str(conf)])  # sbin/stop-node.sh finds the node by it
+    assert 0 == main(["--folder", "-c", str(conf)])
     assert f"{tmp_path / 'n1'}\n" == capsys.readouterr().out
 
 

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from iotdb_cluster.examples import EXAMPLES
+
 PROJECT = Path(__file__).resolve().parents[2]
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
@@ -50,8 +52,13 @@ def test_a_node_runs_from_it_and_loads_nothing_that_only_people_and_the_gateway_
     subprocess.run([bare_python, "-c", code], check=True, cwd=tmp_path)
 
 
-@pytest.mark.parametrize("arguments", [["--help"], ["gateway", "--help"]])
-def test_the_command_and_the_gateway_need_no_extras(bare_python, tmp_path, arguments):
+@pytest.mark.parametrize("arguments", [["--help"], ["gateway", "--help"], ["init", "--systemd"], ["demo"]])
+def test_commands_need_no_extras_and_no_clone(bare_python, tmp_path, arguments):
     command = bare_python.parent / "iotdb-cluster"
     done = subprocess.run([command, *arguments], capture_output=True, text=True, cwd=tmp_path, check=True)
     assert "iotdb-cluster" in done.stdout
+
+
+def test_the_examples_travel_in_the_wheel(wheel):
+    expected = {f"iotdb_cluster/examples/{file.name}" for file in EXAMPLES.glob("*.*")}
+    assert expected <= set(zipfile.ZipFile(wheel).namelist())

@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from iotdb_cluster.cli.check import is_in_use
+from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.cluster_secrets import remember_secret
 from iotdb_cluster.client.failover import Address
@@ -33,6 +34,7 @@ OUTPUT_FILE = "log/output.txt"
 """The output of a node in the background."""
 
 START_TIMEOUT_S = 120.0
+GATEWAY_TIMEOUT_S = 60.0
 LEADER_TIMEOUT_S = 10.0
 """How long a node may look for the leaders of its groups. After that, the script reports that there are none."""
 
@@ -48,7 +50,8 @@ class BackgroundNode:
 
     def __init__(self, conf: Path, say: Say) -> None:
         self.conf = conf
-        self.settings: Settings = load(conf).settings
+        self._configuration = load(conf)
+        self.settings: Settings = self._configuration.settings
         self.folder = Path(self.settings.data_dir)
         _check_owner(self.folder)
         self.address: Address = (self.settings.local_ip, self.settings.local_meta_port)
@@ -61,14 +64,17 @@ class BackgroundNode:
 
     # -- start ---------------------------------------------------------------------------------------------------------
 
-    def start(self) -> int:
+    def start(self, *, show_address: bool = False) -> int:
         """Start the node as a seed node. Wait until it serves, or until it is known which nodes it waits for.
 
         Returns the exit status for a script: 0 while the node runs. Raises `NodeEnded` with its last message.
         """
         if self.is_running:
-            raise CommandRefused(f"{self.folder}: the node runs already")
-        process = self._run("-s")
+            pid = running_pid(self.folder)
+            raise CommandRefused(f"the node in {self.folder} runs already{f' as process {pid}' if pid else ''}")
+        if show_address:
+            self._say(self._configuration.summary)
+        process = self._run("-s", *(["--show-address"] if show_address else []))
         ends_at_s = time.monotonic() + START_TIMEOUT_S
         up_since_s = float("inf")
         while time.monotonic() < ends_at_s:
@@ -78,6 +84,8 @@ class BackgroundNode:
             up_since_s = min(up_since_s, time.monotonic()) if state.is_up else float("inf")
             if state.is_settled or time.monotonic() >= up_since_s + LEADER_TIMEOUT_S:
                 self._say(f"node started as process {process.pid}: {state.words}")
+                if show_address and state.is_up and state.is_settled and self.settings.http_port:
+                    self._say(self._console_line())
                 return 0
             time.sleep(POLL_S)
         self._say(f"process {process.pid} still starts after {START_TIMEOUT_S:.0f} s; its log is in {self.folder}/log")
@@ -88,12 +96,24 @@ class BackgroundNode:
         """True while a process uses the folder."""
         return is_in_use(self.folder / LOCK_FILE)
 
-    def _run(self, mode: str) -> subprocess.Popen[bytes]:
+    def _console_line(self) -> str:
+        """Wait for the line in which the node names the address of its gateway."""
+        ends_at_s = time.monotonic() + GATEWAY_TIMEOUT_S
+        while time.monotonic() < ends_at_s:
+            lines = [line for path in self._logs() for line in self._new_lines(path)]
+            if shown := [line for line in lines if line.startswith("open http")]:
+                return shown[0]
+            if any("gateway_ended" in line or "node_ends" in line for line in lines):
+                break
+            time.sleep(POLL_S)
+        return f"warning: HTTP is not served on port {self.settings.http_port}; see {self.folder}/log/gateway.log"
+
+    def _run(self, *options: str) -> subprocess.Popen[bytes]:
         (self.folder / "log").mkdir(parents=True, exist_ok=True)
         self._read_from = {path: path.stat().st_size for path in self._logs() if path.exists()}
         with (self.folder / OUTPUT_FILE).open("ab") as output:
             return subprocess.Popen(
-                [sys.executable, "-m", "iotdb_cluster", mode, "-c", str(self.conf.resolve())],
+                [sys.executable, "-m", "iotdb_cluster", *options, "-c", str(self.conf.resolve())],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
@@ -103,12 +123,14 @@ class BackgroundNode:
     def _logs(self) -> tuple[Path, ...]:
         return (self.folder / OUTPUT_FILE, self.folder / (self.settings.log_file or OUTPUT_FILE))
 
+    def _new_lines(self, path: Path) -> list[str]:
+        text = path.read_bytes()[self._read_from.get(path, 0) :] if path.exists() else b""
+        return [line.strip() for line in text.decode(errors="replace").splitlines() if line.strip()]
+
     def _last_message(self) -> str:
         """The last line that the node has printed or logged since its start, and the file that has it."""
         for path in self._logs():
-            text = path.read_bytes()[self._read_from.get(path, 0) :] if path.exists() else b""
-            lines = [line.strip() for line in text.decode(errors="replace").splitlines() if line.strip()]
-            if lines:
+            if lines := self._new_lines(path):
                 # Other threads may still log after the line with the reason for the end.
                 last = next((line for line in reversed(lines) if "node_ends" in line), lines[-1])
                 return f"{_reason(last)} (from {path})"
@@ -148,8 +170,8 @@ class BackgroundNode:
             raise CommandRefused(f"the cluster has no node {old}; it has {known}")
         if self._identifier() == gone.identifier:
             raise CommandRefused(
-                f"{self.folder} is the folder of node {gone.identifier} itself: start it again with -s, or, if it is "
-                "damaged, use 'iotdb-cluster rejoin'"
+                f"{self.folder} belongs to node {gone.identifier} itself: run 'iotdb-cluster start', or, if it is "
+                "damaged, 'iotdb-cluster rejoin'"
             )
         self.add(timeout_s)
         return self._remove(gone, report, timeout_s)
@@ -168,10 +190,10 @@ class BackgroundNode:
         if old is None and len(at_address) == 1:
             old = at_address[0]
         aside = self._put_aside(identifier)
-        self._say(f"the old content of the folder is in {aside}")
+        self._say(f"the old content of the data directory is in {aside}")
         self.add(timeout_s)
         if old is None:
-            self._say("the cluster knows no earlier node of this folder, so there is none to remove")
+            self._say("the cluster knows no earlier node of this directory, so there is none to remove")
             return RemovalResult.GONE
         return self._remove(old, report, timeout_s)
 
@@ -225,15 +247,19 @@ def _reason(line: str) -> str:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Start a node in the background for the scripts of `sbin/`. Returns the exit status."""
+    """Start a node in the background, or stop it, for the scripts of `sbin/`. Returns the exit status."""
     parser = argparse.ArgumentParser(prog="start a node in the background")
     mode = parser.add_mutually_exclusive_group(required=True)
     mode.add_argument("-s", "--start", action="store_true", help="as a seed node, or again")
     mode.add_argument("-a", "--add", action="store_true", help="and add it to the cluster of its seed nodes")
+    mode.add_argument("--stop", action="store_true", help="stop it instead")
     parser.add_argument("-c", "--conf", type=Path, default=Path("conf"))
     parser.add_argument("--timeout", type=float, default=3_600.0, help="seconds to wait until it is added")
     options = parser.parse_args(arguments)
     try:
+        if options.stop:
+            print(stop_node([options.conf]))
+            return 0
         node = BackgroundNode(options.conf, lambda what: print(what, flush=True))
         if options.start:
             return node.start()

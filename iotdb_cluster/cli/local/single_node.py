@@ -1,29 +1,27 @@
-"""Creates the configuration of a single node for users who have none."""
+"""The user's own node in the home directory, which needs no configuration to be written by hand."""
 
-from collections.abc import Callable
 from pathlib import Path
+
+from iotdb_cluster.node.config import YAML_NAME, files_in
+from iotdb_cluster.node.config_text import as_yaml
 
 CONFIGURED = Path("conf")
 FOLDER = ".iotdb-cluster"
-"""In the home folder."""
-SETTINGS = """\
-# Written by 'iotdb-cluster start'. conf/iotdb-cluster.yaml of the project describes all settings.
-seed_nodes: 127.0.0.1:9003:40010
-replica_num: 1
-data_dir: .
-log_file: log/node.log
-"""
+"""In the home directory."""
+SETTINGS = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1, "data_dir": ".", "log_file": "log/node.log"}
 
 
-def single_node(say: Callable[[str], None]) -> Path:
-    """The folder `conf` if it exists, or that of the user's own node, which is created if needed."""
-    if CONFIGURED.is_dir():
+def single_conf() -> Path:
+    """The configuration directory of the user's own node."""
+    return Path.home() / FOLDER / "conf"
+
+
+def conf_to_start(*, single: bool) -> Path:
+    """The directory `conf` if it exists and `single` is false. Otherwise that of the user's node, created if needed."""
+    if CONFIGURED.is_dir() and not single:
         return CONFIGURED
-    folder = Path.home() / FOLDER
-    conf = folder / "conf"
-    file = conf / "iotdb-cluster.yaml"
-    if not file.exists():
+    conf = single_conf()
+    if not files_in(conf):
         conf.mkdir(parents=True, exist_ok=True)
-        file.write_text(SETTINGS, encoding="utf-8")
-    say(f"the data is in {folder}")
+        (conf / YAML_NAME).write_text(as_yaml(SETTINGS), encoding="utf-8")
     return conf

@@ -26,7 +26,8 @@ def sql(
     password: PasswordOption = "root",
     ask_password: Annotated[bool, typer.Option("-W", "--ask-password", help="Ask for the password.")] = False,
     execute: Annotated[
-        list[str] | None, typer.Option("-e", "--execute", metavar="SQL", help="Carry this out and leave; repeatable.")
+        list[str] | None,
+        typer.Option("-e", "--execute", metavar="SQL", help="Execute the statement and exit; repeatable."),
     ] = None,
     shape: Annotated[str, typer.Option("--format", metavar="|".join(FORMATS), help="How results are shown.")] = "table",
     output: Annotated[Path | None, typer.Option("-o", "--output", help="File for the result of one query.")] = None,
@@ -36,7 +37,7 @@ def sql(
         bool, typer.Option("--todays-sql", help="Statements are those of Apache IoTDB 2.x, as in docs/sql-today.md.")
     ] = False,
 ) -> None:
-    """Run SQL statements: from a prompt, from -e, or from standard input.
+    """Run SQL from a prompt, from -e, or from standard input.
 
     A statement that fails ends the command with exit status 1, except at the prompt.
     """

@@ -1,4 +1,4 @@
-rule_files: [alerts.yml]
+rule_files: [../../iotdb_cluster/examples/alerts.yml]
 evaluation_interval: 1m
 tests:
   - name: a healthy node raises nothing

@@ -1,4 +1,4 @@
-# Alert rules for the gateways' /metrics. Tested by alerts_test.yml: promtool test rules alerts_test.yml
+# Alert rules for the gateways' /metrics. Name this file under rule_files in prometheus.yml.
 groups:
   - name: iotdb-cluster
     rules:

@@ -1,0 +1,60 @@
+"""Stops a node on this machine: `iotdb-cluster stop` and `sbin/stop-node.sh`."""
+
+import os
+import signal
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from iotdb_cluster.cli.check import is_in_use
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.node.config import PID_FILE, load
+from iotdb_cluster.storage.disk import LOCK_FILE
+
+STOP_TIMEOUT_S = 60.0
+POLL_S = 0.05
+
+
+def stop_node(confs: Sequence[Path]) -> str:
+    """Stop the first running node of these configurations, and wait for its exit. Raises `CommandRefused`."""
+    folders = [Path(load(conf, to_start=False).settings.data_dir) for conf in confs]
+    folder = next((each for each in folders if is_in_use(each / LOCK_FILE)), None)
+    if folder is None:
+        where = f"in {' or '.join(map(str, folders))}" if folders else "here"
+        raise CommandRefused(f"no node runs {where}; pass -c CONF_DIR to stop another one")
+    pid = running_pid(folder)
+    if pid is None:
+        raise CommandRefused(f"{folder}: the node is still starting, or is another user's; try again, or use sudo")
+    os.kill(pid, signal.SIGTERM)
+    ends_at_s = time.monotonic() + STOP_TIMEOUT_S
+    while not _has_exited(pid):
+        if time.monotonic() > ends_at_s:
+            raise CommandRefused(
+                f"process {pid} has not exited after {STOP_TIMEOUT_S:.0f} s; 'kill -KILL {pid}' loses no data"
+            )
+        time.sleep(POLL_S)
+    return f"node stopped (process {pid})"
+
+
+def running_pid(folder: Path) -> int | None:
+    """The process that serves from `folder`.
+
+    After a crash, the pid file may name an unrelated process. So the process must have the directory's lock file open.
+    """
+    lock = os.path.realpath(folder / LOCK_FILE)
+    with suppress(OSError, ValueError):
+        pid = int((folder / PID_FILE).read_text(encoding="ascii"))
+        for link in Path(f"/proc/{pid}/fd").iterdir():
+            with suppress(FileNotFoundError):  # closed meanwhile
+                if os.readlink(link) == lock:
+                    return pid
+    return None
+
+
+def _has_exited(pid: int) -> bool:
+    """True for a zombie, too: a container without an init process never reaps it."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] in (b"Z", b"X")
+    except (FileNotFoundError, ProcessLookupError):
+        return True

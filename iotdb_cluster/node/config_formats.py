@@ -1,0 +1,157 @@
+"""Reads the settings in the bytes of a YAML or Java properties file, as people and their editors save them.
+
+A setting's type decides how its value is read. So `password: 0123` and `time_zone: +10:00` are strings as typed.
+"""
+
+import codecs
+import re
+from collections.abc import Iterator
+from dataclasses import fields
+from typing import Any, ClassVar
+
+import yaml
+
+from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.settings import Settings, similar_name
+
+RENAMED = {"consistency_level": "read_consistency"}
+"""Settings of IoTDB 0.10, in lower case, that have another name here."""
+
+WITHOUT_EFFECT = frozenset(
+    {
+        "enable_thrift_compression",
+        "log_deletion_check_interval_second",
+        "max_number_of_logs",
+        "max_removed_log_size",
+        "query_time_out_sec",
+        "use_batch_in_catch_up",
+    }
+)
+"""Settings of IoTDB 0.10 or of an earlier release, in lower case, that are accepted but have no effect."""
+
+FIELDS = {item.name: item for item in fields(Settings)}
+QUOTES_HINT = "put a value with special characters in quotes"
+
+
+def from_yaml(data: bytes, notices: list[str]) -> dict[str, Any]:
+    """The settings in a YAML file. Those without effect are added to `notices`. Raises `StartRefused`."""
+    try:
+        found = yaml.load(_decoded(data), Loader=_StringLoader)
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        raise StartRefused(f"line {line} is not UTF-8; save the file as UTF-8") from error
+    except yaml.MarkedYAMLError as error:
+        # The library's own message quotes the line, which may hold a secret.
+        marks = sorted({mark.line + 1 for mark in (error.context_mark, error.problem_mark) if mark})
+        raise StartRefused(
+            f"line {' to '.join(map(str, marks))} is not YAML: {error.problem}; write 'setting: value' without tabs or "
+            f"indentation, and {QUOTES_HINT}"
+        ) from error
+    except yaml.YAMLError as error:
+        raise StartRefused(f"is not YAML: {' '.join(str(error).split())}") from error
+    if not isinstance(found, dict | None):
+        raise StartRefused("must be lines of 'setting: value', with a space after the colon")
+    values: dict[str, Any] = {}
+    for key, value in (found or {}).items():
+        if key in WITHOUT_EFFECT:
+            notices.append(f"{key} = {str(value).lower()}: has no effect here")
+        elif key not in FIELDS:
+            raise StartRefused(f"{key}: there is no such setting{similar_name(str(key), FIELDS)}")
+        elif value is None:
+            raise StartRefused(f"{key}: has no value; remove the line, or {QUOTES_HINT}")
+        elif key == "seed_nodes" and isinstance(value, list):
+            values[key] = ",".join(map(str, value))
+        elif isinstance(value, list | dict):
+            raise StartRefused(f"{key}: takes a single value; {QUOTES_HINT}")
+        else:
+            values[key] = _converted(key, key, _plain(key, value)) if isinstance(value, str) else value
+    return values
+
+
+def from_properties(data: bytes, notices: list[str]) -> dict[str, Any]:
+    """The settings in a Java properties file. Those without effect are added to `notices`. Raises `StartRefused`."""
+    try:
+        text = _decoded(data)
+    except UnicodeDecodeError:
+        text = data.decode("latin-1")  # Java's own encoding for these files
+    values: dict[str, Any] = {}
+    for key, value in _properties(text):
+        name = RENAMED.get(key.lower(), key.lower())
+        if name in WITHOUT_EFFECT:
+            notices.append(f"{key} = {value}: has no effect here")
+        elif name not in FIELDS:
+            raise StartRefused(f"{key} = {value}: there is no such setting{similar_name(name, FIELDS)}")
+        elif name == "seed_nodes":
+            # IoTDB 0.10 skips empty parts of the list.
+            values[name] = ",".join(part.strip() for part in value.split(",") if part.strip())
+        else:
+            values[name] = _converted(key, name, value)
+    return values
+
+
+def _decoded(data: bytes) -> str:
+    return data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+
+
+def _converted(key: str, name: str, value: str) -> object:
+    """The value in the type of the setting `name`, which the file spells `key`."""
+    kind, check = type(FIELDS[name].default), FIELDS[name].metadata["check"]
+    bare = value.strip()
+    if kind is int:
+        if re.fullmatch(r"[+-]?[0-9]{1,30}", bare) is None:
+            raise StartRefused(f"{key} = {value!r}: must be a whole number")
+        return int(bare)
+    if kind is bool:
+        if bare.lower() not in ("true", "false"):
+            raise StartRefused(f"{key} = {value!r}: must be true or false")
+        return bare.lower() == "true"
+    # Only an invalid value is adjusted, such as `INFO`. Case and spaces count in a password.
+    return next((each for each in (value, bare, bare.lower()) if check is None or not check(each)), value)
+
+
+def _plain(name: str, value: str) -> str:
+    """YAML's other spellings of booleans and numbers (`yes`, `1_000`, `0x10`) in their usual form."""
+    kind: type = type(FIELDS[name].default)
+    if kind is bool or name == "open_cluster_ports":
+        return str(yaml.SafeLoader.bool_values.get(value.lower(), value))
+    if kind is int and re.fullmatch(r"0x[0-9A-Fa-f]+|[1-9][0-9_]{0,30}", value):
+        return str(int(value.replace("_", ""), 0))
+    return value
+
+
+class _StringLoader(yaml.SafeLoader):
+    """Reads every scalar but null as a string, and rejects a duplicate key, which YAML libraries silently drop."""
+
+    yaml_implicit_resolvers: ClassVar[dict[str, list[tuple[str, re.Pattern[str]]]]] = {  # type: ignore[misc]
+        first: [(tag, pattern) for tag, pattern in resolvers if tag.endswith(":null")]
+        for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
+    }
+
+    def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[object, object]:
+        keys = [self.construct_object(key, deep=True) for key, _ in node.value]
+        for key in keys:
+            if keys.count(key) > 1:
+                raise StartRefused(f"{key}: is set twice")
+        return super().construct_mapping(node, deep=deep)
+
+
+def _properties(text: str) -> Iterator[tuple[str, str]]:
+    """Keys and values as `java.util.Properties.load` reads them: the last line of a key counts."""
+    logical = re.sub(r"(?m)(?<!\\)((?:\\\\)*)\\\n[ \t\f]*", r"\1", text.replace("\r\n", "\n").replace("\r", "\n"))
+    for line in logical.split("\n"):
+        stripped = line.strip(" \t\f")
+        if stripped and stripped[0] not in "#!":
+            match = re.match(r"((?:\\.|[^\\=: \t\f])+)[ \t\f]*(?:[=:][ \t\f]*)?(.*)", stripped, re.DOTALL)
+            if match is None:
+                raise StartRefused(f"{stripped}: is not KEY=VALUE")
+            yield _unescaped(match[1]), _unescaped(match[2])
+
+
+def _unescaped(text: str) -> str:
+    special = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
+
+    def one(match: re.Match[str]) -> str:
+        code = match[1]
+        return chr(int(code[1:], 16)) if len(code) == 5 else special.get(code, code)
+
+    return re.sub(r"\\(u[0-9A-Fa-f]{4}|.)", one, text)

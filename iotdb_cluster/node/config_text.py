@@ -1,0 +1,48 @@
+"""Writes a configuration file in which each setting has its meaning as a comment."""
+
+import json
+import textwrap
+from collections.abc import Iterator, Mapping
+from dataclasses import Field, fields
+from typing import Any
+
+from iotdb_cluster.settings import Settings
+
+SECTIONS = {
+    "address": "Addresses and ports of this node.",
+    "cluster": "The cluster. Use the same values on all of its nodes.",
+    "network": "Connections and messages.",
+    "clients": "Sessions, queries and writes of clients.",
+    "http": "The HTTP gateway, a separate process next to the node.",
+    "security": "Access to the ports between nodes.",
+    "raft": "Timeouts and limits of the Raft groups. Use the same values on all nodes.",
+    "storage": "Directories, files and memory.",
+    "logging": "The log of the node.",
+}
+UNITS = "Units: _ms milliseconds, _s seconds, _mb MiB, _bytes bytes."
+
+
+def as_yaml(chosen: Mapping[str, object] | None = None) -> str:
+    """A file with the `chosen` settings first, and the others commented out. Without any, all with their defaults."""
+    if chosen is None:
+        lines = ["# All settings of a node, with their defaults. `make fix` generates this file from settings.py."]
+    else:
+        lines = ["# The settings of one node. It reads them when it starts."]
+    lines.append(f"# {UNITS}")
+    for item in fields(Settings):
+        if chosen and item.name in chosen:
+            lines += _entry(item, chosen[item.name])
+    if chosen:
+        lines.append("\n\n# ==== All other settings, with their defaults. Remove the '#' in front of one to change it.")
+    for section, heading in SECTIONS.items():
+        lines.append(f"\n# ---- {heading}")
+        for item in fields(Settings):
+            if item.metadata["section"] == section and item.name not in (chosen or ()):
+                lines += _entry(item, item.default, "#" if chosen else "")
+    return "\n".join(lines) + "\n"
+
+
+def _entry(item: Field[Any], value: object, prefix: str = "") -> Iterator[str]:
+    yield ""
+    yield from textwrap.wrap(item.metadata["meaning"], width=110, initial_indent="# ", subsequent_indent="# ")
+    yield f"{prefix}{item.name}: {json.dumps(value, ensure_ascii=False)}"
