@@ -3,7 +3,7 @@
 #                                    SCENE=grow-shrink: nodes that join, leave and die meanwhile
 #   make test                        what a newcomer runs: all tests but the slow ones (less than 5 minutes on 2 cores)
 #   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
-#   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml
+#   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml, docs/reference.md
 #   make sim [SEED=n]                simulated clusters under faults; SEED replays one with a transcript
 #   make interop                     official clients of Apache IoTDB and InfluxDB, as far as they can be installed, and a browser
 #   make random-sql [SECONDS=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle (2 minutes)
@@ -56,7 +56,7 @@ $(VENV)/.has-peers: $(VENV)/.has-test
 # ---- doing
 
 run: $(VENV)/.has-demo
-	$(BIN)/python -m iotdb_cluster.demo --scene $(SCENE) $(if $(filter-out 0,$(KEEP)),--keep)
+	$(BIN)/iotdb-cluster demo --scene $(SCENE) $(if $(filter-out 0,$(KEEP)),--keep)
 
 test: $(VENV)/.has-test
 	$(PYTEST) -m "not slow and not process and not long" $(BY_FOLDER)
@@ -83,8 +83,7 @@ verify: lint test test-slow
 fix: $(VENV)/.has-test
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
-	$(BIN)/python -m iotdb_cluster.node.config > conf/iotdb-cluster.yaml.new
-	mv conf/iotdb-cluster.yaml.new conf/iotdb-cluster.yaml
+	$(BIN)/python -m tests.project.generated > /dev/null
 
 sim: $(VENV)/.has-test
 	$(BIN)/python -m tests.sim $(if $(SEED),--seed $(SEED),--short)

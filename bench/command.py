@@ -16,7 +16,7 @@ from bench.page import write_page
 def add_output_options(parser: argparse.ArgumentParser, out: str) -> None:
     """Add the options of `measure_and_write`. `out` is the default file for the figures."""
     parser.add_argument("--out", type=Path, default=Path(out))
-    parser.add_argument("--page", action="store_true", help="write RESULTS.md beside it anew")
+    parser.add_argument("--page", action="store_true", help="also write them into docs/performance.md")
     parser.add_argument("--dir", type=Path, help="folder for the data; its disk is measured (default: temporary)")
 
 

@@ -1,9 +1,7 @@
 """What a node leaves on its disk, and what it does when there is little room."""
 
-import re
 from pathlib import Path
 
-import duckdb
 import numpy as np
 import pandas
 import pytest
@@ -12,7 +10,7 @@ from iotdb_cluster.client.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.types.schema import DataType
-from tests.process.conftest import PROJECT, wait_for
+from tests.process.conftest import wait_for
 
 pytestmark = pytest.mark.process
 
@@ -20,7 +18,7 @@ TIMES = 1_600_000_000_000 + 60_000 * np.arange(5_000, dtype=np.int64)
 VALUES = np.sin(np.arange(5_000) / 100)
 
 
-def test_the_queries_of_the_operations_page_work_on_a_nodes_files(cluster_of):
+def test_pandas_reads_the_files_that_a_node_flushes_by_itself(cluster_of):
     # A short log makes the node seal its memory soon.
     cluster = cluster_of(3, log_keep_entries=20)
     node = cluster.nodes[0]
@@ -30,10 +28,6 @@ def test_the_queries_of_the_operations_page_work_on_a_nodes_files(cluster_of):
                 "root.weather.station", ["temperature"], [DataType.DOUBLE], TIMES[part], [VALUES[part]]
             )
     wait_for(lambda: list(node.folder.glob("data/*/root.weather/*.parquet")), "a sealed file")
-    page = (PROJECT / "docs" / "operate.md").read_text()
-    (query,) = re.findall(r'duckdb\.sql\("(.*?)"\)', page)
-    ((device, mean),) = duckdb.sql(query.replace("node1", str(node.folder))).fetchall()
-    assert ("root.weather.station", True) == (device, -1 < mean < 1)
     files = [pandas.read_parquet(path) for path in sorted(Path(node.folder).glob("data/*/root.weather/*.parquet"))]
     frame = pandas.concat(files)
     assert {"device", "time", "temperature"} == set(frame.columns)

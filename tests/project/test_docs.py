@@ -1,28 +1,46 @@
-"""What README and docs say exists, does."""
+"""The manual is short, and what its pages name exists."""
 
 import re
-import shutil
-import subprocess
-import sys
 from dataclasses import fields
-from pathlib import Path
 
 import pytest
-import typer.main
 
-from iotdb_cluster.cli.main import app
+from bench.page import PAGE, as_page
 from iotdb_cluster.settings import Settings
+from tests.project.generated import commands, generated_files
+from tests.project.pages import INTERNALS, MANUAL, PROJECT
 
-PROJECT = Path(__file__).resolve().parents[2]
-OWN_PAGES = [PROJECT / "README.md", *sorted((PROJECT / "docs").glob("*.md"))]
-PAGES = [*OWN_PAGES, *sorted((PROJECT / "docs" / "internals").rglob("*.md"))]
+PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", *INTERNALS]
+each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_the_manual_has_at_most_20_000_words():
+    assert sum(len(page.read_text().split()) for page in PAGES if page not in INTERNALS) <= 20_000
+
+
+def test_the_readme_lists_every_page():
+    readme = MANUAL[0].read_text()
+    assert [] == [page.name for page in MANUAL[1:] if f"](docs/{page.name})" not in readme]
+
+
+def test_generated_files_are_current(tmp_path):
+    for file, content in generated_files(tmp_path).items():
+        assert content == file.read_text(), "run `make fix`"
+
+
+def test_the_performance_page_shows_the_recorded_figures():
+    assert as_page(PROJECT / "bench") == PAGE.read_text()
+
+
+@each_page
 def test_links_lead_somewhere(page):
-    for target in re.findall(r"\]\(([^)#]+)[^)]*\)", page.read_text()):
-        if not target.startswith(("http://", "https://")):
-            assert (page.parent / target).exists(), target
+    prose = re.sub(r"```.*?```|`[^`\n]*`", "", page.read_text(), flags=re.DOTALL)
+    for target, anchor in re.findall(r"\]\((?!https?://)([^)#]*)#?([^)]*)\)", prose):
+        file = page.parent / target if target else page
+        assert file.exists(), target
+        if anchor:
+            headings = re.findall(r"(?m)^#+ (.*)", file.read_text())
+            assert anchor in [re.sub(r"[^\w -]", "", each).lower().replace(" ", "-") for each in headings], target
 
 
 def test_make_targets_exist():
@@ -32,32 +50,18 @@ def test_make_targets_exist():
     assert set() == named - targets
 
 
+@each_page
+def test_commands_and_their_options_exist(page):
+    known = commands()
+    for name, rest in re.findall(r"(?m)(?:`|^ *|\$ |iotdb )iotdb-cluster ([a-z]+)([^`#|\n]*)", page.read_text()):
+        assert name in known, name
+        options = {flag for each in known[name].params for flag in (*each.opts, *each.secondary_opts)}
+        assert set(re.findall(r" (--?[a-zA-Z][\w-]*)", re.sub(r'".*?"', "", rest))) <= options | {"--help"}, rest
+
+
 @pytest.mark.parametrize(
-    "name", ["README.md", "docs/operate.md", "docs/internals/architecture.md", "docs/compatibility.md"]
+    "page", [page for page in MANUAL if not page.name.startswith(("reference", "sql"))], ids=lambda page: page.name
 )
-def test_commands_and_settings_exist(name):
-    text = (PROJECT / name).read_text()
-    commands = set(typer.main.get_command(app).commands)
-    for command in re.findall(r"(?m)(?:`|^|\$ )iotdb-cluster ([a-z]+)", text):
-        assert command in commands, command
-    settings = {item.name for item in fields(Settings)}
-    for word in re.findall(r"`([a-z]+(?:_[a-z]+)*_(?:ms|mb|bytes|entries|count|num|port|size|nodes))`", text):
-        assert word in settings, word
-
-
-def test_scripts_that_are_named_exist():
-    for page in OWN_PAGES[:1] + [PROJECT / "docs" / "operate.md"]:
-        for script in re.findall(r"sbin/[a-z-]+\.sh", page.read_text()):
-            assert (PROJECT / script).is_file(), script
-
-
-@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
-def test_the_systemd_unit_is_one(tmp_path):
-    unit = (PROJECT / "docs" / "iotdb-cluster.service").read_text()
-    assert "python -m iotdb_cluster -s -c /etc/iotdb-cluster" in unit
-    unit = unit.replace("/opt/iotdb-cluster/.venv/bin/python", sys.executable).replace("User=iotdb\n", "")
-    path = tmp_path / "iotdb-cluster.service"
-    path.write_text(unit.replace("/opt/iotdb-cluster", str(tmp_path)))
-    done = subprocess.run(["systemd-analyze", "verify", path], capture_output=True, text=True, check=False, timeout=60)
-    # It also speaks of units of the machine itself.
-    assert [] == [line for line in done.stderr.splitlines() if "iotdb-cluster" in line]
+def test_settings_exist(page):
+    named = re.findall(r"`([a-z]+(?:_[a-z]+)+_(?:ms|mb|bytes|entries|count|num|port|size))[`:]", page.read_text())
+    assert set(named) <= {item.name for item in fields(Settings)}

@@ -1,34 +1,27 @@
-"""The examples of docs/clients.md, carried out as they stand against a real node."""
-
-import re
-from collections.abc import Iterator
-from pathlib import Path
+"""The examples of each page work on a new node, and print what the page shows."""
 
 import pytest
 
-from tests.nodes.rig import RunningNode, one_node
+from tests.gateway.rig import gateway
+from tests.nodes.rig import one_node
+from tests.project.pages import MANUAL, NODE, Reader, examples_of
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs" / "clients.md").read_text()
-EXAMPLES = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
-PRINTED = (
-    ["1600005940000 29.9", "('avg(root.farm.field.temperature)',) ['DOUBLE']"],
-    ["5 points", "2024-01-01 02:00:00+00:00"],
-    ["3 points"],
-    ["['Time', 'root.farm.barn.temperature']", "[(1704146400000, 42.5), (1704150000000, 43.5)]"],
-)
+ELSEWHERE = {"README.md", "deploy.md", "sql.md", "sql-today.md"}
+"""The README and the deploy page start their own nodes: see tests/process/test_first_hour.py."""
+PAGES = [page for page in MANUAL if page.name not in ELSEWHERE and examples_of(page)]
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
-    with one_node(tmp_path_factory.mktemp("node"), enable_auto_create_schema=True) as running:
-        yield running
-
-
-@pytest.mark.parametrize("number", range(len(PRINTED)))
-def test_an_example_prints_what_it_should(node: RunningNode, number: int, capsys: pytest.CaptureFixture[str]) -> None:
-    assert len(PRINTED) == len(EXAMPLES)
-    host, port = node.client_address
-    exec(EXAMPLES[number].replace("127.0.0.1:55560", f"{host}:{port}"), {})  # noqa: S102
-    printed = capsys.readouterr().out
-    for expected in PRINTED[number]:
-        assert expected in printed
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_the_examples_of_a_page_work(page, tmp_path):
+    with one_node(tmp_path, enable_auto_create_schema=True) as node, gateway([node.client_address]) as http:
+        client, meta = (f"{host}:{port}" for host, port in (node.client_address, node.meta_address))
+        actual = {
+            NODE: client,
+            "127.0.0.1:55561": client,
+            "http://127.0.0.1:18080": http.url,
+            "/var/lib/iotdb-cluster": str(node.folder),
+        }
+        environment = {"IOTDB_NODE": client, "IOTDB_META": meta, "IOTDB_CLUSTER_SECRET": node.settings.cluster_secret}
+        reader = Reader(tmp_path, actual, environment)
+        for example in examples_of(page):
+            reader.run(example)

@@ -1,0 +1,141 @@
+"""`init`, `examples`, `stop` and `--help`, as far as they need no running node."""
+
+import fcntl
+import os
+import re
+import shutil
+import stat
+import subprocess
+import sys
+
+import pytest
+from typer.testing import CliRunner
+
+from iotdb_cluster.cli.local.new_configuration import systemd_unit
+from iotdb_cluster.cli.main import app
+from iotdb_cluster.demo.__main__ import app as demo
+from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.gateway.__main__ import app as gateway
+from iotdb_cluster.node.config import load
+from iotdb_cluster.storage.disk import LOCK_FILE
+from tests.project.generated import commands
+
+
+@pytest.fixture(autouse=True)
+def in_an_empty_home(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+
+
+def run(*arguments, program=app):
+    return CliRunner().invoke(program, arguments, catch_exceptions=False).output
+
+
+def test_init_without_hosts_configures_one_node_on_loopback(tmp_path):
+    assert "iotdb-cluster start -d" in run("init")
+    configuration = load(tmp_path / "conf")
+    settings = configuration.settings
+    assert (1, 1, True) == (len(settings.seeds), settings.replica_num, settings.is_loopback_only)
+    assert ("root", str(tmp_path / "data"), ()) == (settings.password, settings.data_dir, configuration.notices)
+
+
+def test_the_commented_settings_are_the_defaults(tmp_path):
+    run("init")
+    before = load(tmp_path / "conf")
+    before.file.write_text(re.sub(r"(?m)^#(?=\w)", "", text := before.file.read_text()))
+    assert "\n#log_level: " in text
+    assert before == load(tmp_path / "conf")
+
+
+def test_several_hosts_share_a_secret_and_a_password(tmp_path):
+    hosts = ["10.0.0.1", "pi2", "fd00::3", "10.0.0.4"]
+    output = run("init", *hosts)
+    loaded = [load(tmp_path / host / "conf") for host in hosts]
+    nodes = [each.settings for each in loaded]
+    assert hosts == [each.local_ip for each in nodes]
+    assert ["10.0.0.1", "0.0.0.0", "fd00::3", "10.0.0.4"] == [each.http_bind_address for each in nodes]
+    ((seeds, replicas, _, password),) = {(e.seeds, e.replica_num, e.cluster_secret, e.password) for e in nodes}
+    assert (set(hosts), 3) == ({seed.ip for seed in seeds}, replicas)
+    assert f"the password of root is {password}\n" in output
+    assert {((), 0o600)} == {(each.notices, stat.S_IMODE(each.file.stat().st_mode)) for each in loaded}
+
+
+@pytest.mark.parametrize("password", ["0123", 'a"b\\c #d', "Küche 🙂", "null"])
+def test_a_given_password_is_kept_and_not_printed(tmp_path, password):
+    assert password not in run("init", "pi1", "--password", password).replace(str(tmp_path), "")
+    assert password == load(tmp_path / "conf").settings.password
+
+
+@pytest.mark.parametrize(
+    ("hosts", "expected"),
+    [
+        (["a", "a"], "listed twice"),
+        (["a", "../b"], "../b"),
+        (["0.0.0.0"], "other nodes can connect to"),
+        (["a:9003", "b"], "a:9003"),
+        (["a,b,c"], "a,b,c"),
+        (["127.0.0.1", "10.0.0.2"], "127.0.0.1"),
+    ],
+)
+def test_a_bad_host_is_named_and_nothing_is_written(tmp_path, hosts, expected):
+    with pytest.raises(ClusterError, match=re.escape(expected)):
+        run("init", *hosts)
+    assert [] == list(tmp_path.iterdir())
+
+
+def test_init_overwrites_nothing(tmp_path):
+    run("init", "b", "c")
+    before = load(tmp_path / "b" / "conf")
+    with pytest.raises(ClusterError, match="b/conf/iotdb-cluster.yaml exists already"):
+        run("init", "a", "b")
+    assert (before, False) == (load(tmp_path / "b" / "conf"), (tmp_path / "a").exists())
+
+
+def test_the_systemd_unit_runs_this_python_on_its_state_directory(tmp_path):
+    run("init", "--systemd")
+    unit = (tmp_path / "iotdb-cluster.service").read_text()
+    assert f"ExecStart={sys.executable} -m iotdb_cluster -s -c /etc/iotdb-cluster\n" in unit
+    assert "StateDirectory=iotdb-cluster\n" in unit
+    assert "/var/lib/iotdb-cluster" == load(tmp_path / "conf").settings.data_dir
+
+
+@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
+def test_systemd_accepts_the_unit(tmp_path):
+    path = tmp_path / "iotdb-cluster.service"
+    path.write_text(systemd_unit().replace("User=iotdb\n", ""))
+    done = subprocess.run(["systemd-analyze", "verify", path], capture_output=True, text=True, check=False, timeout=60)
+    # It also speaks of units of the machine itself.
+    assert [] == [line for line in done.stderr.splitlines() if "iotdb-cluster" in line]
+
+
+def test_examples_keeps_files_that_were_edited(tmp_path):
+    run("examples")
+    names = {file.name for file in (tmp_path / "examples").iterdir()}
+    assert {"sand_point.csv", "grafana-weather.json", "grafana-cluster.json", "alerts.yml", "README.md"} <= names
+    (tmp_path / "examples" / "alerts.yml").write_text("mine")
+    assert "kept examples/alerts.yml" in run("examples")
+    assert "mine" == (tmp_path / "examples" / "alerts.yml").read_text()
+
+
+def test_stop_never_signals_a_process_that_only_has_the_old_pid(tmp_path, monkeypatch):
+    with pytest.raises(ClusterError, match="no node runs here"):
+        run("stop")
+    run("init")
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "node.pid").write_text(f"{os.getppid()}\n")
+    monkeypatch.setattr(os, "kill", lambda *_: pytest.fail("a signal was sent"))
+    with pytest.raises(ClusterError, match=f"no node runs in {tmp_path}/data"):
+        run("stop")
+    with (tmp_path / "data" / LOCK_FILE).open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        with pytest.raises(ClusterError, match="still starting"):
+            run("stop")
+
+
+@pytest.mark.parametrize("name", commands())
+def test_help_has_one_form_and_shows_flags_as_flags(name):
+    own_program = {"demo": demo, "gateway": gateway}.get(name)
+    text = run("--help", program=own_program) if own_program else run(name, "--help")
+    assert re.fullmatch(r"Usage: .*\nOptions:\n.*  -h, --help +Show this message and exit.\n.*", text, re.DOTALL)
+    assert "<bool>" not in text
+    assert re.search(rf"(?m)^  {name} .*[^.]\.$", run("--help")), "the summary is cut off"

@@ -1,0 +1,54 @@
+"""The README and the deploy page, as a newcomer follows them."""
+
+import random
+import re
+from dataclasses import replace
+
+import pytest
+
+from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
+from tests.process.conftest import home_with_free_ports
+from tests.project.pages import NODE, PROJECT, Reader, examples_of
+
+pytestmark = pytest.mark.process
+
+
+@pytest.fixture(autouse=True)
+def no_node_stays(tmp_path):
+    yield
+    for pid_file in tmp_path.rglob("node.pid"):
+        if running_pid(pid_file.parent):
+            stop_node([next(each / "conf" for each in pid_file.parents if (each / "conf").is_dir())])
+
+
+def test_the_readme_works_in_a_clone(tmp_path):
+    settings = home_with_free_ports(tmp_path)
+    (tmp_path / "conf").symlink_to(PROJECT / "conf")
+    address = f"127.0.0.1:{settings['local_client_port']}"
+    reader = Reader(tmp_path, {NODE: address}, {"IOTDB_NODE": address})
+    output = "".join(reader.run(example) for example in examples_of(PROJECT / "README.md"))
+    assert f"using {tmp_path}/.iotdb-cluster/conf/iotdb-cluster.yaml" in output
+    assert f"open http://127.0.0.1:{settings['http_port']}\n" in output
+    assert "node stopped" in output
+
+
+def test_three_nodes_are_deployed_by_the_page(tmp_path):
+    # On loopback addresses of their own, the default ports are free.
+    network = f"127.{random.randrange(1, 255)}.{random.randrange(255)}."
+    init, start, check = examples_of(PROJECT / "docs" / "deploy.md")
+    reader = Reader(tmp_path, {"10.0.0.": network}, {})
+    (password,) = re.findall(r"the password of root is (\w+)", reader.run(init))
+    machines = [
+        replace(reader, folder=tmp_path / f"{network}{n}", actual={"PRINTED_PASSWORD": password}) for n in "123"
+    ]
+
+    first, second, last = (machine.run(start) for machine in machines)
+    assert "it waits for" in first
+    assert "open http" not in first + second
+    assert f"open http://{network}3:18080" in last
+    machines[0].run(check)
+    assert "21.5" in machines[1].shell(
+        f"curl -sSf -u root:{password} http://{network}3:18080/rest/v2/query"
+        """ -d '{"sql": "SELECT temperature FROM root.plant.press"}'"""
+    )
+    assert ["node stopped"] * 3 == [machine.shell("iotdb-cluster stop")[:12] for machine in machines]

@@ -1,0 +1,121 @@
+"""The pages of the manual, and the one way in which their examples are run.
+
+A page runs from top to bottom. Fenced blocks of `sh`, `python` and `sql` are examples:
+- `sql` has one statement a line, in the current dialect. `sql 2020` uses the other one.
+- `skip` after the language marks what a test cannot run, such as an installation.
+- A `text` block directly after an example is its expected output. For SQL, that is the whole last result, with two
+  spaces between cells. Otherwise, each of its lines must occur in the output, in this order.
+"""
+
+import io
+import os
+import re
+import subprocess
+import sys
+import textwrap
+from collections.abc import Iterator, Mapping
+from contextlib import chdir, redirect_stdout
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.session import Session
+
+PROJECT = Path(__file__).resolve().parents[2]
+MANUAL = [PROJECT / "README.md", *sorted((PROJECT / "docs").glob("*.md"))]
+INTERNALS = sorted((PROJECT / "docs" / "internals").rglob("*.md"))
+
+NODE = "127.0.0.1:55560"
+"""The client port in examples."""
+ZONE = "Europe/Berlin"
+
+FENCED = re.compile(r"^ *```(\w+)([^\n]*)\n(.*?)^ *```(?:\n *```text\n(.*?)^ *```)?", re.DOTALL | re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Example:
+    language: str
+    options: list[str]
+    code: str
+    expected: list[str]
+
+
+def examples_of(page: Path) -> list[Example]:
+    """The examples that a test can run."""
+    return [
+        Example(language, options.split(), textwrap.dedent(code), textwrap.dedent(expected).splitlines())
+        for language, options, code, expected in FENCED.findall(page.read_text())
+        if language in ("sh", "python", "sql") and "skip" not in options.split()
+    ]
+
+
+@dataclass
+class Reader:
+    """Types examples in a directory that is also the home directory. `actual` replaces addresses and paths in them."""
+
+    folder: Path
+    actual: Mapping[str, str]
+    environment: Mapping[str, str]
+
+    def run(self, example: Example) -> str:
+        """Run an example, check its output, and return it."""
+        code = example.code
+        for written, actual in self.actual.items():
+            code = code.replace(written, actual)
+        if example.language == "sql":
+            rows = self._sql(code, is_current="2020" not in example.options)
+            if example.expected:
+                assert [re.split(r" {2,}", line) for line in example.expected] == rows, code
+            return ""
+        output = self.shell(code) if example.language == "sh" else self._python(code)
+        rest = " ".join(output.split())
+        for line in example.expected:
+            _, found, rest = rest.partition(" ".join(line.split()))
+            assert found, f"{code}\nshould print {line!r}, but printed:\n{output}"
+        return output
+
+    def shell(self, code: str) -> str:
+        path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        environment = {**os.environ, "PATH": path, "HOME": str(self.folder), "TZ": ZONE, **self.environment}
+        done = subprocess.run(
+            ["bash", "-e", "-o", "pipefail", "-c", code],
+            cwd=self.folder,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
+        assert 0 == done.returncode, f"{code}\n{done.stdout}"
+        return done.stdout
+
+    def _python(self, code: str) -> str:
+        with chdir(self.folder), redirect_stdout(io.StringIO()) as output:
+            exec(code, {})  # noqa: S102
+        return output.getvalue()
+
+    def _sql(self, code: str, *, is_current: bool) -> list[list[str]] | None:
+        with Session(self.actual[NODE], time_zone=ZONE, todays_sql=is_current) as session:
+            for text in code.splitlines():
+                result = session.execute(text)
+                rows = None if result is None else list(cells(result))
+        return rows
+
+
+def cells(result: Result) -> Iterator[list[str]]:
+    """The heading and the rows of a result as strings."""
+    yield [*(["Time"] if result.has_time else []), *result.columns]
+    for row in result:
+        texts = [_text_of(value) for value in row]
+        if result.has_time:
+            moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=row[0])
+            texts[0] = moment.astimezone(result.zone).isoformat(timespec="milliseconds")
+        yield texts
+
+
+def _text_of(value: object) -> str:
+    if value is None:
+        return "null"
+    return str(value).lower() if isinstance(value, bool) else str(value)
