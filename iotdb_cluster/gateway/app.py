@@ -3,8 +3,8 @@
 from starlette.applications import Starlette
 from starlette.routing import Mount, Route
 
-from iotdb_cluster.gateway import collectors, monitoring, overview, rest
-from iotdb_cluster.gateway.console import Console
+from iotdb_cluster.gateway import collectors, monitoring, rest
+from iotdb_cluster.gateway.console import Console, cluster, statements, tree
 from iotdb_cluster.gateway.requests import AnswerError, Gateway, Handler
 
 READS = ("GET",)
@@ -51,7 +51,10 @@ def application(gateway: Gateway) -> Starlette:
             route("/grafana/v1/query/expression", WRITES, grafana.expression, rest.answer_error),
             route("/grafana/v1/node", WRITES, grafana.node, rest.answer_error),
             route("/grafana/v1/variable", WRITES, grafana.variable, rest.answer_error),
-            route("/api/cluster", READS, overview.cluster, rest.answer_error),
+            route("/api/cluster", READS, cluster.overview, rest.answer_error),
+            route("/api/tree", READS, tree.children, rest.answer_error),
+            route("/api/search", READS, tree.search, rest.answer_error),
+            route("/api/sql", WRITES, statements.run, rest.answer_error),
             Mount("/", Console()),
         ]
     )

@@ -1,4 +1,4 @@
-"""The web console in a real browser: a first visit, a file, a wrong password, and a node that is lost."""
+"""The web console in a real browser. Each test is one visit; `test_console_routes` has the details of the routes."""
 
 import re
 import shutil
@@ -6,11 +6,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from time import time_ns
 from typing import Any
+from urllib.parse import urlencode
 from zoneinfo import ZoneInfo
 
 import pyarrow as pa
 import pytest
-from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_playwright
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.files.time_text import TimeReader
@@ -23,6 +24,12 @@ QUIET = ["--disable-gpu", "--disable-background-networking", "--disable-componen
 pytestmark = [pytest.mark.process, pytest.mark.skipif(CHROMIUM is None, reason="needs chromium on the PATH")]
 
 
+Visit = Callable[..., Page]
+DEADLINE_MS = 60_000
+BEGIN = 1_700_000_000_000  # 2023-11-14 22:13:20 UTC
+expect.set_options(timeout=DEADLINE_MS)
+
+
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
     with sync_playwright() as playwright:
@@ -32,15 +39,15 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture
-def visit(browser: Browser) -> Iterator[Callable[..., Page]]:
-    """Opens pages in contexts of their own; no script of them may fail."""
+def visit(browser: Browser) -> Iterator[Visit]:
+    """Opens pages in contexts of their own. No script may fail, and the content security policy may block nothing."""
     errors: list[str] = []
 
     def opened(http: Http, path: str = "/", **options: Any) -> Page:
-        context = browser.new_context(**options)
-        page = context.new_page()
-        page.set_default_timeout(20_000)
+        page = browser.new_context(**{"timezone_id": "UTC", **options}).new_page()
+        page.set_default_timeout(DEADLINE_MS)
         page.on("pageerror", lambda error: errors.append(str(error)))
+        page.on("console", lambda line: errors.extend([line.text] * ("Content Security Policy" in line.text)))
         page.goto(http.url + path)
         return page
 
@@ -52,137 +59,283 @@ def visit(browser: Browser) -> Iterator[Callable[..., Page]]:
 
 @pytest.fixture(scope="module")
 def machine(session: Session, new_name: Callable[[], str]) -> str:
-    """A device with an hour of seconds, and names that look like HTML."""
-    device = f"root.{new_name()}.press"
-    times = [1_700_000_000_000 + 1_000 * second for second in range(3_600)]
-    session.insert_tablet(device, ["temperature"], ["DOUBLE"], times, [[20 + at % 60 / 10 for at in range(3_600)]])
-    session.insert_row(device, times[-1], ["<img src=x onerror=alert(1)>"], ["<script>alert(2)</script>"])
+    """A device with 100 minutes of seconds, one of them in the state `fault`. Tests only read it."""
+    device, seconds = f"root.{new_name()}.press", range(6_000)
+    columns = {
+        "temperature": [20 + at % 60 / 10 for at in seconds],
+        "oil": [22 + at % 60 / 10 for at in seconds],
+        "pressure": [101_325.4 + at for at in seconds],
+        "state": ["fault" if at == 3_001 else "running" for at in seconds],
+    }
+    times = [BEGIN + 1_000 * at for at in seconds]
+    session.insert_tablet(device, list(columns), ["DOUBLE"] * 3 + ["TEXT"], times, list(columns.values()))
     return device
 
 
-def show(page: Page, machine: str, series: str) -> None:
-    """Find a series of the machine in the tree, and choose it."""
-    page.get_by_label("Find a series").fill(f"{machine.removeprefix('root.')}.")
-    page.get_by_role("treeitem", name=re.compile(f"^{series}")).click()
+def chart_of(device: str, *names: str) -> str:
+    return "/#data?" + urlencode([("series", f"{device}.{name}") for name in names])
 
 
-def test_a_first_visit_shows_a_chart_without_a_login(visit: Callable[..., Page], http: Http, machine: str) -> None:
-    page = visit(http)
-    expect(page.locator(".legend tbody tr")).to_have_count(1)
-    expect(page.locator(".plot canvas")).to_be_visible()
-    expect(page.locator(".health")).to_have_text("healthy")
+def counts(page: Page) -> Locator:
+    """The column Points below the chart."""
+    return page.locator(".legend td.number:nth-child(3)")
 
 
-def test_zooming_in_loads_finer_points(visit: Callable[..., Page], http: Http, machine: str) -> None:
-    page = visit(http)
-    page.get_by_role("button", name="Remove").click()
-    show(page, machine, "temperature")
-    page.get_by_role("button", name="All").click()
-    expect(page.locator(".chart.busy")).to_have_count(0)
-    points = page.locator(".legend tbody .number").first
-    expect(points).to_have_text("3600")
-    asked: list[str] = []
-    page.on("request", lambda request: asked.append(request.post_data or ""))
-    chart = page.locator(".u-over").bounding_box()
-    assert chart is not None
-    page.mouse.move(chart["x"] + 100, chart["y"] + 50)
-    page.mouse.down()
-    page.mouse.move(chart["x"] + 150, chart["y"] + 60, steps=3)
-    page.mouse.up()
-    expect(points).not_to_have_text("3600")
-    expect(page.locator(".chart.busy")).to_have_count(0)
-    assert any("SELECT" in each and "GROUP BY" not in each and "count" not in each for each in asked)
+def find(page: Page, text: str, name: str) -> Locator:
+    """The row of the only series that a search finds."""
+    page.get_by_label("Find a series").fill(f"{text} {name}")
+    expect(page.locator(".tree .total")).to_have_text("1 series found")
+    return page.locator(".tree .series", has_text=name)
 
 
-def test_a_range_can_be_selected_while_the_chart_follows_new_points(
-    visit: Callable[..., Page], http: Http, session: Session, database: str
+def run(page: Page, sql: str) -> None:
+    page.get_by_label("SQL", exact=True).fill(sql)
+    page.get_by_role("button", name="Run").click()
+
+
+def log_in(page: Page, user: str, password: str) -> None:
+    page.get_by_label("User").fill(user)
+    page.get_by_label("Password").fill(password)
+    page.keyboard.press("Enter")
+
+
+# -- data
+
+
+def test_a_first_visit_in_a_cluster_that_counts_in_nanoseconds(visit: Visit, tmp_path: Path) -> None:
+    with (
+        one_node(tmp_path, timestamp_precision="ns") as node,
+        gateway([node.client_address]) as http,
+        Session([node.client_address]) as session,
+    ):
+        page = visit(http)
+        expect(page.locator(".plot")).to_contain_text("No data yet")
+        expect(page.locator(".health")).to_have_text("healthy")
+        session.insert_row("root.fine.d", 1_709_539_200_123_456_789, ["s"], [1.5])
+        page.reload()
+        expect(page.get_by_title("2024-03-04 08:00:00.123456789")).to_have_text("1.5")
+        page.locator(".u-over").hover()
+        expect(page.locator(".tip b")).to_have_text("2024-03-04 08:00:00.123456789")
+        for time in (-1, 1_000):
+            session.insert_row("root.fine.d", time, ["s"], [2.5])
+        page.get_by_role("link", name="SQL").click()
+        run(page, "SELECT s FROM root.fine.d")
+        expect(page.locator(".answer td.time")).to_have_text(
+            ["1969-12-31 23:59:59.999999999", "1970-01-01 00:00:00.000001", "2024-03-04 08:00:00.123456789"]
+        )
+
+
+def test_the_tree_tells_loading_from_failed_and_comes_in_pages(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    session.insert_row(f"root.{database}.rack", BEGIN, [f"s{at}" for at in range(130)], [1.5] * 130)
+    page = visit(http, "/#cluster")
+    held: list[Route] = []
+    page.route("**/api/tree*", lambda route: held.append(route))
+    with page.expect_request("**/api/tree*"):
+        page.get_by_role("link", name="Data").click()
+    expect(page.locator(".loading")).to_have_count(2)
+    held[0].abort()
+    expect(page.get_by_role("alert")).to_contain_text(["The gateway does not respond."] * 2)
+    page.unroute("**/api/tree*")
+    page.locator(".tree").get_by_role("button", name="Try again").click()
+    page.goto(http.url + chart_of(f"root.{database}.rack", "s0"))
+    page.get_by_role("treeitem", name="30 more").click()
+    page.get_by_role("treeitem", name="s128").focus()
+    page.keyboard.press("ArrowDown")
+    page.keyboard.press("Enter")
+    expect(page.locator(".legend .name")).to_contain_text(["s0", "s129"])
+    expect(page.locator(":focus")).to_have_attribute("aria-selected", "true")
+
+
+def test_magnitudes_get_panels_and_states_a_band(visit: Visit, http: Http, machine: str) -> None:
+    page = visit(http, "/#cluster")
+    page.evaluate(
+        "() => { const fill = CanvasRenderingContext2D.prototype.fillText;"
+        " CanvasRenderingContext2D.prototype.fillText = function (text, ...more)"
+        " { document.documentElement.dataset.drawn += ` ${text}`; return fill.call(this, text, ...more); }; }"
+    )
+    page.goto(http.url + chart_of(machine, "temperature", "pressure", "oil", "state"))
+    expect(page.locator(".panel .keys")).to_have_text(["temperatureoil", "pressure", "state"])
+    # The second of fault is less than a pixel wide, but splits the band in two.
+    drawn = re.compile(r" 22:20 14 Nov 2023 22:30 .* running running")
+    expect(page.locator("html")).to_have_attribute("data-drawn", drawn)
+    expect(page.locator(".legend").get_by_title("101325.4")).to_have_text("101,325.4")
+    page.get_by_role("button", name="One axis").click()
+    expect(page.locator(".panel")).to_have_count(2)
+
+
+def test_a_typed_range_survives_a_reload_and_the_back_button_undoes_it(visit: Visit, http: Http, machine: str) -> None:
+    page = visit(http, chart_of(machine, "temperature"), timezone_id="Europe/Berlin")
+    expect(counts(page)).to_have_text(["6000"])
+    page.get_by_label("From").fill("2023-11-31")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("alert")).to_contain_text("“2023-11-31” is not a time")
+    page.get_by_label("From").fill("2023-11-14 23:20")
+    page.get_by_label("To", exact=True).fill("2023-11-14 23:21")
+    page.keyboard.press("Enter")
+    expect(counts(page)).to_have_text(["60"])
+    assert page.url.endswith("&from=2023-11-14T22:20:00Z&to=2023-11-14T22:21:00Z")
+    page.reload()
+    expect(counts(page)).to_have_text(["60"])
+    page.get_by_role("button", name="Zoom out").press("Enter")
+    expect(counts(page)).to_have_text(["120"])
+    expect(page.get_by_role("button", name="Zoom out")).to_be_focused()
+    page.go_back()
+    expect(counts(page)).to_have_text(["60"])
+    page.get_by_role("button", name="Open in SQL").click()
+    expect(page.get_by_role("status")).to_contain_text("60 rows in")
+
+
+def test_a_range_can_be_dragged_while_the_chart_follows_new_points(
+    visit: Visit, http: Http, session: Session, database: str
 ) -> None:
     times = [time_ns() // 1_000_000 - 60_000 * at for at in range(30)]
     session.insert_tablet(f"root.{database}.live", ["level"], ["DOUBLE"], times, [[1.5] * 30])
-    page = visit(http)
-    page.get_by_role("button", name="Remove").click()
-    show(page, f"root.{database}", "level")
-    expect(page.locator(".chart.busy")).to_have_count(0)
-    followed = page.locator(".chart [aria-pressed=true]")
-    expect(followed).to_have_count(1)
-    chart = page.locator(".u-over").bounding_box()
-    assert chart is not None
-    page.mouse.move(chart["x"] + 100, chart["y"] + 50)
+    page = visit(http, "/#cluster")
+    page.clock.install()
+    page.goto(http.url + chart_of(f"root.{database}.live", "level"))
+    expect(page.get_by_label("To", exact=True)).to_have_value("now")
+    expect(counts(page)).to_have_text(["30"])
+    page.locator(".u-over").hover(position={"x": 100, "y": 50})
     page.mouse.down()
-    page.mouse.move(chart["x"] + 150, chart["y"] + 60, steps=3)
-    with page.expect_response(lambda response: "level" in (response.request.post_data or "")):
-        pass
-    expect(page.locator(".chart.busy")).to_have_count(0)
+    page.locator(".u-over").hover(position={"x": 150, "y": 60})
+    session.insert_row(f"root.{database}.live", times[0] - 1, ["level"], [2.5])
+    page.clock.fast_forward(5_000)
+    expect(counts(page)).to_have_text(["31"])
     expect(page.locator(".u-select")).to_have_css("width", "50px")
     page.mouse.up()
-    expect(followed).to_have_count(0)
+    expect(page.get_by_label("To", exact=True)).not_to_have_value("now")
 
 
-def test_statements(visit: Callable[..., Page], http: Http, machine: str) -> None:
+def test_the_range_moves_to_a_new_series_until_somebody_chooses_one(
+    visit: Visit, http: Http, session: Session, machine: str, database: str
+) -> None:
+    for time in (1_500_000_000_000, 1_750_000_000_000):  # on both sides of the machine's points
+        session.insert_row(f"root.{database}.old", time, ["level"], [1.5])
+    page = visit(http, chart_of(machine, "temperature"))
+    find(page, f"{database}.", "level").click()
+    expect(counts(page)).to_have_text(["0", "1"])
+    page.get_by_role("button", name="Remove level").click()
+    page.get_by_role("button", name="All").click()
+    expect(counts(page)).to_have_text(["6000"])
+    find(page, f"{database}.", "level").click()
+    expect(counts(page)).to_have_text(["6000", "0"])
+    page.get_by_role("button", name="Remove temperature").click()
+    expect(page.get_by_role("status")).to_contain_text("no points in this range")
+
+
+def test_names_and_values_are_shown_as_they_are(visit: Visit, http: Http, session: Session, database: str) -> None:
+    device, name, value = f"root.{database}.counter", "<img src=x onerror=alert(1)>", "<script>alert(2)</script>"
+    session.insert_tablet(
+        device, ["ticks", name], ["INT64", "TEXT"], [BEGIN, BEGIN + 1], [[2**53 + 1, -(2**63)], [value, value]]
+    )
+    page = visit(http, chart_of(device, "ticks", f"`{name}`"))
+    expect(page.locator(".legend").get_by_title("9007199254740993")).to_have_text("9,007,199,254,740,993")
+    expect(page.locator(".tree .series")).to_have_text([name + value, "ticks-9,223,372,036,854,775,808"])
+    page.get_by_role("button", name="Open in SQL").click()
+    expect(page.locator(".answer td.number")).to_have_text(["9007199254740993", "-9223372036854775808"])
+    expect(page.locator(".answer td:last-child")).to_have_text([value] * 2)
+    page.get_by_role("button", name="Chart").click()
+    page.locator(".u-over").first.hover(position={"x": 5, "y": 20})
+    expect(page.locator(".tip strong")).to_have_text(["9,007,199,254,740,993", value])
+    assert 0 == page.locator("img[src=x], main script").count()
+
+
+# -- SQL
+
+
+def test_the_editor_completes_highlights_and_marks_an_error(visit: Visit, http: Http, machine: str) -> None:
     page = visit(http, "/#sql")
     editor = page.get_by_label("SQL", exact=True)
-    editor.fill("SELECT avg(temp")
-    editor.fill("")
-    editor.press_sequentially(f"SELECT avg(temperature) FROM {machine[:-2]}")
+    editor.fill(f"SELECT avg(temperature) AS mean FROM {machine[:-3]}")
+    editor.press("e")
     expect(page.get_by_role("option", name="press", exact=True)).to_be_visible()
     editor.press("Tab")
-    expect(editor).to_have_value(f"SELECT avg(temperature) FROM {machine}")
+    expect(editor).to_have_value(f"SELECT avg(temperature) AS mean FROM {machine}")
+    expect(page.locator(".token.keyword")).to_have_text(["SELECT", "AS", "FROM"])
     editor.press("Control+Enter")
     expect(page.locator(".answer td")).to_have_text("22.95")
-    editor.fill("SELECT avg( FROM root")
-    page.get_by_role("button", name="Run").click()
-    expect(page.get_by_role("status")).to_contain_text("line 1, column 13")
+    run(page, "\nSELECT '🙂' FROM root.a LIMIT many")
+    expect(page.get_by_role("alert")).to_contain_text("line 2, column 30")
+    expect(page.locator(".editor mark")).to_have_text("many")
 
 
-def test_large_integers_are_not_rounded(
-    visit: Callable[..., Page], http: Http, session: Session, database: str
+def test_a_large_result_shows_its_first_rows_and_offers_the_rest(visit: Visit, http: Http, machine: str) -> None:
+    page = visit(http, "/#sql")
+    run(page, f"SELECT pressure FROM {machine}")
+    expect(page.locator(".answer td.number").first).to_have_text("101325.4")
+    page.reload()
+    expect(page.get_by_role("status")).to_contain_text("The first 1,000 rows")
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download all rows").click()
+    assert 6_001 == len(download.value.path().read_text().splitlines())
+    page.get_by_role("button", name="Show up to 10,000 rows").click()
+    expect(page.get_by_role("status")).to_contain_text("6,000 rows in")
+
+
+def test_a_link_changes_no_data(visit: Visit, http: Http, machine: str, database: str) -> None:
+    page = visit(http, "/#sql")
+    for sql in (f"CREATE DATABASE root.{database}", f"SELECT oil INTO root.{database}.d(oil) FROM {machine}"):
+        page.goto(f"{http.url}/#sql?{urlencode({'sql': sql})}")
+        expect(page.get_by_label("SQL", exact=True)).to_have_value(sql)
+        expect(page.get_by_role("status")).to_contain_text("This statement has not run")
+
+
+# -- users
+
+
+def test_another_user_gets_neither_statements_nor_series_of_the_first(
+    visit: Visit, http: Http, session: Session, machine: str, database: str
 ) -> None:
-    device, times = f"root.{database}.counter", [1_700_000_000_000, 1_700_000_001_000]
-    session.insert_tablet(
-        device, ["ticks", "note"], ["INT64", "TEXT"], times, [[2**53 + 1, -(2**63)], ['"9007199254740993,', "x\\"]]
-    )
+    session.insert_row(f"root.{database}.scale", BEGIN, ["weight"], [1.5])
     page = visit(http, "/#sql")
-    page.get_by_label("SQL", exact=True).fill(f"SELECT ticks, note FROM {device}")
-    page.get_by_role("button", name="Run").click()
-    expect(page.locator(".answer td.number")).to_have_text(["9007199254740993", "-9223372036854775808"])
-    expect(page.locator(".answer td:last-child")).to_have_text(['"9007199254740993,', "x\\"])
-    page.get_by_role("button", name="Chart").click()
-    page.locator(".u-over").hover()
-    either = re.compile("^(9,007,199,254,740,993|-9,223,372,036,854,775,808)$")
-    expect(page.locator(".tip strong")).to_have_text(either)
-    page.get_by_role("link", name="Data").click()
-    page.get_by_role("button", name="Remove").click()
-    show(page, device, "ticks")
-    expect(page.locator(".legend").get_by_title("9007199254740993")).to_have_text("9,007,199,254,740,993")
-    expect(page.get_by_role("treeitem", name=re.compile("^ticks"))).to_contain_text("-9,223,372,036,854,775,808")
+    run(page, "SHOW DEVICES")
+    expect(page.get_by_role("status")).to_contain_text(" in ")
+    run(page, f"CREATE USER {database}_carla 'a secret'")
+    expect(page.get_by_role("status")).to_contain_text("Done")
+    session.execute(f"GRANT USER {database}_carla PRIVILEGES READ_TIMESERIES ON root.{database}")
+    stored = page.evaluate("JSON.stringify(localStorage) + location")
+    assert (True, False) == ("SHOW DEVICES" in stored, "secret" in stored)
+    page.get_by_role("button", name="Log out").click()
+    assert "SHOW DEVICES" not in page.evaluate("JSON.stringify(localStorage) + location")
+    page.goto(f"{http.url}{chart_of(machine, 'oil')}&series=root.{database}.scale.weight")
+    log_in(page, f"{database}_carla", "wrong")
+    expect(page.get_by_role("alert")).to_contain_text("user name or password is wrong")
+    log_in(page, f"{database}_carla", "a secret")
+    expect(page.locator(".legend .problem")).to_have_text(f"{machine}.oil does not exist, or you may not read it.")
+    expect(counts(page)).to_have_text(["1"])
 
 
-def test_values_are_shown_with_all_digits(
-    visit: Callable[..., Page], http: Http, session: Session, database: str
-) -> None:
-    session.insert_row(f"root.{database}.gauge", 1_700_000_000_000, ["pressure"], [101_325.4])
-    page = visit(http, "/#sql")
-    page.get_by_label("SQL", exact=True).fill(f"SELECT pressure FROM root.{database}.gauge")
-    page.get_by_role("button", name="Run").click()
-    expect(page.locator(".answer td.number")).to_have_text("101325.4")
-    page.get_by_role("link", name="Data").click()
-    page.get_by_role("button", name="Remove").click()
-    show(page, f"root.{database}", "pressure")
-    expect(page.locator(".legend").get_by_title("101325.4")).to_have_text(["101330"] * 3)
+# -- cluster
 
 
-def test_names_and_values_that_look_like_html_are_text(visit: Callable[..., Page], http: Http, machine: str) -> None:
-    page = visit(http, "/#sql")
-    dialogs: list[str] = []
-    page.on("dialog", lambda dialog: dialogs.append(dialog.message))
-    page.get_by_label("SQL", exact=True).fill(f"SELECT * FROM {machine} WHERE time >= 1700003599000")
-    page.get_by_role("button", name="Run").click()
-    expect(page.locator(".answer")).to_contain_text("<script>alert(2)</script>")
-    expect(page.locator(".answer")).to_contain_text("<img src=x onerror=alert(1)>")
-    page.get_by_role("link", name="Data").click()
-    page.get_by_label("Find a series").fill("img src")
-    expect(page.locator(".tree")).to_contain_text("<img src=x onerror=alert(1)>")
-    assert (0, []) == (page.locator("img[src=x]").count(), dialogs)
+def test_an_operator_sees_which_nodes_are_lost(visit: Visit, tmp_path: Path) -> None:
+    with running(new_nodes(tmp_path, 3)) as nodes, gateway([nodes[0].client_address]) as http:
+        page = visit(http, "/#cluster")
+        expect(page.locator(".health")).to_have_text("healthy")
+        expect(page.locator(".node-card .lamp.good")).to_have_count(3)
+        nodes[2].stop()
+        address = ":".join(map(str, nodes[2].meta_address))
+        expect(page.locator(".health")).to_have_text("degraded (2 of 3 nodes)")
+        expect(page.get_by_role("alert")).to_contain_text(f"{address} does not respond")
+        expect(page.locator(".member.down")).to_have_text([f"{address} down"] * 4)
+        nodes[1].stop()
+        expect(page.locator(".health")).to_have_text("unavailable (1 of 3 nodes)")
+
+
+def test_a_phone_has_everything_within_its_width(visit: Visit, http: Http, machine: str) -> None:
+    phone = {"viewport": {"width": 360, "height": 800}, "is_mobile": True, "has_touch": True}
+    page = visit(http, chart_of(machine, "pressure", "temperature"), **phone)
+    expect(counts(page)).to_have_text(["6000"] * 2)
+    for name, part in {"Data": ".legend", "SQL": ".editor", "Import": ".drop", "Cluster": ".tiles"}.items():
+        if name != "Data":
+            page.get_by_role("navigation").get_by_role("link", name=name).tap()
+        expect(page.locator(part)).to_be_visible()
+        assert page.evaluate("document.documentElement.scrollWidth") <= 360
+
+
+# -- import
 
 
 def test_a_file_is_imported(
@@ -258,7 +411,7 @@ def test_expired_rows_of_a_file_are_counted_and_left_out(
     expect(status).to_contain_text(f"2 rows imported. Rows not written: 2. root.{database} keeps points for 1 day only")
     assert [(now - 1, 3.0), (now, 4.0)] == list(session.query(f"SELECT level FROM root.{database}.tank"))
     page.get_by_role("link", name="Look at them").click()
-    expect(page.locator(".legend tbody .name")).to_contain_text(["level"])
+    expect(page.locator(".legend .name")).to_contain_text(["level"])
 
 
 def test_a_file_from_excel_keeps_its_umlauts(
@@ -300,197 +453,3 @@ def test_an_hour_that_comes_twice_is_two_hours_in_a_file_that_goes_forward(
     page.get_by_role("link", name="Look at them").click()
     expect(page.locator(".legend tbody tr")).to_contain_text(["Strom (A)"])
     expect(page.locator(".legend tbody .number").first).to_have_text("6")
-
-
-def test_a_series_is_shown_where_it_has_points_until_somebody_chooses_a_range(
-    visit: Callable[..., Page], http: Http, session: Session, machine: str, database: str
-) -> None:
-    for time in (1_500_000_000_000, 1_800_000_000_000):  # on both sides of the machine's hour
-        session.insert_row(f"root.{database}.old", time, ["level"], [1.5])
-    page = visit(http)
-    page.get_by_role("button", name="Remove").click()
-    show(page, machine, "temperature")
-    show(page, f"root.{database}", "level")
-    points = page.locator(".legend tbody td.number:nth-child(3)")
-    expect(points).to_have_text(["0", "1"])
-    page.get_by_role("button", name="Remove level").click()
-    page.get_by_role("button", name="All").click()
-    expect(points).to_have_text(["3600"])
-    show(page, f"root.{database}", "level")
-    expect(points).to_have_text(["3600", "0"])
-    page.get_by_role("button", name="Remove temperature").click()
-    expect(page.get_by_role("alert")).to_contain_text("no points in this range")
-
-
-def test_times_below_the_chart_have_names_of_months_and_24_hours(
-    visit: Callable[..., Page], http: Http, machine: str
-) -> None:
-    page = visit(http, timezone_id="UTC")
-    page.get_by_role("button", name="Remove").click()
-    page.evaluate(
-        "() => { const fill = CanvasRenderingContext2D.prototype.fillText;"
-        " CanvasRenderingContext2D.prototype.fillText = function (text, ...more)"
-        " { document.documentElement.dataset.drawn += ` ${text}`; return fill.call(this, text, ...more); }; }"
-    )
-    show(page, machine, "temperature")
-    page.get_by_role("button", name="All").click()
-    expect(page.locator("html")).to_have_attribute("data-drawn", re.compile(r" 22:15 14 Nov 2023 22:20 "))
-
-
-def test_times_are_right_in_a_cluster_that_counts_in_nanoseconds(visit: Callable[..., Page], tmp_path: Path) -> None:
-    file = tmp_path / "fine.csv"
-    file.write_text("time,s\n2024-03-04T08:00:00.123Z,1.5\n1709539210123456789,2.5\n")
-    with (
-        one_node(tmp_path, timestamp_precision="ns") as node,
-        gateway([node.client_address]) as http,
-        Session([node.client_address]) as session,
-    ):
-        page = visit(http, "/#import", timezone_id="UTC")
-        page.locator("input[type=file]").set_input_files(file)
-        page.get_by_label("Device").fill("root.fine.d")
-        page.get_by_role("button", name="Import", exact=True).click()
-        expect(page.get_by_role("status")).to_contain_text("2 rows imported")
-        assert [1_709_539_200_123_000_000, 1_709_539_210_123_000_000] == [
-            time for time, _ in session.query("SELECT s FROM root.fine.d")
-        ]
-        page.get_by_role("link", name="Data").click()
-        expect(page.locator(".legend tbody .number").first).to_have_text("2")
-        page.get_by_role("link", name="SQL").click()
-        page.get_by_label("SQL", exact=True).fill("SELECT s FROM root.fine.d")
-        page.get_by_role("button", name="Run").click()
-        expect(page.locator(".answer td.time").first).to_have_text("2024-03-04 08:00:00.123")
-
-
-def test_times_in_nanoseconds_are_shown_with_all_digits(visit: Callable[..., Page], tmp_path: Path) -> None:
-    with (
-        one_node(tmp_path, timestamp_precision="ns") as node,
-        gateway([node.client_address]) as http,
-        Session([node.client_address]) as session,
-    ):
-        session.insert_row("root.fine.d", 1_709_539_200_123_456_789, ["s"], [1.5])
-        page = visit(http, timezone_id="UTC")
-        expect(page.get_by_title("2024-03-04 08:00:00.123456789")).to_have_text("1.5")
-        page.locator(".chart .u-over").hover()
-        expect(page.locator(".tip b")).to_have_text("2024-03-04 08:00:00.123456789")
-        for time in (-1, 0, 1_000):
-            session.insert_row("root.fine.d", time, ["s"], [2.5])
-        page.get_by_role("link", name="SQL").click()
-        page.get_by_label("SQL", exact=True).fill("SELECT s FROM root.fine.d")
-        page.get_by_role("button", name="Run").click()
-        expect(page.locator(".answer td.time")).to_have_text(
-            [
-                "1969-12-31 23:59:59.999999999",
-                "1970-01-01 00:00:00",
-                "1970-01-01 00:00:00.000001",
-                "2024-03-04 08:00:00.123456789",
-            ]
-        )
-
-
-def test_a_wrong_password_is_asked_for_again(visit: Callable[..., Page], http: Http, session: Session) -> None:
-    session.execute("CREATE USER anna 'better secret'")
-    page = visit(http)
-    page.get_by_role("button", name="Log out").click()
-    page.get_by_label("User").fill("anna")
-    page.get_by_label("Password").fill("wrong")
-    page.get_by_role("button", name="Log in").click()
-    expect(page.get_by_role("alert")).to_contain_text("user name or password is wrong")
-    page.get_by_label("Password").fill("better secret")
-    page.keyboard.press("Enter")
-    expect(page.get_by_role("button", name="Log out")).to_be_visible()
-
-
-def test_a_series_that_the_user_may_not_read_does_not_block_others(
-    visit: Callable[..., Page], http: Http, session: Session, machine: str, database: str
-) -> None:
-    for device in (f"root.{database}.scale", f"root.{database}_closed.scale"):
-        session.insert_row(device, 1_700_000_000_000, ["weight"], [1.5])
-    session.execute("CREATE USER carla 'secret'")
-    session.execute(f"GRANT USER carla PRIVILEGES READ_TIMESERIES ON root.{database}")
-    page = visit(http)
-    page.get_by_role("button", name="Log out").click()
-    page.get_by_label("User").fill("carla")
-    page.get_by_label("Password").fill("secret")
-    page.keyboard.press("Enter")
-    problem = page.locator(".chart").get_by_role("alert")
-    expect(problem).to_contain_text("user carla lacks READ_TIMESERIES")
-    page.get_by_label("Find a series").fill(database)
-    page.get_by_role("treeitem", name="scale").first.click()
-    expect(page.locator(".tree .series .value")).to_have_text(["1.5", ""])
-    show(page, f"root.{database}", "weight")
-    expect(page.locator(".legend tbody .name")).to_contain_text(["weight"])
-    expect(problem).to_be_hidden()
-    show(page, machine, "temperature")
-    expect(problem).to_contain_text("user carla lacks READ_TIMESERIES")
-    expect(page.locator(".legend tbody .name")).to_contain_text(["weight"])
-
-
-def test_passwords_in_statements_do_not_stay_in_the_browser(visit: Callable[..., Page], http: Http) -> None:
-    page = visit(http, "/#sql")
-    editor = page.get_by_label("SQL", exact=True)
-    for statement in ("SHOW TTL", "CREATE USER berta 'secret'"):
-        editor.fill(statement)
-        page.get_by_role("button", name="Run").click()
-        expect(page.get_by_role("status")).to_contain_text(" ms")
-    stored = page.evaluate("JSON.stringify(localStorage)")
-    assert (True, False) == ("SHOW TTL" in stored, "berta" in stored)
-    page.get_by_role("button", name="Log out").click()
-    assert "SHOW TTL" not in page.evaluate("JSON.stringify(localStorage)")
-    page.get_by_label("Password").fill("root")
-    page.keyboard.press("Enter")
-    expect(editor).to_have_value("SHOW TIMESERIES root")
-
-
-def test_an_operator_sees_which_node_is_lost(
-    visit: Callable[..., Page], tmp_path_factory: pytest.TempPathFactory
-) -> None:
-    with (
-        running(new_nodes(tmp_path_factory.mktemp("three"), 3)) as nodes,
-        gateway([node.client_address for node in nodes]) as http,
-    ):
-        page = visit(http, "/#cluster")
-        expect(page.locator(".fine")).to_have_text("Everything is in order.")
-        expect(page.locator(".node-card .lamp.good")).to_have_count(3)
-        nodes[2].stop()
-        address = ":".join(map(str, nodes[2].meta_address))
-        expect(page.get_by_role("alert")).to_contain_text(f"{address} does not answer")
-        expect(page.locator(".node-card .lamp.bad")).to_have_count(1)
-
-
-def test_a_phone_has_everything_within_its_width(visit: Callable[..., Page], http: Http, machine: str) -> None:
-    page = visit(http, viewport={"width": 390, "height": 800}, is_mobile=True, has_touch=True)
-    for name in ("SQL", "Import", "Cluster", "Data"):
-        page.get_by_role("navigation").get_by_role("link", name=name).tap()
-        expect(page.locator("main > *:visible").first).to_be_visible()
-        assert page.evaluate("document.documentElement.scrollWidth") <= 390
-
-
-def test_the_tree_is_used_by_keyboard(visit: Callable[..., Page], http: Http, machine: str) -> None:
-    page = visit(http)
-    page.get_by_label("Find a series").fill(machine.removeprefix("root."))
-    expect(page.get_by_role("treeitem", name=re.compile("^temperature"))).to_be_visible()
-    page.keyboard.press("Tab")
-    for _ in range(3):
-        page.keyboard.press("ArrowDown")
-    chosen = page.locator(":focus")
-    before = chosen.get_attribute("aria-selected")
-    page.keyboard.press("Enter")
-    expect(chosen).not_to_have_attribute("aria-selected", before or "")
-
-
-def test_the_range_is_changed_by_keyboard(visit: Callable[..., Page], http: Http, machine: str) -> None:
-    page = visit(http)
-    expect(page.locator(".legend tbody tr")).to_have_count(1)
-    wider = page.get_by_role("button", name="Zoom out")
-    wider.focus()
-    for _ in range(2):
-        page.keyboard.press("Enter")
-        expect(wider).to_be_focused()
-
-
-def test_the_page_may_load_nothing_from_elsewhere(http: Http) -> None:
-    page = http.get("/", headers={})
-    assert (200, "text/html; charset=utf-8") == (page.status, page.headers["content-type"])
-    assert "default-src 'self'" in page.headers["content-security-policy"]
-    assert "http" not in re.sub(r"<!doctype html>", "", page.body.decode())
-    assert 404 == http.get("/../settings.py", headers={}).status

@@ -1,27 +1,27 @@
-// Login, and the gateway calls that the pages use.
+// Login, and the requests that the pages send to the gateway.
 
-export class CallError extends Error {
-  constructor(status, code, message) {
-    super(message);
+export class RequestError extends Error {
+  constructor(status, body) {
+    super(body.message);
     this.status = status;
-    this.code = code;
+    this.code = body.code;
   }
 }
 
-export const TOO_MANY_ROWS = 708;
 const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+const LOGIN = "/grafana/v1/login";
 const PER_MS = { ms: 1, us: 1e3, ns: 1e6 };
 let account = sessionStorage.getItem("account");
 let perMs = Number(sessionStorage.getItem("perMs") ?? 1);
 
 export const user = () => (account ? new TextDecoder().decode(Uint8Array.from(atob(account), (c) => c.charCodeAt(0))).split(":")[0] : null);
+export const checkLogin = () => request("GET", LOGIN);
 
 export async function logIn(name, password) {
   const before = account;
-  const text = new TextEncoder().encode(`${name}:${password}`);
-  account = btoa(String.fromCharCode(...text));
+  account = btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${password}`)));
   try {
-    perMs = PER_MS[(await call("GET", "/grafana/v1/login")).timestamp_precision];
+    perMs = PER_MS[(await checkLogin()).timestamp_precision];
   } catch (error) {
     account = before;
     throw error;
@@ -35,85 +35,66 @@ export function logOut() {
   sessionStorage.removeItem("account");
 }
 
-async function send(method, path, body, accept, signal) {
+// A plain object as `body` is sent as JSON.
+async function send(method, path, { parameters, body, dialect = "current", accept = "application/json", signal } = {}) {
   const sentAccount = account;
-  const headers = { Authorization: `Basic ${sentAccount}`, Accept: accept, "Time-Zone": ZONE, Sql: "2020" };
-  if (body !== undefined) headers["Content-Type"] = "application/json";
+  const headers = { Authorization: `Basic ${sentAccount}`, Accept: accept, "Time-Zone": ZONE, Sql: dialect };
+  const isJson = body?.constructor === Object;
+  if (isJson) headers["Content-Type"] = "application/json";
   let response;
   try {
-    response = await fetch(path, { method, headers, signal, body: body === undefined ? undefined : JSON.stringify(body) });
+    response = await fetch(parameters ? `${path}?${new URLSearchParams(parameters)}` : path, { method, headers, signal, body: isJson ? JSON.stringify(body) : body });
   } catch (error) {
-    if (error.name === "AbortError") throw error;
-    throw new CallError(0, 0, "The gateway does not answer.");
+    if (isAbort(error)) throw error;
+    throw new RequestError(0, { message: "The gateway does not respond." });
   }
-  // If the user has logged in again meanwhile, this answer is about the old login.
-  if (response.status === 401 && path !== "/grafana/v1/login" && sentAccount && sentAccount === account) {
+  // If the user has logged in again meanwhile, this response is about the old login.
+  if (response.status === 401 && path !== LOGIN && sentAccount && sentAccount === account) {
     logOut();
     dispatchEvent(new Event("logged-out"));
   }
   return response;
 }
 
-// JSON.parse would round integers beyond 2^53, such as times in nanoseconds, so they become texts. Texts are skipped.
-const LONG = /"[^"\\]*(?:\\.[^"\\]*)*"|(?<![\d.])-?\d{16,}(?![\d.e])/g;
-const parse = (text) => JSON.parse(text.replace(LONG, (found) => (found[0] === '"' || Number.isSafeInteger(Number(found)) ? found : `"${found}"`)));
+export const isAbort = (error) => error.name === "AbortError";
 
-export async function call(method, path, body, signal) {
-  const response = await send(method, path, body, "application/json", signal);
-  const answer = await response.text().then(parse).catch((error) => {
-    if (error.name === "AbortError") throw error;
-    return { message: response.statusText };
+async function json(response) {
+  const body = await response.json().catch((error) => {
+    if (isAbort(error)) throw error;
+    throw new RequestError(response.status, { message: `The response of the gateway is incomplete (HTTP status ${response.status}).` });
   });
-  if (!response.ok || answer.code > 200) throw new CallError(response.status, answer.code, answer.message);
-  return answer;
+  if (!response.ok || body.code > 200) throw new RequestError(response.status, body);
+  return body;
 }
 
-// This console counts in milliseconds, the cluster in its own unit. A number here holds microseconds, but not nanoseconds;
-// whole milliseconds are exact in every unit.
-export const toCluster = (ms) => ms * perMs;
-export const fromCluster = (time) => Number(time) / perMs;
+export const request = async (method, path, options) => json(await send(method, path, options));
 
-// {names, types, times, ns, columns}: `times` are milliseconds for charts, `ns` are all digits of the same times as BigInt.
-// Values of INT64 columns are BigInt where a number would round them.
-export async function query(sql, { rowLimit = 10000, signal } = {}) {
-  const answer = await call("POST", "/rest/v2/query", { sql, row_limit: rowLimit }, signal);
-  const names = answer.expressions ?? answer.column_names;
-  // An answer without rows has no columns.
-  const times = answer.timestamps?.map(fromCluster);
-  const ns = answer.timestamps?.map((time) => BigInt(time) * BigInt(1e6 / perMs));
-  const exact = (value) => (typeof value === "string" ? BigInt(value) : value);
-  const columns = names.map((_, at) => (answer.data_types?.[at] === "INT64" ? answer.values[at]?.map(exact) : answer.values[at]) ?? []);
-  return { names, types: answer.data_types, times, ns, columns };
+// The console counts in milliseconds, the cluster in its own unit. Only a BigInt holds all digits of nanoseconds.
+export const toCluster = (ms) => BigInt(ms) * BigInt(perMs);
+export const toNs = (time) => BigInt(time) * BigInt(1e6 / perMs);
+export const toMs = (time) => Number(toNs(time) / 1000n) / 1000;
+
+// Runs any statement. The result of a query has `names`, `types`, `columns`, `is_cut`, and `times` in the cluster's unit.
+// Integers are BigInt where a number would round them.
+export async function run(sql, { dialect, signal, ...parameters } = {}) {
+  const result = await request("POST", "/api/sql", { body: sql, parameters, dialect, signal });
+  return { ...result, columns: result.columns?.map((column, at) => column.map((value) => typed(value, result.types[at]))) };
 }
 
-export const change = (sql) => call("POST", "/rest/v2/nonQuery", { sql });
+// Converts a number that came as a string.
+export function typed(value, type) {
+  if (typeof value !== "string" || !NUMERIC.has(type)) return value;
+  return type === "FLOAT" || type === "DOUBLE" || Number.isSafeInteger(Number(value)) ? Number(value) : BigInt(value);
+}
 
-export async function download(sql, name) {
-  const response = await send("POST", "/rest/v2/query", { sql }, "text/csv");
-  if (!response.headers.get("Content-Type").startsWith("text/csv")) {
-    const answer = await response.json();
-    throw new CallError(response.status, answer.code, answer.message);
-  }
+export const NUMERIC = new Set(["INT32", "INT64", "FLOAT", "DOUBLE"]);
+
+export async function download(sql, name, dialect) {
+  const response = await send("POST", "/rest/v2/query", { body: { sql }, dialect, accept: "text/csv" });
+  if (!response.headers.get("Content-Type")?.startsWith("text/csv")) await json(response);
   const link = document.createElement("a");
   link.href = URL.createObjectURL(await response.blob());
   link.download = name;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
 }
-
-// -- paths: a list of names, without quotes
-
-const PLAIN = /^[A-Za-z_][A-Za-z0-9_]*$/;
-const KEYWORDS = new Set(
-  ("add align all alter and bitmap boolean by child compression compressor configuration count create datatype delete describe " +
-    "device devices diff disable double drop dynamic encoding fill float flush from gorilla grant group index info insert int32 " +
-    "int64 into label level limit linear link list load merge metadata move nodes not now of offset on or parameter password paths " +
-    "plain plain_dictionary previous privileges property regular remove revoke rle role root select set show slimit soffset " +
-    "storage task text timeseries timestamp time to ts_2diff ttl unlink unset update user using value values version " +
-    "watermark_embedding where with last").split(" "),
-);
-
-export const quoted = (name) => (PLAIN.test(name) && !KEYWORDS.has(name.toLowerCase()) ? name : `\`${name.replaceAll("`", "``")}\``);
-export const sqlPath = (names) => names.map((name, at) => (at === 0 && name === "root" ? name : quoted(name))).join(".");
-export const namesOf = (path) =>
-  [...path.matchAll(/`((?:[^`]|``)*)`|[^.`]+/g)].map((found) => (found[1] === undefined ? found[0] : found[1].replaceAll("``", "`")));

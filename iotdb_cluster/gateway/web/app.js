@@ -1,14 +1,18 @@
 // The frame of the console: login, pages, theme.
 
-import { h, icon } from "./dom.js";
-import { call, logIn, logOut, user } from "./api.js";
-import { choose, dataPage } from "./data.js";
-import { forgetStatements, sqlPage } from "./sql.js";
+import { pageName } from "./address.js";
+import { checkLogin, logIn, logOut, user } from "./api.js";
+import { clusterPage, watchCluster } from "./cluster.js";
+import { dataPage } from "./data.js";
+import { h, icon, loading } from "./dom.js";
 import { importPage } from "./import.js";
-import { clusterPage } from "./cluster.js";
+import { forgetStatements, sqlPage } from "./sql.js";
+import { forgetTree } from "./tree.js";
 
+// A page gets its element, and a signal that aborts when the user leaves it.
 const PAGES = { data: ["Data", dataPage], sql: ["SQL", sqlPage], import: ["Import", importPage], cluster: ["Cluster", clusterPage] };
-let closePage = () => {};
+let frame = new AbortController();
+let page = new AbortController();
 
 // -- theme
 
@@ -27,8 +31,8 @@ function toggleTheme() {
 // -- login
 
 function showLogin(message = "") {
-  closePage();
-  closePage = () => {};
+  page.abort();
+  frame.abort();
   const name = h("input", { id: "user", autocomplete: "username", value: user() ?? "root", required: true });
   const password = h("input", { id: "password", type: "password", autocomplete: "current-password" });
   const problem = h("p", { class: "problem", role: "alert" }, message);
@@ -61,7 +65,8 @@ function showLogin(message = "") {
 // Another user may log in next.
 function leave(message) {
   forgetStatements();
-  choose([]);
+  forgetTree();
+  history.replaceState(null, "", `#${pageName()}`);
   showLogin(message);
 }
 
@@ -69,7 +74,7 @@ function leave(message) {
 
 function showFrame() {
   const links = Object.entries(PAGES).map(([page, [title]]) => h("a", { href: `#${page}`, "data-page": page }, icon(page), h("span", {}, title)));
-  const health = h("a", { class: "health", href: "#cluster", title: "Health of the cluster" }, h("i", {}), h("span", {}, "…"));
+  const health = h("a", { class: "health", href: "#cluster" }, h("i", { class: "lamp" }), h("span", {}, "checking …"));
   document.body.replaceChildren(
     h("header", {},
       h("a", { class: "brand", href: "#data" }, h("img", { src: "icon.svg", alt: "", width: 26, height: 26 }), h("b", {}, "iotdb-cluster")),
@@ -79,35 +84,26 @@ function showFrame() {
         h("button", { class: "quiet", title: "Light or dark", "aria-label": "Light or dark", onclick: toggleTheme }, icon("theme")),
         h("button", { class: "quiet", title: `Log out ${user()}`, "aria-label": "Log out", onclick: () => { logOut(); leave(); } }, icon("leave")))),
     h("main", { id: "page" }));
+  frame = new AbortController();
+  watchCluster(health, frame.signal);
   showPage();
-  updateHealth();
 }
 
 function showPage() {
   const place = document.getElementById("page");
-  if (!place) return;
-  const page = location.hash.slice(1).split("?")[0];
-  const chosen = page in PAGES ? page : "data";
+  const chosen = Object.hasOwn(PAGES, pageName()) ? pageName() : "data";
+  // A page that is open follows the address itself.
+  if (!place || place.classList.contains(chosen)) return;
   document.querySelectorAll("[data-page]").forEach((link) => {
     if (link.dataset.page === chosen) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   });
-  closePage();
+  page.abort();
+  page = new AbortController();
   place.className = chosen;
   place.replaceChildren();
   document.title = `${PAGES[chosen][0]} – iotdb-cluster`;
-  closePage = PAGES[chosen][1](place) ?? (() => {});
-}
-
-async function updateHealth() {
-  const health = document.querySelector(".health");
-  if (!health) return;
-  const answer = await fetch("/health").then((response) => response.json()).catch(() => ({ health: "false", reason: "the gateway does not answer" }));
-  const isHealthy = answer.health === "true";
-  health.classList.toggle("bad", !isHealthy);
-  health.classList.toggle("good", isHealthy);
-  health.lastChild.textContent = isHealthy ? "healthy" : answer.reason;
-  setTimeout(updateHealth, 5000);
+  PAGES[chosen][1](place, page.signal);
 }
 
 // -- start
@@ -115,10 +111,11 @@ async function updateHealth() {
 addEventListener("hashchange", showPage);
 addEventListener("logged-out", () => leave("Log in again: your session has ended, or the password was changed."));
 setTheme(localStorage.getItem("theme"));
+document.body.replaceChildren(h("main", { class: "login" }, loading("Connecting")));
 if (user()) {
   // The password may have changed since the last visit, so check the saved login first.
-  call("GET", "/grafana/v1/login").then(showFrame, (error) => (error.status === 401 ? showLogin() : showFrame()));
+  checkLogin().then(showFrame, (error) => (error.status === 401 ? showLogin() : showFrame()));
 } else {
   // A new installation still has the default password. Then the console opens without the login form.
-  logIn("root", "root").then(showFrame, () => showLogin());
+  logIn("root", "root").then(showFrame, (error) => showLogin(error.status === 401 ? "" : error.message));
 }

@@ -1,60 +1,71 @@
-// Page "Cluster": nodes, groups, moves and checks, live.
+// Page "Cluster": nodes, groups, moves and problems, live. The badge in the header shows the same state.
 
-import { bytes, h, number } from "./dom.js";
-import { call } from "./api.js";
+import { isAbort, request } from "./api.js";
+import { bytes, failed, h, loading, number } from "./dom.js";
 
-const REFRESH_MS = 2000;
+const PAGE_REFRESH_MS = 2000;
+const BADGE_REFRESH_MS = 5000;
 
-export function clusterPage(place) {
-  let previous = null;
-  let timer;
-  let isClosed = false;
+let latest = null; // the last response of the gateway, or {error}
+let previous = null;
+let onUpdate = null;
 
-  async function refresh() {
-    try {
-      const now = { at: Date.now(), ...(await call("GET", "/api/cluster")) };
-      if (isClosed) return;
-      draw(place, now, previous);
-      previous = now;
-    } catch (error) {
-      if (isClosed) return;
-      place.replaceChildren(h("p", { class: "problem", role: "alert" }, `${error.message} Trying again.`));
-    }
-    timer = setTimeout(refresh, REFRESH_MS);
+// Asks for the state of the cluster until `signal` aborts, and shows it in the badge.
+export async function watchCluster(badge, signal) {
+  latest = null;
+  while (!signal.aborted) {
+    const now = await request("GET", "/api/cluster", { signal }).then((state) => ({ ...state, at: Date.now() }), (error) => ({ error }));
+    if (now.error && isAbort(now.error)) return;
+    [previous, latest] = [latest?.error ? null : latest, now];
+    const { state, problems } = now.health ?? { state: "unavailable", problems: [now.error.message] };
+    const nodes = now.cluster?.nodes ?? [];
+    const alive = nodes.filter((node) => node.alive).length;
+    badge.className = `health ${state}`;
+    badge.title = problems.join("\n");
+    badge.lastChild.replaceChildren(state, alive < nodes.length ? h("small", {}, ` (${alive} of ${nodes.length} nodes)`) : "");
+    onUpdate?.();
+    await new Promise((wake) => { setTimeout(wake, onUpdate ? PAGE_REFRESH_MS : BADGE_REFRESH_MS); });
   }
+}
 
-  refresh();
-  return () => { isClosed = true; clearTimeout(timer); };
+export function clusterPage(place, signal) {
+  onUpdate = () => {
+    if (!latest) place.replaceChildren(loading());
+    else if (latest.error) place.replaceChildren(h("h1", {}, "Cluster"), failed(latest.error), loading("Trying again"));
+    else draw(place, latest, previous);
+  };
+  signal.addEventListener("abort", () => { onUpdate = null; });
+  onUpdate();
 }
 
 const sum = (node, name, chosen = () => true) => (node?.samples ?? []).filter((sample) => sample.name === name && chosen(sample.labels)).reduce((all, sample) => all + (sample.counts.length ? sample.counts.reduce((a, b) => a + b, 0) : sample.value), 0);
 
 function draw(place, now, previous) {
-  const { cluster, nodes } = now;
+  const { cluster, nodes, members, health } = now;
   const seconds = previous ? (now.at - previous.at) / 1000 : 0;
-  const rate = (id, count) => (previous?.nodes[id] && seconds ? Math.max(0, (count(nodes[id]) - count(previous.nodes[id])) / seconds) : null);
+  const rate = (id, count) => (previous?.nodes[id] && nodes[id] && seconds ? Math.max(0, (count(nodes[id]) - count(previous.nodes[id])) / seconds) : null);
   const calls = (node) => sum(node, "call_seconds", ({ service }) => service === "ClientExtension");
   const alive = cluster.nodes.filter((node) => node.alive).length;
-  const leaderless = cluster.groups.filter((group) => group.leader === null);
+  const isLed = (group) => group.leader in nodes;
   const nameOf = (id) => { const found = cluster.nodes.find((node) => node.identifier === id); return found ? `${found.ip}:${found.meta_port}` : String(id); };
-  const problems = [
-    ...cluster.nodes.filter((node) => !node.alive).map((node) => `${node.ip}:${node.meta_port} does not answer. Start it again; meanwhile the others serve as long as they are a majority.`),
-    ...leaderless.map((group) => `The group ${group.group} has no leader: its series cannot be written now.`),
-    ...Object.entries(nodes).flatMap(([id, node]) => Object.entries(node.checks).filter(([name, fault]) => fault && name !== "leaders").map(([, fault]) => `${nameOf(Number(id))}: ${fault}`)),
-  ];
+  const member = (group, id) => {
+    const found = group.members.find(({ node }) => node === id);
+    const note = !(id in nodes) ? " down" : found?.applied < group.commit ? ` −${number(group.commit - found.applied)}` : "";
+    return h("span", { class: `member ${id in nodes ? found?.role ?? "" : "down"}` }, nameOf(id), note);
+  };
   const tile = (name, value, note = "") => h("div", { class: "card tile" }, h("small", {}, name), h("b", {}, value), h("span", {}, note));
   const total = (count) => { const rates = Object.keys(nodes).map((id) => rate(id, count)); return rates.some((each) => each !== null) ? rates.reduce((a, b) => a + (b ?? 0), 0) : null; };
   place.replaceChildren(h("div", {},
     h("h1", {}, cluster.cluster_name === "default" ? "Cluster" : cluster.cluster_name),
-    problems.length ? h("ul", { class: "card problems", role: "alert" }, problems.map((text) => h("li", {}, text))) : h("p", { class: "card fine" }, "Everything is in order."),
+    health.problems.length ? h("ul", { class: `card problems ${health.state}`, role: "alert" }, health.problems.map((text) => h("li", {}, text))) : h("p", { class: "card fine" }, "Everything is in order."),
     h("div", { class: "tiles" },
-      tile("Nodes", `${alive} of ${cluster.nodes.length}`, alive === cluster.nodes.length ? "all answer" : "some do not answer"),
-      tile("Groups", `${cluster.groups.length - leaderless.length} of ${cluster.groups.length}`, "have a leader"),
-      tile("Calls", total(calls) === null ? "…" : `${number(Math.round(total(calls)))}/s`, "from clients"),
-      tile("Under way", cluster.moves.length ? `${number(cluster.slots_to_move)} slots` : "nothing", cluster.change ?? "")),
+      tile("Nodes", `${alive} of ${cluster.nodes.length}`, alive === cluster.nodes.length ? "all respond" : "respond"),
+      tile("Groups", `${cluster.groups.filter(isLed).length} of ${cluster.groups.length}`, "have a leader"),
+      tile("Requests", total(calls) === null ? "…" : `${number(Math.round(total(calls)))}/s`, "from clients"),
+      tile("Rebalancing", cluster.moves.length ? `${number(cluster.slots_to_move)} slots` : "none", cluster.change ?? "no data is moving")),
     h("h2", {}, "Nodes"),
     h("div", { class: "nodes" }, cluster.nodes.map((node) => nodeCard(node, nodes[node.identifier], cluster, rate, calls))),
-    cluster.moves.length ? h("h2", {}, "Slots on their way") : null,
+    cluster.moves.length ? h("h2", {}, "Moving slots") : null,
     cluster.moves.length ? h("div", { class: "card rows" }, h("table", {},
       h("thead", {}, h("tr", {}, ["From", "To", "Slots", "State", "Copied"].map((text) => h("th", {}, text)))),
       h("tbody", {}, cluster.moves.map((move) => {
@@ -63,20 +74,20 @@ function draw(place, now, previous) {
       })))) : null,
     h("h2", {}, "Groups"),
     h("div", { class: "card rows" }, h("table", {},
-      h("thead", {}, h("tr", {}, ["Group", "Leader", "Term", "Committed", "Members, and how far they are behind"].map((text, at) => h("th", { class: at === 2 || at === 3 ? "number" : "" }, text)))),
+      h("thead", {}, h("tr", {}, ["Group", "Leader", "Term", "Committed", "Members and their lag"].map((text, at) => h("th", { class: at === 2 || at === 3 ? "number" : "" }, text)))),
       h("tbody", {}, cluster.groups.map((group) => h("tr", {},
         h("td", {}, group.group === "meta" ? "meta" : `data of ${nameOf(group.header)}`),
-        h("td", {}, group.leader === null ? h("b", { class: "problem" }, "none") : nameOf(group.leader)),
+        h("td", {}, isLed(group) ? nameOf(group.leader) : h("b", { class: "problem" }, "none")),
         h("td", { class: "number" }, group.term),
         h("td", { class: "number" }, number(group.commit)),
-        h("td", {}, group.members.map((member) => h("span", { class: `member ${member.role}` }, nameOf(member.node), member.applied < group.commit ? ` −${number(group.commit - member.applied)}` : ""))))))))));
+        h("td", {}, members[group.group].map((id) => member(group, id))))))))));
 }
 
 function nodeCard(node, own, cluster, rate, calls) {
   const fact = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, value));
   const leads = cluster.groups.filter((group) => group.leader === node.identifier).length;
   const head = h("header", {}, h("i", { class: `lamp ${node.alive ? "good" : "bad"}` }), h("b", {}, `${node.ip}:${node.meta_port}`), h("small", {}, node.state === "voter" ? "" : node.state));
-  if (!own) return h("div", { class: "card node-card" }, head, h("p", {}, node.silent_s === null ? "does not answer" : `silent for ${Math.round(node.silent_s)} s`));
+  if (!own) return h("div", { class: "card node-card down" }, head, h("p", {}, node.silent_s === null ? "Does not respond." : `Has not responded for ${Math.round(node.silent_s)} s.`));
   const id = node.identifier;
   const busy = rate(id, (each) => sum(each, "process_cpu_seconds_total"));
   const sync = own.samples.find((sample) => sample.name === "log_sync_seconds");
@@ -85,8 +96,8 @@ function nodeCard(node, own, cluster, rate, calls) {
     fact("Client port", node.client_port),
     fact("Leads", `${leads} ${leads === 1 ? "group" : "groups"}`),
     fact("Slots", number(node.slots)),
-    fact("Calls", rate(id, calls) === null ? "…" : `${number(Math.round(rate(id, calls)))}/s`),
-    fact("Processor", busy === null ? "…" : `${Math.round(busy * 100)} %`),
+    fact("Requests", rate(id, calls) === null ? "…" : `${number(Math.round(rate(id, calls)))}/s`),
+    fact("CPU", busy === null ? "…" : `${Math.round(busy * 100)} %`),
     fact("Memory", bytes(sum(own, "process_resident_memory_bytes"))),
     fact("Log sync", syncs ? `${number(Number(((sync.value / syncs) * 1000).toPrecision(2)))} ms` : "–"),
     fact("Free disk", h("span", { class: own.disk_free_bytes < 2 * own.disk_reserve_bytes ? "problem" : "" }, bytes(own.disk_free_bytes))),

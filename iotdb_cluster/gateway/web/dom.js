@@ -21,18 +21,30 @@ export function redraw(place, ...children) {
   const nameOf = (button) => button.dataset.key ?? button.getAttribute("aria-label") ?? button.textContent;
   const before = buttons().indexOf(document.activeElement);
   const name = before < 0 ? null : nameOf(document.activeElement);
-  place.replaceChildren(...children);
+  place.replaceChildren(...children.filter(Boolean));
   if (before < 0) return;
   const now = buttons();
-  (now.find((button) => nameOf(button) === name) ?? now[Math.min(before, now.length - 1)])?.focus();
+  (now.find((button) => nameOf(button) === name) ?? now[Math.min(before, now.length - 1)])?.focus({ preventScroll: true });
+}
+
+// The three states of anything that has nothing to show.
+export const loading = (text = "Loading") => h("p", { class: "state loading" }, h("i", { class: "spinner" }), `${text} …`);
+export const empty = (...children) => h("p", { class: "state empty" }, ...children);
+export const failed = (error, retry) => h("div", { class: "state failed", role: "alert" }, h("p", {}, error.message), retry && h("button", { onclick: retry }, "Try again"));
+
+// Calls `action` once the calls have paused for `ms`.
+export function debounced(action, ms) {
+  let timer;
+  return Object.assign(() => { clearTimeout(timer); timer = setTimeout(action, ms); }, { cancel: () => clearTimeout(timer) });
 }
 
 const ICONS = {
   data: "M3 17l5-9 4 6 3-4 6 8",
   sql: "M5 7l4 5-4 5M12 17h7",
-  import: "M12 4v11M7 10l5 5 5-5M4 20h16",
+  import: "M12 16V5M7 10l5-5 5 5M4 20h16",
+  download: "M12 4v11M7 10l5 5 5-5M4 20h16",
   cluster: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM12 12l8-4.5M12 12v9M12 12L4 7.5",
-  theme: "M12 4a8 8 0 100 16V4z",
+  theme: "M20 14.5A8 8 0 019.5 4 8 8 0 1020 14.5z",
   leave: "M14 4h5v16h-5M4 12h11M8 8l-4 4 4 4",
   left: "M15 5l-7 7 7 7",
   right: "M9 5l7 7-7 7",
@@ -58,9 +70,11 @@ export function number(value) {
   if (value === null || value === undefined) return "–";
   if (typeof value === "bigint") return value.toLocaleString("en");
   if (typeof value !== "number") return String(value);
-  if (Number.isInteger(value)) return value.toLocaleString("en", { useGrouping: Math.abs(value) >= 10000 });
+  if (Math.abs(value) >= 10000 && Math.abs(value) < 1e18) return value.toLocaleString("en", { maximumFractionDigits: 1 });
   return String(Number(value.toPrecision(5)));
 }
+
+export const counted = (count, one, many = `${one}s`) => `${count.toLocaleString("en")} ${count === 1 ? one : many}`;
 
 export function bytes(value) {
   const units = ["B", "kB", "MB", "GB", "TB"];
@@ -75,10 +89,14 @@ const pad = (value, width = 2) => String(value).padStart(width, "0");
 export function time(ns) {
   const fraction = ((ns % 1000000000n) + 1000000000n) % 1000000000n;
   const date = new Date(Number((ns - fraction) / 1000000n));
-  const day = `${date.getFullYear()}-${pad(date.getMonth() + 1)}-${pad(date.getDate())}`;
+  if (Number.isNaN(date.getTime())) return `${ns} ns`;
+  const day = `${pad(date.getFullYear(), 4)}-${pad(date.getMonth() + 1)}-${pad(date.getDate())}`;
   const clock = `${pad(date.getHours())}:${pad(date.getMinutes())}:${pad(date.getSeconds())}`;
   return `${day} ${clock}${fraction ? `.${pad(fraction, 9).replace(/(000)+$/, "")}` : ""}`;
 }
+
+// A DATE is stored as a number such as 20240131.
+export const day = (value) => pad(value, 8).replace(/(\d\d)(\d\d)$/, "-$1-$2");
 
 export function ago(ns) {
   const seconds = Math.round((Date.now() - Number(ns) / 1e6) / 1000);

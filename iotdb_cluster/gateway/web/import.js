@@ -1,8 +1,9 @@
 // Page "Import": reads a CSV file in pieces and sends the rows in batches, so a file can be larger than the memory.
 
 import { bytes, h, number } from "./dom.js";
-import { call, namesOf, quoted, sqlPath, toCluster } from "./api.js";
-import { choose } from "./data.js";
+import { address } from "./address.js";
+import { request, toCluster } from "./api.js";
+import { namesOf, quoted, sqlPath } from "./paths.js";
 
 const ROWS_PER_CALL = 2000;
 const PREVIEW_ROWS = 200;
@@ -19,7 +20,7 @@ const MOMENT = new RegExp([
 const DAY_OR_MONTH = /^\s*(\d{1,2})[-/](\d{1,2})[-/]/;
 const DECIMAL_COMMA = /"[+-]?\d+,(\d{1,2}|\d{4,})"/;
 
-export function importPage(place) {
+export function importPage(place, signal) {
   const input = h("input", { type: "file", accept: ".csv,.txt,text/csv", hidden: true, onchange: () => input.files[0] && open(input.files[0]) });
   const drop = h("button", { class: "drop card", onclick: () => { input.value = ""; input.click(); } }, h("h2", {}, "Drop a CSV file here"), h("p", {}, "or press to choose one. Its first row names the columns; one of them is the time."));
   const work = h("section", {});
@@ -28,7 +29,7 @@ export function importPage(place) {
   const over = (event) => { event.preventDefault(); drop.classList.toggle("over", event.type === "dragover"); };
   const dropped = (event) => { over(event); if (event.dataTransfer.files[0]) open(event.dataTransfer.files[0]); };
   const events = { dragover: over, dragleave: over, drop: dropped };
-  for (const [name, act] of Object.entries(events)) addEventListener(name, act);
+  for (const [name, act] of Object.entries(events)) addEventListener(name, act, { signal });
 
   async function open(file) {
     try {
@@ -70,7 +71,7 @@ export function importPage(place) {
         const done = await send(file, encoding, Number(time.value), isForward ? forwardTimes(read) : read, columns, (rows, read) => { bar.value = read; status.textContent = `${number(rows)} rows, ${bytes(read)} of ${bytes(file.size)}`; }, () => stopped);
         const bad = done.bad ? `; ${number(done.bad)} had no readable time or value. ${done.firstBad}` : "";
         const expired = done.expired ? ` Rows not written: ${number(done.expired)}. ${done.reason}.` : "";
-        status.replaceChildren(`${number(done.rows)} rows imported${bad}.${expired} `, h("a", { href: "#data", onclick: () => choose(columns.filter((column) => column.kind !== "TEXT" && done.filled.has(column)).map(({ path, kind }) => ({ names: path, type: kind }))) }, "Look at them"));
+        status.replaceChildren(`${number(done.rows)} rows imported${bad}.${expired} `, h("a", { href: address("data", columns.filter((column) => done.filled.has(column)).map(({ path }) => ["series", sqlPath(path)])) }, "Look at them"));
         if (done.bad || done.expired) status.className = "problem";
       } catch (error) {
         status.className = "problem";
@@ -86,7 +87,7 @@ export function importPage(place) {
       h("div", { class: "bar" }, start, bar), status));
   }
 
-  return () => { stopped = true; for (const [name, act] of Object.entries(events)) removeEventListener(name, act); };
+  signal.addEventListener("abort", () => { stopped = true; });
 }
 
 // The first rows. Excel on Windows writes windows-1252 unless one chooses UTF-8.
@@ -112,7 +113,7 @@ async function send(file, encoding, timeAt, timeOfRow, columns, onProgress, isSt
     let written = waiting.length;
     for (const [device, own] of devices) {
       const values = own.map((column) => waiting.map(({ row }) => valueOf(row, column)));
-      const expired = await call("POST", "/rest/v2/insertTablet", { device, timestamps: waiting.map(({ time }) => toCluster(time)), measurements: own.map(({ path }) => path.at(-1)), data_types: own.map(({ kind }) => kind), values }).then(() => 0, (error) => {
+      const expired = await request("POST", "/rest/v2/insertTablet", { body: { device, timestamps: waiting.map(({ time }) => Number(toCluster(time))), measurements: own.map(({ path }) => path.at(-1)), data_types: own.map(({ kind }) => kind), values } }).then(() => 0, (error) => {
         const refused = error.code === OUT_OF_TTL && /^(\d+) of [^:]*: (.*)/s.exec(error.message);
         if (!refused) throw error;
         done.reason = refused[2];

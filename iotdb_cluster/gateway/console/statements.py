@@ -1,0 +1,62 @@
+"""Runs the statements of the console. Unlike REST, it returns the first rows of a large result, and rounds nothing."""
+
+import math
+from http import HTTPStatus
+from typing import Any
+
+import pyarrow as pa
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.tables import TYPE_NAME
+from iotdb_cluster.gateway.console.parameters import number_of
+from iotdb_cluster.gateway.requests import Call, HttpRefused
+from iotdb_cluster.gateway.result_formats import JSON_MAX_BYTES
+
+ROW_LIMIT = 1_000
+SAFE_INTEGER = 2**53 - 1
+"""JavaScript rounds larger numbers."""
+
+
+def run(call: Call) -> Response:
+    """POST `/api/sql?limit=`, with any statement as the body. The response has `columns` if it is a query."""
+    limit = number_of(call, "limit", ROW_LIMIT)
+    # SET TIME_ZONE changes the session. Other requests must not get it.
+    with call.session(for_user_sql=True, reusable=b"TIME_ZONE" not in call.received.upper()) as session:
+        try:
+            sql = call.body.decode()
+        except UnicodeDecodeError as error:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the statement is not UTF-8: {error}") from None
+        result = session.execute(sql, fetch_size=min(limit + 1, 10_000))
+        if result is None:
+            return JSONResponse({})
+        with result:
+            return JSONResponse(_first_rows(result, limit))
+
+
+def _first_rows(result: Result, limit: int) -> dict[str, Any]:
+    """At most `limit` rows and about `JSON_MAX_BYTES`, by column. `is_cut` says that the result has more."""
+    fields = list(result.schema)[result.has_time :]
+    types = ["TIMESTAMP" if pa.types.is_timestamp(each.type) else each.metadata[TYPE_NAME].decode() for each in fields]
+    result.keeps_bytes = True
+    kinds = ["TIMESTAMP"] * result.has_time + types
+    columns: list[list[Any]] = [[] for _ in kinds]
+    size, is_cut = 0, False
+    for number, row in enumerate(result):
+        if is_cut := number == limit or size > JSON_MAX_BYTES:
+            break
+        for column, value, kind in zip(columns, row, kinds, strict=True):
+            column.append(_exact(value, kind))
+            size += len(value) if isinstance(value, str) else 16
+    times = columns.pop(0) if result.has_time else None
+    return {"names": result.columns, "types": types, "times": times, "columns": columns, "is_cut": is_cut}
+
+
+def _exact(value: Any, kind: str) -> Any:
+    """A value for JSON. What JSON or JavaScript cannot hold becomes a string; the column's type tells them apart."""
+    if isinstance(value, str):
+        stored = value.encode(errors="surrogateescape")
+        return f"0x{stored.hex()}" if kind == "BLOB" else stored.decode(errors="replace")
+    if isinstance(value, float) and not math.isfinite(value):
+        return str(value).replace("nan", "NaN").replace("inf", "Infinity")
+    return str(value) if isinstance(value, int) and abs(value) > SAFE_INTEGER else value

@@ -1,0 +1,83 @@
+"""The routes that the console's pages use, without a browser."""
+
+import math
+import re
+
+import pytest
+
+from iotdb_cluster.client.session import Session
+from tests.gateway.rig import ROOT, Http
+
+
+def names(found) -> list[str]:
+    return [".".join(row["names"][2:]) for row in found["rows"]]
+
+
+def test_the_page_may_load_nothing_from_elsewhere(http: Http) -> None:
+    page = http.get("/", headers={})
+    assert (200, "text/html; charset=utf-8") == (page.status, page.headers["content-type"])
+    assert "default-src 'self'" in page.headers["content-security-policy"]
+    assert "http" not in re.sub(r"<!doctype html>", "", page.body.decode())
+    assert 404 == http.get("/../settings.py", headers={}).status
+
+
+@pytest.mark.parametrize("route", ["GET /api/cluster", "GET /api/tree", "GET /api/search", "POST /api/sql"])
+def test_every_route_needs_a_login(http: Http, route: str) -> None:
+    for headers in ({}, {"Authorization": "Token root:wrong"}):
+        assert 401 == http.ask(*route.split(), b"", headers, {}).status
+
+
+def test_children_come_in_pages_in_natural_order_with_series_last(http: Http, session: Session, database: str) -> None:
+    path = f"root.{database}"
+    session.insert_rows([(f"{path}.meter{at}", 1, ["a", "b"], [1.5, 2.5]) for at in range(120)])
+    session.insert_row(path, 1, ["`a.b`"], [1.5])
+    first, second = (http.get("/api/tree", parent=path, offset=offset).json for offset in ("0", "100"))
+    assert [*(f"meter{at}" for at in range(120)), "a.b"] == names(first) + names(second)
+    assert {"names": ["root", database, "meter0"], "is_series": False, "count": 2} == first["rows"][0]
+    assert (121, True) == (first["total"], second["rows"][-1]["is_series"])
+    assert 11 == http.get("/api/tree", parent=path, prefix="METER11").json["total"]
+    assert 400 == http.get("/api/tree", parent=path, offset="-1").status
+
+
+def test_an_empty_database_is_in_the_tree(http: Http, session: Session, database: str) -> None:
+    session.execute(f"CREATE DATABASE root.{database}.`hall 1`")
+    assert ["hall 1"] == names(http.get("/api/tree", parent=f"root.{database}").json)
+    assert {"rows": [], "total": 0} == http.get("/api/tree", parent=f"root.{database}.`hall 1`").json
+
+
+def test_a_search_finds_every_word_in_any_case(http: Http, session: Session, database: str) -> None:
+    for device in ("press-10", "press-9", "oven"):
+        session.insert_row(f"root.{database}.`{device}`", 1, ["Öl", "room"], [1.5, 2.5])
+
+    def search(text: str) -> list[str]:
+        return names(http.get("/api/search", text=f"root.{database}. {text}").json)
+
+    assert ["press-9.Öl", "press-10.Öl"] == search("öl PRESS")
+    assert ["press-9.room"] == search("`press-9`.r") == search("9.r oo")
+    assert [] == search("oven press")
+
+
+def test_a_large_result_is_cut_and_says_so(http: Http, session: Session, database: str) -> None:
+    session.insert_tablet(f"root.{database}.d", ["s"], ["INT32"], [1, 2, 3], [[4, 5, 6]])
+    cut, whole = (http.post("/api/sql", f"SELECT s FROM root.{database}.d", limit=limit).json for limit in "23")
+    assert ([1, 2], [[4, 5]], True) == (cut["times"], cut["columns"], cut["is_cut"])
+    assert ([[4, 5, 6]], False) == (whole["columns"], whole["is_cut"])
+
+
+def test_values_that_json_would_change_are_strings(http: Http, session: Session, database: str) -> None:
+    device = f"root.{database}.d"
+    session.insert_tablet(device, ["i", "f"], ["INT64", "DOUBLE"], [1, 2], [[2**53 + 1, 7], [math.nan, -math.inf]])
+    assert {} == http.post("/api/sql", f"CREATE TIMESERIES {device}.b BLOB").json
+    http.post("/api/sql", f"INSERT INTO {device}(time, b) VALUES (1, X'ff00')")
+    found = http.post("/api/sql", f"SELECT i, f, b FROM {device}").json
+    assert ["INT64", "DOUBLE", "BLOB"] == found["types"]
+    assert [["9007199254740993", 7], ["NaN", "-Infinity"], ["0xff00", None]] == found["columns"]
+
+
+def test_the_dialect_is_the_current_one_unless_the_request_names_another(
+    http: Http, session: Session, database: str
+) -> None:
+    session.insert_row(f"root.{database}.hall.d", 1, ["s"], [1.5])
+    sql = f"SELECT * FROM root.{database}"
+    assert [] == http.post("/api/sql", sql).json["columns"]
+    assert [[1.5]] == http.post("/api/sql", sql, headers={**ROOT, "Sql": "2020"}).json["columns"]
