@@ -23,7 +23,7 @@ check_python() {
   "$PYTHON" -c 'import sys
 from importlib.util import find_spec
 sys.exit(not all(map(find_spec, ("numpy", "pyarrow", "structlog", "thriftpy2", "yaml", "lark", "zlib_ng"))))' ||
-    fail "$PYTHON: lacks what a node needs: say '$PYTHON -m pip install $HOME_DIR', or name another by IOTDB_PYTHON"
+    fail "$PYTHON: lacks what a node needs: run '$PYTHON -m pip install $HOME_DIR', or name another by IOTDB_PYTHON"
 }
 
 # Reads the options; $1 names those that this script takes.
@@ -41,7 +41,7 @@ read_options() {
   [ $# -eq 0 ] || { echo "usage: $(basename "$0") ${USAGE}" >&2; exit 2; }
   check_python
   local named="$CONF_DIR"
-  CONF_DIR="$(cd "$named" 2>/dev/null && pwd)" || fail "$named: there is no such configuration folder; -c names one"
+  CONF_DIR="$(cd "$named" 2>/dev/null && pwd)" || fail "$named: there is no such configuration directory; -c names one"
 }
 
 # Runs a node with mode $1: in the foreground, or in the background until it serves or has to wait for other nodes.

@@ -63,7 +63,7 @@ class Removal:
         report = self._report()
         if report is None:
             self._tell(
-                f"not removed: no node of a running cluster answers at {', '.join(map(address_text, self.asked))}"
+                f"not removed: no node of a running cluster responds at {', '.join(map(address_text, self.asked))}"
             )
             return RemovalResult.REFUSED
         members = report.members
@@ -93,7 +93,7 @@ class Removal:
             if self._refused_since_s is not None and now_s - self._refused_since_s >= REFUSED_S:
                 return self._reason
             if now_s >= ends_at_s:
-                return "the time is over"
+                return "timed out"
             self.pause(POLL_S)
 
     def _ask_each(self, ends_at_s: float) -> int | None:
@@ -131,13 +131,13 @@ class Removal:
                 leaving = [identifier for identifier in sorted(left) if report.states.get(identifier) == "leaving"]
                 self._tell(_progress(report, leaving[0]) + self._waiting(report, known) if leaving else "leaving")
             self.pause(POLL_S)
-        self._tell("the time is over; the node goes on leaving")
+        self._tell("timed out; the removal continues in the background")
         return RemovalResult.LEAVING
 
     def _waiting(self, report: Report, known: frozenset[NodeId]) -> str:
         """Other members that do not answer the leader of the meta group."""
         names = ", ".join(str(node) for node in silent_members(report) if node.identifier not in known)
-        return f"; no answer from {names}, for which groups may wait" if names else ""
+        return f"; no response from {names}, for which groups may wait" if names else ""
 
     def _report(self) -> Report | None:
         """A report, if possible of another node than the leaving one, which may stop at any moment."""
@@ -178,7 +178,7 @@ class NodeEnded(CommandRefused):
     """The process of a node has ended too early; `status` is its exit status."""
 
     def __init__(self, last_message: str, status: int) -> None:
-        super().__init__(f"the node has ended: {last_message}")
+        super().__init__(f"the node has exited: {last_message}")
         self.status = status if status > 0 else 1
 
 
@@ -238,7 +238,7 @@ class JoinWatch:
                 return report
             self._tell(left or "")
             self.pause(POLL_S)
-        raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node goes on trying")
+        raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
 
     def _tell(self, what: str) -> None:
         if what != self._said:

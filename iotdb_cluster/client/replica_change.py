@@ -36,7 +36,7 @@ class ReplicaChange:
             self._pause(ends_at_s, "nothing was changed, as far as is known")
         while (left := self._left()) is not None:
             self._tell(left)
-            self._pause(ends_at_s, "the groups go on changing their members")
+            self._pause(ends_at_s, "the change continues in the background")
         self._tell(f"every data group has {counted(self.count, 'replica')}")
 
     def _is_entered(self) -> bool:
@@ -57,7 +57,7 @@ class ReplicaChange:
         """Describe what is left to do. None if every data group has its members."""
         report = self._report()
         if report is None:
-            return "no node answers"
+            return "no node responds"
         if report.replica_num != self.count:
             return "the nodes learn the new number"
         sizes = [len(members) for members in report.group_members.values()]
@@ -65,7 +65,7 @@ class ReplicaChange:
         if done == len(sizes):
             return None
         silent = ", ".join(map(str, silent_members(report)))
-        waits = f"; no answer from {silent}, for which groups may wait" if silent else ""
+        waits = f"; no response from {silent}, for which groups may wait" if silent else ""
         return f"{done} of {counted(len(sizes), 'data group')} have {counted(self.count, 'replica')}{waits}"
 
     def _report(self) -> Report | None:
@@ -74,7 +74,7 @@ class ReplicaChange:
 
     def _pause(self, ends_at_s: float, state: str) -> None:
         if self.now_s() >= ends_at_s:
-            raise CommandRefused(f"the time is over; {state}")
+            raise CommandRefused(f"timed out; {state}")
         self.pause(POLL_S)
 
     def _tell(self, what: str) -> None:

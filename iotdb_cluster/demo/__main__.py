@@ -78,7 +78,7 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
 def _tell_how_to_reach(cluster: LocalCluster, console: Console) -> None:
     note_cluster(cluster.folder)
     pids = " ".join(str(each.pid) for each in cluster.nodes if each.is_running)
-    console.print("\nthe cluster goes on running:")
+    console.print("\nthe cluster keeps running:")
     command = Path(sys.executable).parent / "iotdb-cluster"
     console.print(f"  {command} status", soft_wrap=True)
     console.print(f"  {command} read root.site00.greensboro.temperature", soft_wrap=True)

@@ -32,7 +32,7 @@ def ask_in_sql(cluster: LocalCluster, sites: list[Site], console: Console) -> bo
     for each in wrong:
         console.print(f"[bold red]{each.sql}[/]: {each.answer} where the files say {each.expected}")
     if not wrong:
-        console.print(f"[bold green]{len(asked)} SQL queries, every answer as worked out from the files[/]")
+        console.print(f"[bold green]{len(asked)} SQL queries, every result equal to that computed from the files[/]")
     return not wrong
 
 

@@ -99,7 +99,7 @@ def _add(cluster: LocalCluster, line: TimeLine) -> None:
 
 def _check_runs(node: LocalNode) -> None:
     if not node.is_running:
-        raise CommandRefused(f"{node.name} has ended: {last_output(node)}")
+        raise CommandRefused(f"{node.name} has exited: {last_output(node)}")
 
 
 def _shrink(cluster: LocalCluster, line: TimeLine) -> None:
@@ -112,7 +112,7 @@ def _shrink(cluster: LocalCluster, line: TimeLine) -> None:
         cluster.nodes.remove(leader)
         _wait_until_spread(cluster, LEAVE_TIMEOUT_S)
     lost = cluster.nodes[0]
-    with line.step(f"{lost.name} is ended with SIGKILL"):
+    with line.step(f"{lost.name} is killed with SIGKILL"):
         cluster.nodes.remove(lost)
         cluster.kill(lost)
         cluster.wait_until_ready()

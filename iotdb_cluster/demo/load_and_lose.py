@@ -87,7 +87,7 @@ def _load(cluster: LocalCluster, loader: Loader, console: Console) -> Loss:
         node, led = _busiest_leader(cluster)
         loss = Loss(node, time.monotonic(), led)
         cluster.kill(node)
-        progress.update(task, description=f"[red]{node.name} lost[/], loading goes on")
+        progress.update(task, description=f"[red]{node.name} lost[/], loading continues")
         until(RETURN_AT)
         cluster.start_node(node)
         progress.update(task, description=f"[green]{node.name} started again[/]")

@@ -126,13 +126,13 @@ def _health(health: str, reason: str, status: str, message: str) -> Mapping[str,
 
 MEANINGS = {
     "log_sync_seconds": "Syncs of the Raft log; every write waits for one on a majority.",
-    "call_seconds": "Calls to the node, from the decoded call to its answer.",
-    "calls_refused_total": "Calls that were answered by an error, by its code.",
+    "call_seconds": "Duration of requests to the node.",
+    "calls_refused_total": "Requests that failed, by status code.",
     "peer_round_trip_seconds": "Heartbeats to other nodes.",
     "log_bytes": "Size of the Raft log on disk.",
     "points_applied_total": "Points that the node's replicas applied from the log. A start applies some again.",
     "process_start_time_seconds": "When the node started, in seconds since 1970.",
-    "process_cpu_seconds_total": "Processor time of the node.",
+    "process_cpu_seconds_total": "CPU time of the node.",
     "process_resident_memory_bytes": "Memory of the node.",
     "process_open_fds": "Open files and connections of the node.",
     "process_threads": "Threads of the node.",
@@ -160,7 +160,7 @@ class NodeCollector(Collector):
         yield from _samples(report.samples)
 
 
-UP = "1 if the node answers."
+UP = "1 if the node responds."
 
 
 def _gauges(report: Report) -> Iterator[Metric]:

@@ -110,7 +110,7 @@ class Gateway:
         self.registry = CollectorRegistry()
         self._requests = Histogram(
             "iotdb_http_request_seconds",
-            "HTTP requests, until their answer begins.",
+            "Duration of HTTP requests, until the response begins.",
             ("path", "status"),
             registry=self.registry,
             buckets=SECONDS,

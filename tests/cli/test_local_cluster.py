@@ -118,7 +118,7 @@ def test_ready_is_when_all_know_the_table_and_every_group_has_a_leader():
 @pytest.mark.parametrize(
     ("reports", "expected"),
     [
-        ([report(1), None, report(3)], "1 of 3 nodes do not answer"),
+        ([report(1), None, report(3)], "1 of 3 nodes do not respond"),
         ([report(1), report(2, blind=True), report(3)], "9002:40002#2 knows no partition table"),
         ([report(1), report(2, table_version=6), report(3)], "nodes know different partition tables"),
         ([report(1), report(2), report(3, leaders={None: 1, 1: 1, 2: None, 3: 1})], "data group 2 has no leader"),

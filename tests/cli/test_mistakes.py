@@ -165,7 +165,7 @@ def test_a_local_cluster_that_cannot_be(complaint: Callable[..., str], node: Run
     Path("c").mkdir(exist_ok=True)
     (Path("c") / "cluster.json").write_text('{"nodes": [{"meta_port": 1, "data_port": 2, "client_port": 3}]}')
     assert complaint("local", "--nodes", "2", "--dir", "c").endswith(
-        "holds a cluster of 1 node, not 2; say --nodes 1, or another folder"
+        "holds a cluster of 1 node, not 2; pass --nodes 1, or another --dir"
     )
 
 

@@ -149,7 +149,7 @@ def test_a_query_is_drawn_and_a_file_is_carried_out(typed: Callable[..., str], t
     assert "root.farm.field.depth" in shown
     assert "nothing was queried yet" in typed("\\plot", ENTER, CTRL_D)
     assert "No such file" in typed("\\i none.sql", ENTER, CTRL_D)
-    assert "no such command" in typed("\\nonsense", ENTER, CTRL_D)
+    assert "unknown command" in typed("\\nonsense", ENTER, CTRL_D)
     assert "draw a query" in typed("\\h", ENTER, CTRL_D)
 
 

@@ -121,7 +121,10 @@ def test_a_removal_names_who_else_does_not_answer(play):
     outcome, said = play([-1], [asked, asked, silent, report([1, 2], **led)])
     assert RemovalResult.GONE == outcome
     assert [
-        "leaving: it owns 1 slot and is in 0 data groups of others; no answer from a:1:2#2, for which groups may wait",
+        (
+            "leaving: it owns 1 slot and is in 0 data groups of others; "
+            "no response from a:1:2#2, for which groups may wait"
+        ),
         "removed",
     ] == said
 
@@ -160,13 +163,13 @@ def test_a_refusal_in_words_counts_when_it_stands(play):
 def test_a_removal_that_no_node_answers_ends_at_once(play):
     outcome, said = play([Unreachable("nobody there")] * 1_000, [None] * 1_000)
     assert RemovalResult.REFUSED == outcome
-    assert ["not removed: no node of a running cluster answers at a:1, b:1"] == said
+    assert ["not removed: no node of a running cluster responds at a:1, b:1"] == said
 
 
 def test_a_removal_that_is_not_waited_for_ends_with_3(play):
     assert (3, RemovalResult.LEAVING) == (play([-1], wait=False)[0], play([-1], wait=False)[0])
     outcome, said = play([-1], timeout_s=2.0)
-    assert (RemovalResult.LEAVING, "the time is over; the node goes on leaving") == (outcome, said[-1])
+    assert (RemovalResult.LEAVING, "timed out; the removal continues in the background") == (outcome, said[-1])
 
 
 def test_of_two_nodes_with_one_address_the_named_one_is_waited_for(play):
@@ -244,7 +247,7 @@ def test_a_new_node_that_ends_is_quoted_at_once(monkeypatch):
     def ended():
         raise NodeEnded("replica_num is 2 there and 3 here", 2)
 
-    with pytest.raises(CommandRefused, match="the node has ended: replica_num is 2 there and 3 here") as caught:
+    with pytest.raises(CommandRefused, match="the node has exited: replica_num is 2 there and 3 here") as caught:
         JoinWatch(("a", 1), ended, print, now_s=clock.now_s, pause=clock.pause).wait(60.0)
     assert (0, 2) == (clock.now, caught.value.status)
 

@@ -53,7 +53,7 @@ def test_the_progress_is_said_until_every_group_has_its_members(play):
     assert [
         "the nodes learn the new number",
         "0 of 3 data groups have 3 replicas",
-        "1 of 3 data groups have 3 replicas; no answer from a:1:2#2, for which groups may wait",
+        "1 of 3 data groups have 3 replicas; no response from a:1:2#2, for which groups may wait",
         "every data group has 3 replicas",
     ] == play([None], reports)
 
@@ -73,7 +73,7 @@ def test_a_refusal_is_final(play):
 
 
 @pytest.mark.parametrize(
-    ("answers", "words"), [([BUSY] * 100, "nothing was changed"), ([None], "the groups go on changing their members")]
+    ("answers", "words"), [([BUSY] * 100, "nothing was changed"), ([None], "the change continues in the background")]
 )
 def test_the_time_may_be_over(play, answers, words):
     with pytest.raises(CommandRefused, match=words):

@@ -47,12 +47,12 @@ def test_an_old_python_or_none_is_named(tmp_path: Path, script: str) -> None:
 def test_a_python_without_the_libraries_is_told_how_to_get_them(tmp_path: Path) -> None:
     bare = stand_in(tmp_path / "bare", 'case "$2" in *numpy*) exit 1 ;; esac')
     line = complaint("start-node.sh", bare, "-c", str(tmp_path))
-    assert f"start-node.sh: {bare}: lacks what a node needs: say '{bare} -m pip install {PROJECT}'" in line
+    assert f"start-node.sh: {bare}: lacks what a node needs: run '{bare} -m pip install {PROJECT}'" in line
 
 
 def test_a_configuration_folder_that_is_not_there_is_named(tmp_path: Path) -> None:
     line = complaint("start-node.sh", Path(sys.executable), "-c", str(tmp_path / "none"))
-    assert f"start-node.sh: {tmp_path / 'none'}: there is no such configuration folder; -c names one" == line
+    assert f"start-node.sh: {tmp_path / 'none'}: there is no such configuration directory; -c names one" == line
 
 
 def test_a_node_in_the_background_needs_no_more_than_a_node() -> None:

@@ -145,7 +145,7 @@ class BackgroundNode:
             if report is not None and not report.blind:
                 return report
         raise CommandRefused(
-            f"none of the seed nodes answers that it is in a cluster ({self.settings.seed_nodes}): "
+            f"no seed node responds as a member of a cluster ({self.settings.seed_nodes}): "
             "start one of them, or name nodes that run in seed_nodes"
         )
 

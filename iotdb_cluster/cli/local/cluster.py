@@ -198,7 +198,7 @@ class LocalCluster:
         Returns early if `give_up` returns True.
         """
         ends_at = time.monotonic() + timeout_s
-        missing = "no node has answered"
+        missing = "no node has responded"
         while time.monotonic() < ends_at:
             if give_up():
                 return
@@ -279,7 +279,7 @@ def why_not_ready(reports: Sequence[Report | None]) -> str:
     """
     known = [report for report in reports if report is not None]
     if len(known) < len(reports):
-        return f"{len(reports) - len(known)} of {len(reports)} nodes do not answer"
+        return f"{len(reports) - len(known)} of {len(reports)} nodes do not respond"
     if blind := [str(report.node) for report in known if report.blind or report.table_version is None]:
         return f"{', '.join(blind)} knows no partition table"
     if len({report.table_version for report in known}) > 1 or len({report.members for report in known}) > 1:
@@ -343,7 +343,7 @@ def _check_same(folder: Path, nodes: list[LocalNode], node_count: int, client_po
     if len(nodes) != node_count:
         raise StartRefused(
             f"{folder}: holds a cluster of {counted(len(nodes), 'node')}, not {node_count}; "
-            f"say --nodes {len(nodes)}, or another folder"
+            f"pass --nodes {len(nodes)}, or another --dir"
         )
     if client_port is not None and client_port != nodes[0].client_port:
         raise StartRefused(f"{folder}: its first client port is {nodes[0].client_port}, not {client_port}")

@@ -117,7 +117,7 @@ class Statements:
         if self._output is not None:
             return opened.enter_context(self._output.open("wb"))
         if self._shape == PARQUET and sys.stdout.isatty():
-            raise CommandRefused("Parquet is nothing for a terminal: say --output FILE")
+            raise CommandRefused("cannot write Parquet to a terminal; use --output FILE")
         sys.stdout.flush()
         opened.callback(sys.stdout.buffer.flush)
         return sys.stdout.buffer
@@ -135,7 +135,7 @@ class Statements:
             case "\\plot":
                 self._plot(rest)
             case _:
-                raise CommandRefused(f"{name}: no such command; \\h shows those that there are")
+                raise CommandRefused(f"{name}: unknown command; type \\h for help")
 
     def _include(self, path: Path) -> None:
         if self._depth == INCLUDE_DEPTH:
