@@ -22,6 +22,9 @@ NodeOption = Annotated[
 ]
 UserOption = Annotated[str, typer.Option(metavar="NAME", envvar="IOTDB_USER", help="User name.")]
 PasswordOption = Annotated[str, typer.Option(envvar="IOTDB_PASSWORD", help="Password.")]
+DialectOption = Annotated[
+    str | None, typer.Option(metavar="current|2020", show_default="2020", help="Dialect of SQL: see docs/sql.md.")
+]
 ZoneOption = Annotated[
     str | None,
     typer.Option(

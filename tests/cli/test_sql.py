@@ -93,8 +93,9 @@ def test_so_is_a_statement_of_todays_sql(text: str, complete: bool) -> None:
     assert complete == is_complete(text, todays_sql=True)
 
 
-def test_todays_sql_is_an_option(run: Callable[..., Result]) -> None:
-    answer = run("sql", "--todays-sql", "--format", "csv", "-e", "SELECT max_value(n) * 2 AS twice FROM root.s.**")
+@pytest.mark.parametrize("option", ["--todays-sql", "--dialect=current"])
+def test_the_dialect_is_an_option(run: Callable[..., Result], option: str) -> None:
+    answer = run("sql", option, "--format", "csv", "-e", "SELECT max_value(n) * 2 AS twice FROM root.s.**")
     assert '"twice"\n46\n' == answer.stdout
 
 

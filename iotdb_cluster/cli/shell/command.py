@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from iotdb_cluster.cli.options import (
+    DialectOption,
     NodeOption,
     PasswordOption,
     UserOption,
@@ -33,9 +34,8 @@ def sql(
     output: Annotated[Path | None, typer.Option("-o", "--output", help="File for the result of one query.")] = None,
     time_zone: ZoneOption = None,
     timeout: Annotated[float, typer.Option(help="Seconds that a call for rows may take.")] = 60,
-    todays_sql: Annotated[
-        bool, typer.Option("--todays-sql", help="Statements are those of Apache IoTDB 2.x, as in docs/sql-today.md.")
-    ] = False,
+    dialect: DialectOption = None,
+    todays_sql: Annotated[bool, typer.Option("--todays-sql", help="The same as --dialect current.")] = False,
 ) -> None:
     """Run SQL from a prompt, from -e, or from standard input.
 
@@ -47,7 +47,13 @@ def sql(
         password = typer.prompt("password", hide_input=True, err=True)
     run_sql(
         logged_in(
-            node, user, password, timeout_ms=int(timeout * 1000), time_zone=zone_named(time_zone), todays_sql=todays_sql
+            node,
+            user,
+            password,
+            timeout_ms=int(timeout * 1000),
+            time_zone=zone_named(time_zone),
+            dialect=dialect,
+            todays_sql=todays_sql,
         ),
         "\n".join(f"{each};" for each in execute) if execute else None,
         shape,
