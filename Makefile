@@ -4,11 +4,12 @@
 #   make test                        what a newcomer runs: all tests but the slow ones (less than 5 minutes on 2 cores)
 #   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
 #   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml, docs/reference.md
-#   make sim [SEED=n]                simulated clusters under faults; SEED replays one with a transcript
-#   make interop                     official clients of Apache IoTDB and InfluxDB, as far as they can be installed, and a browser
-#   make random-sql [SECONDS=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle (2 minutes)
-#   make sim-long, make test-process, make test-changes, make test-wheel, make fuzz, make bench, make bench-queries,
-#   make bench-moves, make bench-peers (beside InfluxDB, QuestDB and etcd), make lint, make clean
+#   make test-process [LONG=1]       real node processes, a browser, the wheel; LONG=1: the long ones instead
+#   make interop [LONG=1]            official clients of Apache IoTDB and InfluxDB
+#   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
+#   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
+#   make bench, make bench-queries, make bench-moves, make bench-peers (beside InfluxDB, QuestDB and etcd), make clean
+# .ci/run and .ci/long call these and the other targets: see docs/internals/testing.md.
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
@@ -21,15 +22,18 @@ PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python
 SCENE ?= load-and-lose
 KEEP ?= 0
 PYTEST = $(BIN)/python -m pytest
-BY_FOLDER := -n 2 --dist loadgroup --no-loadscope-reorder
+WORKERS ?= 2
+PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+LENGTH = $(if $(LONG),long,not long)
+FIRST ?= 1
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
-.PHONY: help run test test-slow test-slow-cases test-seeds lint verify fix sim random-sql sim-long test-process test-changes interop test-wheel fuzz \
-  bench bench-queries bench-moves bench-peers clean
+.PHONY: help run test test-slow test-slow-cases test-seeds lint verify fix sim sim-bugs random-sql test-process interop \
+  test-upgrade test-searches test-shuffled bench bench-queries bench-moves bench-peers clean
 
 help:
-	@sed -n '2,12s/^# \{0,1\}//p' Makefile
+	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
 
 # ---- installation: a stamp file for each set of extras, so that a second call costs nothing
 
@@ -59,15 +63,15 @@ run: $(VENV)/.has-demo
 	$(BIN)/iotdb-cluster demo --scene $(SCENE) $(if $(filter-out 0,$(KEEP)),--keep)
 
 test: $(VENV)/.has-test
-	$(PYTEST) -m "not slow and not process and not long" $(BY_FOLDER)
+	$(PYTEST) -m "not slow and not process and not long" $(PARALLEL)
 
 # Some tests wait more than they compute. The simulated clusters take what they leave of the processors: the seeds that once
-# found something, and a few more. `make sim` plays 100, and `make sim-long` all that fit into 10 minutes, from the first one on.
+# found something, and a few more.
 test-slow: $(VENV)/.has-test
 	@$(MAKE) --no-print-directory -j 2 test-slow-cases test-seeds
 
 test-slow-cases: $(VENV)/.has-test
-	$(PYTEST) -m "slow and not process and not long" $(BY_FOLDER)
+	$(PYTEST) -m "slow and not process and not long" $(PARALLEL)
 
 test-seeds: $(VENV)/.has-test
 	nice -n 19 $(BIN)/python -m tests.sim --short --cluster-seeds 11 --group-seeds 400
@@ -86,32 +90,29 @@ fix: $(VENV)/.has-test
 	$(BIN)/python -m tests.project.generated > /dev/null
 
 sim: $(VENV)/.has-test
-	$(BIN)/python -m tests.sim $(if $(SEED),--seed $(SEED),--short)
+	$(BIN)/python -m tests.sim $(if $(SEED),--seed $(SEED),--short --first $(FIRST))
 
-random-sql: $(VENV)/.has-test
-	$(BIN)/python -m tests.random_sql $(if $(SECONDS),--seconds $(SECONDS)) $(if $(SEED),--seed $(SEED))
-
-sim-long: $(VENV)/.has-test
-	$(BIN)/python -m tests.sim --long
+sim-bugs: $(VENV)/.has-test
 	$(BIN)/python -m tests.sim --bugs
 
-# Two halves, so that neither takes long: the second one has the tests in which nodes join, leave and return, and slots move.
-CHANGES := $(addprefix tests/process/test_,changes_in_moves.py membership.py moves.py replicas.py returns.py rolling_restart.py \
-  background_nodes.py while_one_leaves.py)
+random-sql: $(VENV)/.has-test
+	$(BIN)/python -m tests.random_sql --first $(FIRST) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(SEED),--seed $(SEED))
 
 test-process: $(VENV)/.has-test
-	$(PYTEST) -m "process and not long" --durations=15 tests/process $(addprefix --ignore=,$(CHANGES))
-
-test-changes: $(VENV)/.has-test
-	$(PYTEST) -m "process and not long" --durations=15 $(CHANGES)
+	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),--ignore=tests/upgrade) $(PARALLEL) --durations=10
 
 interop: $(VENV)/.has-interop
-	$(PYTEST) -m "process and not long" --durations=15 tests/interop tests/gateway
+	$(PYTEST) -m "process and $(LENGTH)" tests/interop $(PARALLEL) --durations=10
 
-fuzz: $(VENV)/.has-test
-	$(PYTEST) -m long tests/wire tests/sim -n 2 --durations=10
-	$(PYTEST) -m long tests/rpc tests/process tests/models --durations=5
-	$(PYTEST) -m "hypothesis and not process and not long" --hypothesis-profile=fuzz -n 2 --durations=10
+test-upgrade: $(VENV)/.has-test
+	$(PYTEST) -m long tests/upgrade --durations=10
+
+test-searches: $(VENV)/.has-test
+	$(PYTEST) -m "long and not process" --ignore=tests/upgrade -n $(WORKERS) --durations=10
+
+# Properties get ten times as many examples. .ci/long passes the seed for their search and for the order.
+test-shuffled: $(VENV)/.has-test
+	$(PYTEST) -m "not process and not long" --hypothesis-profile=search $(PARALLEL)
 
 bench: $(VENV)/.has-test
 	$(BIN)/python -m bench --page
@@ -124,9 +125,6 @@ bench-moves: $(VENV)/.has-test
 
 bench-peers: $(VENV)/.has-peers
 	$(BIN)/python -m bench.peers --page
-
-test-wheel: $(VENV)/.has-test
-	$(PYTEST) -m long tests/project
 
 clean:
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

@@ -1,27 +1,28 @@
-"""What all tests share: where nodes inside tests log to, and which tests stay in one process."""
+"""What all tests share: settings, ports, the log, and their order."""
 
 import gc
 import hashlib
 import os
 import sys
 from collections.abc import Generator, Iterator
-from pathlib import Path
 
 import pytest
 import structlog
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
+
+from tests import ports
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--shuffle", type=int, metavar="SEED", help="run the tests in the order that this seed gives")
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
     # How long an example takes says more about the load of the machine than about the code.
-    settings.register_profile("any machine", deadline=None, max_examples=50)
-    # `make fuzz` searches for longer: --hypothesis-profile=fuzz.
-    settings.register_profile("fuzz", deadline=None, max_examples=500)
-    settings.load_profile("any machine")
+    untimed = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow], "database": None}
+    settings.register_profile("fixed", max_examples=50, derandomize=True, **untimed)
+    settings.register_profile("search", max_examples=500, derandomize=False, **untimed)
+    settings.load_profile(config.getoption("hypothesis_profile") or "fixed")
     # Behind pytest's own redirections, so that a failed test shows it and no command's output holds it.
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.__stderr__))
     # No test finds the settings of whoever runs it.
@@ -37,6 +38,22 @@ def state_home(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
 
 
+@pytest.fixture(scope="session", autouse=True)
+def own_ports() -> Iterator[None]:
+    """Local clusters that tests open take the ports of this process."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("iotdb_cluster.cli.local.cluster._free_ports", lambda taken: ports.unused_ports())
+        patch.setattr("iotdb_cluster.cli.local.cluster.RPC_PORT", ports.own_range().start)
+        yield
+
+
+@pytest.fixture
+def default_ports() -> Iterator[None]:
+    """For tests that run `iotdb-cluster local`."""
+    with ports.default_ports():
+        yield
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
     """Thousands of tests stay until the end, so nobody needs to look for garbage among them."""
@@ -48,6 +65,11 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
+def pytest_unconfigure() -> None:
+    """Otherwise DuckDB reports its frozen objects as leaks."""
+    gc.unfreeze()
+
+
 @pytest.fixture(autouse=True)
 def logging_as_before() -> Iterator[None]:
     """Simulated clusters and some tests set up logging for their process, which other tests share."""
@@ -56,21 +78,21 @@ def logging_as_before() -> Iterator[None]:
     structlog.configure(**before)
 
 
-LONGEST_FIRST = ("sim", "nodes", "timeseries", "wire", "cli")
-"""Folders that take longest. Begun last, one of them would keep a single process busy when all others are done."""
+LONG_TIMEOUT_S = 900
+"""When a test that starts processes, or a long one, is taken to hang."""
+
+LONGEST_FIRST = ("test_moves.py", "test_membership.py", "test_rolling_restart.py", "test_wheel.py", "sim", "nodes")
+"""Files and folders that take longest. Begun last, one of them would keep a worker busy when the others are done."""
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Where two processes share the tests, a folder's stay together and in order: they share clusters, and memory."""
     if (seed := config.getoption("shuffle")) is not None:
         items.sort(key=lambda item: shuffled_place(seed, item))
-    here = Path(__file__).parent
-    ranks = {folder: rank for rank, folder in enumerate(LONGEST_FIRST)}
-    by_folder = [(item.path.relative_to(here).parts[0], item) for item in items]
-    for folder, item in by_folder:
-        item.add_marker(pytest.mark.xdist_group(folder))
-    by_folder.sort(key=lambda pair: ranks.get(pair[0], len(ranks)))
-    items[:] = [item for _, item in by_folder]
+    ranks = {name: rank for rank, name in enumerate(LONGEST_FIRST)}
+    items.sort(key=lambda item: ranks.get(item.path.name, ranks.get(item.path.parent.name, len(ranks))))
+    for item in items:
+        if item.get_closest_marker("process") or item.get_closest_marker("long"):
+            item.add_marker(pytest.mark.timeout(LONG_TIMEOUT_S))
 
 
 def shuffled_place(seed: int, item: pytest.Item) -> list[bytes]:

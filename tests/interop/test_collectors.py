@@ -145,7 +145,6 @@ template:
 
 
 @tool("hass", "pip install homeassistant")
-@pytest.mark.timeout(300)
 def test_home_assistant(http: Http, session: Session, tmp_path: Path) -> None:
     host, port = http.address
     text = HOME_ASSISTANT.format(host=host, port=port, own_port=free_ports(1)[0])

@@ -9,14 +9,19 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.admin import ask_report
 from tests.interop.current_clients import CLIENTS, CLIENTS_OF_ONE_NODE
-from tests.interop.original_clients import NotToBeHad
 from tests.nodes.rig import one_node
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(600), pytest.mark.xdist_group("interop")]
+pytestmark = pytest.mark.process
 
 TALK_S = 120
 ROWS = 10
 ASKS_WITHIN_S = 5
+MOST_USED = ("Python 2.0.11", "JDBC 2.0.5")
+
+
+def each_of(clients):
+    """Installing all clients takes minutes, so the others are long tests."""
+    return [pytest.param(name, marks=() if name in MOST_USED else pytest.mark.long) for name in clients]
 
 
 @pytest.fixture(scope="module")
@@ -29,14 +34,6 @@ def cluster(tmp_path_factory):
         yield made
     finally:
         made.stop()
-
-
-def command_of(client):
-    """How to run a client's program; skips the test where it cannot be had."""
-    try:
-        return client.install()
-    except NotToBeHad as why:
-        pytest.skip(str(why))
 
 
 def addresses(cluster, client):
@@ -52,33 +49,33 @@ def talk(command):
     assert "done" == done.stdout.strip()[-4:], done.stderr[-3_000:]
 
 
-@pytest.mark.parametrize("name", CLIENTS)
+@pytest.mark.parametrize("name", each_of(CLIENTS))
 def test_everything_that_a_client_can_do(cluster, name):
     node = cluster.nodes[0]
     address = [f"{node.ip}:{node.rpc_port}"] if name.startswith("Python") else [node.ip, str(node.rpc_port)]
-    talk([*command_of(CLIENTS[name]), "all", *address])
+    talk([*CLIENTS[name].install(), "all", *address])
 
 
-@pytest.mark.parametrize("name", CLIENTS_OF_ONE_NODE)
+@pytest.mark.parametrize("name", each_of(CLIENTS_OF_ONE_NODE))
 def test_everything_that_a_client_of_one_node_can_do(cluster, name):
     client = CLIENTS_OF_ONE_NODE[name]
-    talk([*command_of(client), *addresses(cluster, client)])
+    talk([*client.install(), *addresses(cluster, client)])
 
 
 @pytest.mark.parametrize("unit", ["us", "ns"])
 def test_a_client_of_a_cluster_with_a_finer_unit_of_times(tmp_path, unit):
     with one_node(tmp_path, timestamp_precision=unit) as node:
-        talk([*command_of(CLIENTS["Python 2.0.11"]), "moments", unit, "{}:{}".format(*node.client_address)])
+        talk([*CLIENTS["Python 2.0.11"].install(), "moments", unit, "{}:{}".format(*node.client_address)])
 
 
-@pytest.mark.parametrize("name", CLIENTS)
+@pytest.mark.parametrize("name", each_of(CLIENTS))
 def test_a_client_goes_on_when_its_node_dies(cluster, name):
     """Every write is acknowledged, and every row is there.
 
     Java's client is told one node, and asks it for the others in the background. So it writes for a while before.
     """
     client = CLIENTS[name]
-    command = [*command_of(client), "failover", *addresses(cluster, client)]
+    command = [*client.install(), "failover", *addresses(cluster, client)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
         assert program.stdin is not None and program.stdout is not None
 

@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
-from tests.interop.original_clients import NotToBeHad, built
+from tests.interop.original_clients import built
 from tests.nodes.rig import new_nodes, running
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.long]
 
 TALK_S = 120
 
@@ -16,10 +16,7 @@ TALK_S = 120
 @pytest.fixture(scope="module")
 def told(tmp_path_factory):
     """What the clients were told, by the names that `Clients.java` gives."""
-    try:
-        class_path = built(tmp_path_factory.mktemp("java"))
-    except NotToBeHad as why:
-        pytest.skip(str(why))
+    class_path = built(tmp_path_factory.mktemp("java"))
     with running(new_nodes(tmp_path_factory.mktemp("nodes"), 3, replica_num=2)) as nodes:
         ip, port = nodes[0].client_address
         done = subprocess.run(

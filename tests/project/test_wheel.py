@@ -12,7 +12,7 @@ from iotdb_cluster.examples import EXAMPLES
 
 PROJECT = Path(__file__).resolve().parents[2]
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.process
 
 
 @pytest.fixture(scope="module")

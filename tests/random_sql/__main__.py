@@ -1,6 +1,6 @@
 """`python -m tests.random_sql`: random statements at a cluster of three node processes, compared with a plain oracle.
 
---seconds N         as many scenarios as fit into the time, two minutes by default
+--scenarios N       how many seeds are played
 --seed N            the scenario of one seed
 --first N           the first seed, 1 by default
 
@@ -8,10 +8,8 @@ If an answer is wrong, the shortest scenario that still fails is shown, with the
 """
 
 import argparse
-import itertools
 import sys
 import tempfile
-import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
@@ -23,7 +21,7 @@ from tests.random_sql.scenario import scenario
 from tests.random_sql.shrinking import shortest
 from tests.random_sql.steps import Ask, Sentence, Show, Step, Wrong
 
-SECONDS = 120
+SCENARIOS = 10
 SHRINKING_SECONDS = 60
 
 
@@ -89,25 +87,16 @@ def report(seed: int, steps: Sequence[Step], error: str, cluster: Cluster, stora
     return "\n".join([*lines, "", f"To replay it: make random-sql SEED={seed}"])
 
 
-def seeds_until(first: int, ends_at: float) -> Iterator[int]:
-    """Seeds from `first` on, at least one, until the time is over."""
-    yield first
-    for seed in itertools.count(first + 1):
-        if time.monotonic() >= ends_at:
-            return
-        yield seed
-
-
 def main() -> int:
     """Exit status 0 if every answer was right."""
     parser = argparse.ArgumentParser(
         prog="python -m tests.random_sql", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--seconds", type=float, default=SECONDS)
+    parser.add_argument("--scenarios", type=int, default=SCENARIOS)
     parser.add_argument("--seed", type=int)
     parser.add_argument("--first", type=int, default=1)
     arguments = parser.parse_args()
-    seeds = seeds_until(arguments.first, time.monotonic() + arguments.seconds)
+    seeds = iter(range(arguments.first, arguments.first + arguments.scenarios))
     with tempfile.TemporaryDirectory(prefix="random-sql-") as folder:
         try:
             played = play_seeds(seeds if arguments.seed is None else iter([arguments.seed]), Path(folder))

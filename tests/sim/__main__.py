@@ -1,7 +1,6 @@
 """`python -m tests.sim`: simulated clusters and single Raft groups under faults, each made of one seed.
 
 --short             100 cluster seeds and 1,000 group seeds, the kept ones among them: what `make sim` runs
---long [MINUTES]    as many seeds as fit into the time, 10 minutes by default
 --bugs              looks for each planted mistake within its budget of seeds
 --seed N            one cluster seed with a readable transcript; gN for a group seed
 --cluster-seeds N --group-seeds N --first N --jobs N: so many, from that one on, in so many processes
@@ -13,12 +12,10 @@ import sys
 import time
 from itertools import chain
 
-from tests.sim.batch import endless_jobs, jobs_for, kept_jobs, run_all, spread
+from tests.sim.batch import jobs_for, kept_jobs, run_all, spread
 from tests.sim.cluster.play import play
 from tests.sim.group.run import GroupRun
 from tests.sim.hunt import all_hunts
-
-LONG_MINUTES = 10
 
 
 def show_seed(seed: str) -> int:
@@ -50,7 +47,6 @@ def main() -> int:
         prog="python -m tests.sim", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--short", action="store_true")
-    parser.add_argument("--long", nargs="?", type=float, const=LONG_MINUTES, metavar="MINUTES")
     parser.add_argument("--bugs", action="store_true")
     parser.add_argument("--seed")
     parser.add_argument("--cluster-seeds", type=int, default=100)
@@ -63,18 +59,15 @@ def main() -> int:
     if arguments.bugs:
         return look_for_bugs(arguments.jobs)
     began_s = time.monotonic()
-    if arguments.long is not None:
-        jobs = endless_jobs(arguments.first, began_s + 60 * arguments.long)
-    else:
-        first, clusters, groups = arguments.first, arguments.cluster_seeds, arguments.group_seeds
-        kept = kept_jobs() if arguments.short else []
-        jobs = chain(
-            kept,
-            jobs_for(
-                range(first, first + clusters - sum(job.is_cluster for job in kept)),
-                range(first, first + groups - sum(not job.is_cluster for job in kept)),
-            ),
-        )
+    first, clusters, groups = arguments.first, arguments.cluster_seeds, arguments.group_seeds
+    kept = kept_jobs() if arguments.short else []
+    jobs = chain(
+        kept,
+        jobs_for(
+            range(first, first + clusters - sum(job.is_cluster for job in kept)),
+            range(first, first + groups - sum(not job.is_cluster for job in kept)),
+        ),
+    )
     totals = run_all(jobs, arguments.jobs)
     if arguments.short:
         totals.check_content()

@@ -2,7 +2,6 @@
 
 import gc
 import multiprocessing
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC
@@ -21,8 +20,6 @@ T = TypeVar("T")
 
 GROUP_BATCH = 25
 """Group seeds that a process takes at once: each is over in milliseconds."""
-
-GROUP_SEEDS_PER_CLUSTER_SEED = 13
 
 LEAST_ACKED = 100
 LEAST_READINGS = 50
@@ -110,16 +107,6 @@ def kept_jobs() -> list[Job]:
         for is_cluster, seeds in ((True, CLUSTER_SEEDS), (False, GROUP_SEEDS))
         for seed in seeds
     ]
-
-
-def endless_jobs(first: int, ends_at_s: float) -> Iterator[Job]:
-    """A cluster seed and some group seeds in turn, until the time is over."""
-    number = 0
-    while time.monotonic() < ends_at_s:
-        yield Job(True, range(first + number, first + number + 1))
-        groups = first + number * GROUP_SEEDS_PER_CLUSTER_SEED
-        yield Job(False, range(groups, groups + GROUP_SEEDS_PER_CLUSTER_SEED))
-        number += 1
 
 
 def run_all(jobs: Iterator[Job], processes: int) -> Totals:

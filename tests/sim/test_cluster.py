@@ -39,7 +39,7 @@ def test_seeds_differ() -> None:
 
 
 def test_a_planted_mistake_is_found() -> None:
-    """All others are looked for by `python -m tests.sim --bugs`, which `make sim-long` runs."""
+    """All others are looked for by `python -m tests.sim --bugs`, which `make sim-bugs` runs."""
     (bug,) = [each for each in BUGS if each.name == QUICK_BUG]
     found = hunt(bug, cluster_fault)
     assert found.is_found, found.line()

@@ -1,7 +1,7 @@
 """Damaged bytes are a valid value or a refusal in words: never another error, never a long wait, never much memory.
 
 Every strict prefix and every changed byte of every golden vector up to 4 kB. Of longer ones some places, drawn with a
-seed; by `make fuzz` all places of their first 4 kB and 2,000 behind.
+seed; by a long test all places of their first 4 kB and 2,000 behind.
 """
 
 import random

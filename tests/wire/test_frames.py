@@ -18,9 +18,8 @@ def test_mutated_frames_are_messages_or_are_refused() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
-def test_a_million_mutated_frames_are_messages_or_are_refused() -> None:
-    assert MANY <= fuzz(MANY, seed=2).total()
+def test_many_mutated_frames_are_messages_or_are_refused(pytestconfig: pytest.Config) -> None:
+    assert MANY <= fuzz(MANY, seed=pytestconfig.getoption("shuffle") or 2).total()
 
 
 def test_a_reader_that_breaks_is_found() -> None:

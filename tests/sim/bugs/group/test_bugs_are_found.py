@@ -6,7 +6,7 @@ from tests.sim.bugs.group.bugs import BUGS, Bug
 from tests.sim.hunt import group_fault, hunt
 
 QUICK = 100
-"""Mistakes with a larger budget are looked for by `python -m tests.sim --bugs`, which `make sim-long` runs."""
+"""Mistakes with a larger budget are looked for by `python -m tests.sim --bugs`, which `make sim-bugs` runs."""
 
 
 @pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.budget <= QUICK], ids=lambda bug: bug.name)
