@@ -56,7 +56,8 @@ def _measure(options: argparse.Namespace, folder: Path) -> dict[str, Any]:
     try:
         cluster.start()
         cluster.wait_until_ready()
-        results: dict[str, Any] = {"writes": _writes(cluster, folder, options.seconds, options.only)}
+        results: dict[str, Any] = {"idle": _idle(cluster, options.seconds)} if options.only == FIGURES else {}
+        results["writes"] = _writes(cluster, folder, options.seconds, options.only)
         if options.only != FIGURES:
             return results
         results["read"] = _read(cluster, options.read_points)
@@ -76,6 +77,18 @@ def _figure_names(text: str) -> tuple[str, ...]:
     if unknown := set(names) - set(FIGURES):
         raise argparse.ArgumentTypeError(f"unknown: {', '.join(sorted(unknown))}")
     return names
+
+
+def _idle(cluster: LocalCluster, seconds: float) -> dict[str, Any]:
+    """What the nodes cost without clients and points."""
+    settled_leaders(cluster)
+    processes = [psutil.Process(node.pid) for node in cluster.nodes]
+    cpu_s = _cpu_s(processes)
+    time.sleep(seconds)
+    return {
+        "share_of_a_core": round((_cpu_s(processes) - cpu_s) / seconds, 3),
+        "largest_node_mb": max(process.memory_info().rss for process in processes) >> 20,
+    }
 
 
 def _writes(cluster: LocalCluster, folder: Path, seconds: float, names: Sequence[str]) -> dict[str, Any]:

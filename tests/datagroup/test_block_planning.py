@@ -1,7 +1,6 @@
 """What a leader makes of a block of texts: typed values, the series that are missing, and refusals row by row."""
 
 import math
-import time
 from dataclasses import replace
 
 import numpy as np
@@ -18,6 +17,7 @@ from iotdb_cluster.timeseries.values import array_of, converted
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, Measurement
+from tests.counting import calls_in
 from tests.timeseries.timeseries_model import rows_in
 
 B, I, L, F, D, T = DataType  # noqa: E741
@@ -251,11 +251,8 @@ def test_rows_that_were_prepared_for_another_type_are_entered_again():
 
 
 def test_the_cost_of_a_row_grows_no_faster_than_its_measurements():
-    def seconds(count):
+    def calls(count):
         plan = texts(("root.sg.a", {f"s{number}": "1.5" for number in range(count)}))
-        begun_at_s = time.process_time()
-        prepared(plan)
-        return time.process_time() - begun_at_s
+        return calls_in(lambda: prepared(plan))
 
-    seconds(100)
-    assert seconds(8_000) < 40 * seconds(800)
+    assert calls(2_000) < 12 * calls(200)

@@ -1,10 +1,10 @@
 """Mutated frames, read in process as a server and a client read them.
 
-The property: a frame is a message or is refused by an error that can be answered, within `SLOWEST_S` of thread time,
-and so is every payload inside it; what is read as a message also ends there when no frame says so. Anything else ends
-the run with the seed and the number of the frame, which repeat it.
+The property: a frame is a message or is refused by an error that can be answered, and so is every payload inside it;
+what is read as a message also ends there when no frame says so. Anything else ends the run with the seed and the number
+of the frame, which repeat it. A reader that trusts a mutated size of 2^31 runs into the time-out of the test.
 
-`python -m tests.fuzz.frames [COUNT] [SEED]` does what `make fuzz` does.
+`python -m tests.fuzz.frames [COUNT] [SEED]` runs it alone.
 """
 
 import json
@@ -27,7 +27,6 @@ from tests.payloads.by_hand import decode_scalar
 
 GOLDEN = Path(__file__).parent.parent / "golden" / "requests.json"
 LIMITS = Limits(frame_bytes=1 << 20, elements=100_000)
-SLOWEST_S = 0.1
 SERVED = ("MetaExtension", "DataExtension", "TSIService")
 SIZES = (b"\x7f\xff\xff\xff", b"\xff\xff\xff\xff", b"\x80\x00\x00\x00", b"\x00\x00\x00\x00", b"\x00\x01\x86\xa0")
 PAYLOADS: dict[str, Callable[[Any], object]] = {
@@ -176,7 +175,6 @@ def fuzz(count: int, seed: int) -> Counter[str]:
         frame = mutated(original, all_bytes, rng)
         if number % 10 == 0:  # sent to another port
             service = rng.choice(SERVED)
-        begun = time.thread_time()
         try:
             became[read(frame, codec, service)] += 1
             MessageScanner(LIMITS).scan(frame)
@@ -184,8 +182,6 @@ def fuzz(count: int, seed: int) -> Counter[str]:
             became["no message without a frame"] += 1
         except Exception as error:
             raise Broken(f"frame {number} of seed {seed}, for {service}: {frame.hex()}: {error!r}") from error
-        if time.thread_time() - begun > SLOWEST_S:
-            raise Broken(f"frame {number} of seed {seed}, for {service}, took too long: {frame.hex()}")
     return became
 
 

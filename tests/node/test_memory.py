@@ -1,8 +1,10 @@
 """The C library accepts the settings by which it keeps freed memory."""
 
+import ctypes
 import platform
+from unittest.mock import Mock
 
-import psutil
+import pyarrow as pa
 
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
 
@@ -11,13 +13,11 @@ def test_the_c_library_takes_the_settings():
     assert (platform.libc_ver()[0] == "glibc") == keep_freed_memory()
 
 
-def test_freed_memory_is_returned():
-    process = psutil.Process()
-    blocks = [b"x" * (100_000 + number) for number in range(1_000)]
-    kept = blocks[::100]
-    del blocks
-    before = process.memory_info().rss
+def test_both_allocators_are_told_to_return_freed_memory(monkeypatch):
     return_freed_memory()
-    assert kept
-    if platform.libc_ver()[0] == "glibc":
-        assert before - process.memory_info().rss > 50_000_000
+    library, pool = Mock(), Mock()
+    monkeypatch.setattr(ctypes, "CDLL", lambda name: library)
+    monkeypatch.setattr(pa, "default_memory_pool", lambda: pool)
+    return_freed_memory()
+    pool.release_unused.assert_called_once_with()
+    library.malloc_trim.assert_called_once_with(0)

@@ -1,7 +1,6 @@
 """Calls to other nodes: identity is proved first, lanes keep their order, and outcomes are never guessed."""
 
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -367,16 +366,20 @@ class Unreachables:
         return 0
 
 
-def test_the_time_of_a_close_is_for_all_lanes_together() -> None:
+def test_the_time_of_a_close_is_for_all_lanes_together(monkeypatch: pytest.MonkeyPatch) -> None:
     nodes = Unreachables(20)
     lanes = Lanes(nodes)
     to = Node("10.0.0.9", 1, NodeId(IDENTIFIER), 2)
     for number in range(20):
         lanes.put((to, Port.DATA, (Lane.APPEND, number)), QueuedCall(lambda: ("x", ()), TIME_MS, lambda _: None))
     nodes.all_asked.wait(10)
-    begun = time.monotonic()
-    assert not lanes.close(0.2)
-    assert time.monotonic() - begun < 2
+    waits_s = []
+    join = threading.Thread.join
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "join", lambda thread, wait_s: (waits_s.append(wait_s), join(thread, wait_s)))
+        assert not lanes.close(0.2)
+    assert 20 == len(waits_s)
+    assert sum(waits_s) <= 0.21
     nodes.given_up.set()
     assert lanes.close(10)
 

@@ -6,8 +6,9 @@ from collections.abc import Callable
 import pytest
 
 from iotdb_cluster.errors import StorageFailure
-from iotdb_cluster.node.threads import SLEEP_MAX_MS, TURNS_MAX, Turns, now_ms
+from iotdb_cluster.node.threads import TURNS_MAX, Turns
 
+HOUR_MS = 3_600_000
 PATIENCE_S = 10.0
 
 
@@ -27,7 +28,7 @@ class Work:
             self._act()
         if not self.waiting:
             self.all_done.set()
-        return 1_000
+        return HOUR_MS
 
     def bring(self, turns: Turns) -> None:
         self.all_done.clear()
@@ -80,17 +81,15 @@ def test_a_thread_leaves_events_to_the_thread_of_the_runtime_if_there_is_no_end_
     assert turns.stop(PATIENCE_S)
 
 
-def test_events_that_come_while_the_runtime_runs_a_turn_do_not_wait_for_its_next_timer() -> None:
-    """`SLEEP_MAX_MS` would end the sleep, too, so the time counts."""
+def test_events_that_come_while_the_runtime_runs_a_turn_do_not_wait_for_its_next_timer(monkeypatch) -> None:
+    monkeypatch.setattr("iotdb_cluster.node.threads.SLEEP_MAX_MS", HOUR_MS)
     more = [True]
     work = Work(lambda: work.bring(turns) if more and more.pop() else None)
     turns = Turns(work.turn, lambda: work.waiting, lambda fault: None)
     work.waiting = 1
-    begun_at_ms = now_ms()
     turns.start()
     assert work.all_done.wait(PATIENCE_S)
     assert ["runtime", "runtime"] == work.done_by
-    assert now_ms() - begun_at_ms < SLEEP_MAX_MS
     assert turns.stop(PATIENCE_S)
 
 

@@ -8,7 +8,18 @@ import pytest
 
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.types.identity import Slot
-from tests.nodes.rig import LoggedIn, RunningNode, code, logged_in, new_nodes, one_node, running, stock
+from tests.nodes.rig import (
+    CALM,
+    LoggedIn,
+    RunningNode,
+    code,
+    logged_in,
+    new_nodes,
+    one_node,
+    running,
+    stock,
+    wait_until_settled,
+)
 
 FETCH_SIZE = 100
 
@@ -23,9 +34,16 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
 @pytest.fixture(scope="session")
 def trio(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sequence[RunningNode]]:
     """A cluster of three nodes of which two keep each point."""
-    calm = {"heartbeat_interval_ms": 100, "election_timeout_min_ms": 600, "election_timeout_max_ms": 1_200}
-    with running(new_nodes(tmp_path_factory.mktemp("three"), 3, replica_num=2, **calm)) as nodes:
+    with running(new_nodes(tmp_path_factory.mktemp("three"), 3, replica_num=2, **CALM)) as nodes:
+        wait_until_settled(nodes)
         yield nodes
+
+
+@pytest.fixture(autouse=True)
+def settled_trio(request: pytest.FixtureRequest) -> None:
+    """An earlier test may have kept the interpreter busy for so long that leaders changed."""
+    if "trio" in request.fixturenames:
+        wait_until_settled(request.getfixturevalue("trio"))
 
 
 @pytest.fixture

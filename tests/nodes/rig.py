@@ -3,11 +3,11 @@
 The clients are thriftpy2's own, over the IDL: what they see is what any generated client sees.
 """
 
-import socket
+import itertools
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
@@ -34,25 +34,28 @@ from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.report import GroupReport, Report
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from iotdb_cluster.wire.idl import thrift_folder
+from tests.ports import unused_ports
 
 T = TypeVar("T")
 
 IP = "127.0.0.1"
-TIMEOUT_S = 20.0
+TIMEOUT_S = 60.0
 NO_SUCH_HEADER = 4_711
 IDL = thriftpy2.load(str(thrift_folder() / "extension.thrift"), module_name="services_rig_thrift")
 CLUSTER, RPC = IDL.cluster, IDL.rpc
 
 QUICK: dict[str, Any] = {
-    "heartbeat_interval_ms": 50,
-    "election_timeout_min_ms": 300,
-    "election_timeout_max_ms": 500,
-    "raft_call_timeout_ms": 1_000,
-    "connection_time_out_ms": 10_000,
+    "heartbeat_interval_ms": 100,
+    "election_timeout_min_ms": 1_000,
+    "election_timeout_max_ms": 1_300,
+    "raft_call_timeout_ms": 5_000,
     "disk_reserve_mb": 0,
     "rpc_port": 0,
 }
-"""Settings with which a cluster is ready soon."""
+"""Settings for nodes that share one interpreter with each other and with the test, and so stall at times."""
+
+CALM: dict[str, Any] = {"election_timeout_min_ms": 2_000, "election_timeout_max_ms": 2_300}
+"""For clusters that lose no node, and whose tests count on their leaders."""
 
 ALONE: dict[str, Any] = {"heartbeat_interval_ms": 20, "election_timeout_min_ms": 60, "election_timeout_max_ms": 120}
 """What a node that is a cluster of its own may have besides: it hears itself at once, however busy the machine."""
@@ -198,11 +201,7 @@ def close_unstarted(process: NodeProcess) -> None:
 
 def free_ports(count: int) -> list[int]:
     """Ports that nobody listens on at the moment."""
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in sockets:
-            each.bind((IP, 0))
-        return [each.getsockname()[1] for each in sockets]
+    return list(itertools.islice(unused_ports(), count))
 
 
 def new_nodes(folder: Path, count: int, **more: Any) -> list[RunningNode]:
@@ -238,6 +237,20 @@ def running(nodes: Sequence[RunningNode]) -> Iterator[Sequence[RunningNode]]:
     finally:
         for node in nodes:
             node.stop()
+
+
+def wait_until_settled(nodes: Sequence[RunningNode]) -> None:
+    """Wait until each data group is led by its header. Another leader would hand it over in the middle of a test."""
+
+    def are_settled() -> bool:
+        reports = [node.report() for node in nodes]
+        return all(reports) and all(
+            group.leader is not None and group.header in (None, group.leader)
+            for report in reports
+            for group in report.groups
+        )
+
+    wait_for(are_settled, "each data group is led by its header")
 
 
 @contextmanager

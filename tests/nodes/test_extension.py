@@ -25,7 +25,7 @@ from tests.nodes.rig import (
 from tests.nodes.test_meta_service import introduction, said_to
 
 NOT_IN_GROUP, LEADER_ONLINE = -11, -8
-SOON_MS = 5_000
+SOON_MS = 30_000
 
 
 @pytest.fixture(params=["meta", "data"])

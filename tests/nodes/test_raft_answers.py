@@ -19,6 +19,7 @@ from tests.nodes.rig import (
     wait_for,
 )
 from tests.payloads.by_hand import encode_entry
+from tests.stalls import repeated_if_stalled
 
 AGREE, MISMATCH, NO_TABLE, META_STALE, LEADER_ONLINE, NOT_IN_GROUP = -1, -2, -4, -7, -8, -11
 FAR = EntryId(99, 99)
@@ -156,11 +157,15 @@ def test_a_data_group_needs_header_and_data_log(node, data, missing):
 
 # -- a node whose peers are gone -------------------------------------------------------------------------------------
 
+GRACE_MS = 400
+"""How long the survivor believes in a leader that it has heard."""
+
 
 @pytest.fixture(scope="module")
 def survivor(tmp_path_factory):
     """One of three nodes, after the two others stopped, and those two as structs."""
-    nodes = new_nodes(tmp_path_factory.mktemp("survivor"), 3, connection_time_out_ms=300)
+    timers = {"election_timeout_min_ms": GRACE_MS, "election_timeout_max_ms": GRACE_MS + 200}
+    nodes = new_nodes(tmp_path_factory.mktemp("survivor"), 3, **timers)
     with running(nodes):
         with logged_in(nodes[0]) as session:
             for group in range(4):
@@ -222,6 +227,7 @@ def left(request, survivor):
         yield Group(client, node, header, others)
 
 
+@repeated_if_stalled(GRACE_MS)
 def test_a_heartbeat_of_the_leader_is_agreed_to_with_the_last_entry(left):
     term = left.term + 1
     answer = left.beat(term)
@@ -240,12 +246,14 @@ def test_the_identifier_is_told_and_never_changed_once_others_count_on_it(left):
     assert identifier == left.node.node.identifier
 
 
+@repeated_if_stalled(GRACE_MS)
 def test_of_one_term_there_is_one_leader(left):
     term = left.term + 1
     assert AGREE == left.beat(term, leader=0).term
     assert NOT_IN_GROUP == left.beat(term, leader=1).term
 
 
+@repeated_if_stalled(GRACE_MS)
 def test_a_vote_is_refused_while_a_leader_was_heard(left):
     last = left.last()
     term = left.term + 1
@@ -345,8 +353,20 @@ def test_a_follower_commits_what_it_matched_and_heard(left):
     wait_for(lambda: entry.index == left.node.group(left.header).last_applied, "the entry is applied")
 
 
-def test_without_a_leader_writes_are_702_and_reads_an_exception(survivor):
+@pytest.fixture
+def impatient(survivor):
+    """The survivor, which now gives up soon. Its start and the other tests need the usual time."""
     node, _ = survivor
+    usual = {name: getattr(node.settings, name) for name in ("connection_time_out_ms", "write_deadline_ms")}
+    for name in usual:
+        object.__setattr__(node.settings, name, 300)
+    yield node
+    for name, value in usual.items():
+        object.__setattr__(node.settings, name, value)
+
+
+def test_without_a_leader_writes_are_702_and_reads_an_exception(impatient):
+    node = impatient
     wait_for(lambda: all(group.leader is None for group in node.report().groups), "no leader is left")
     with logged_in(node) as session:
         assert 200 == code(session.answer.status)

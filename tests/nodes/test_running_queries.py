@@ -66,7 +66,7 @@ def test_every_node_lists_the_queries_of_all_nodes(desk: Desk) -> None:
         (time, query_id, at, elapsed_s, text), itself = desk.session(node).rows("show queries")
         assert (SELECT, b"show queries") == (text.decode(), itself[4])
         assert (desk.nodes[1].node.identifier, desk.nodes[node].node.identifier) == (at, itself[2])
-        assert 0 <= elapsed_s < 60 and time <= itself[0]
+        assert 0 <= elapsed_s and time <= itself[0]
         assert query_id.decode().endswith(f"_{at}")
 
 

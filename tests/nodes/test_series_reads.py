@@ -250,7 +250,7 @@ def test_a_reader_may_be_used_from_another_connection(node, data, ten):
 
 
 def test_readers_are_limited_in_number_and_in_idle_time(tmp_path):
-    with one_node(tmp_path, read_open_max_count=3, reader_idle_ms=300) as node, logged_in(node) as session:
+    with one_node(tmp_path, read_open_max_count=3, reader_idle_ms=2_000) as node, logged_in(node) as session:
         session.insert("root.a.d", 1, s="1")
         header = node.header_of("root.a")
         request = query(header, "root.a.d.s", DataType.INT64)

@@ -152,7 +152,7 @@ def test_a_failed_read_leaves_the_node_as_it_was(node, data, session, sg, offere
 
 
 def test_forgotten_readers_and_files_are_released_without_another_call(tmp_path):
-    with one_node(tmp_path, snapshot_timeout_ms=200, reader_idle_ms=200) as node, logged_in(node) as session:
+    with one_node(tmp_path, snapshot_timeout_ms=2_000, reader_idle_ms=2_000) as node, logged_in(node) as session:
         session.insert("root.a.d", 1, s="1")
         header = node.header_of("root.a")
         with stock("TSDataService", node.data_address) as data:

@@ -5,7 +5,7 @@
 
 import pytest
 
-from tests.nodes.rig import new_nodes, one_node, running
+from tests.nodes.rig import CALM, new_nodes, one_node, running
 from tests.nodes.sql_player import SqlPlayer, code_of
 from tests.nodes.transcripts import scenarios
 from tests.sql.reading import WORKS_HERE
@@ -82,29 +82,22 @@ def _is(found, name, value):
     return found.get(name) == value
 
 
-@pytest.fixture(scope="module")
-def alone(tmp_path_factory):
-    """One node, empty as the original's server was."""
-    with one_node(tmp_path_factory.mktemp("alone")) as node:
-        yield node
+def differences_at(node):
+    """The scenarios were recorded one after the other on one server, and later ones see what earlier ones left."""
+    found = {}
+    for name in PLAYED:
+        with SqlPlayer(node, sane_in(name)) as player:
+            found[name] = list(player.differences(STEPS[name]))
+    return {name: differences for name, differences in found.items() if differences}
 
 
-@pytest.fixture(scope="module")
-def among_three(tmp_path_factory):
-    """A node of three, which has no replica of a third of what it is asked for."""
-    calm = {"heartbeat_interval_ms": 100, "election_timeout_min_ms": 600, "election_timeout_max_ms": 1_200}
-    with running(new_nodes(tmp_path_factory.mktemp("among"), 3, replica_num=2, **calm)) as nodes:
-        yield nodes[0]
-
-
-@pytest.mark.parametrize("name", PLAYED)
-def test_one_node_answers_as_the_original_does_or_better(alone, name):
-    with SqlPlayer(alone, sane_in(name)) as player:
-        assert [] == list(player.differences(STEPS[name]))
+def test_one_node_answers_as_the_original_does_or_better(tmp_path):
+    with one_node(tmp_path) as node:
+        assert {} == differences_at(node)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", PLAYED)
-def test_a_node_of_three_answers_as_the_original_does_or_better(among_three, name):
-    with SqlPlayer(among_three, sane_in(name)) as player:
-        assert [] == list(player.differences(STEPS[name]))
+def test_a_node_of_three_answers_as_the_original_does_or_better(tmp_path):
+    """It has no replica of a third of what it is asked for."""
+    with running(new_nodes(tmp_path, 3, replica_num=2, **CALM)) as nodes:
+        assert {} == differences_at(nodes[0])

@@ -66,7 +66,7 @@ def cluster(grown):
     for node in grown.nodes:
         if not node.is_running:
             grown.start_node(node)
-    wait_for(lambda: has_settled(grown, len(grown.nodes)), "nothing changes", 60)
+    wait_for(lambda: has_settled(grown, len(grown.nodes)), "nothing changes")
     return grown
 
 
@@ -102,7 +102,7 @@ def watchers():
 def run_command() -> Callable[..., subprocess.CompletedProcess[str]]:
     """Runs `iotdb-cluster ...` to its end."""
 
-    def run(*arguments: str, timeout_s: float = 60, **more: object) -> subprocess.CompletedProcess[str]:
+    def run(*arguments: str, timeout_s: float = 180, **more: object) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [*COMMAND, *arguments], capture_output=True, text=True, timeout=timeout_s, check=False, **more
         )
@@ -120,7 +120,7 @@ def home_with_free_ports(home: Path) -> dict[str, object]:
     return settings
 
 
-def wait_for(condition: Callable[[], object], what: str, timeout_s: float = 30.0) -> None:
+def wait_for(condition: Callable[[], object], what: str, timeout_s: float = 180.0) -> None:
     """Look again and again until `condition()` is true; fails with `what` when the time is over."""
     ends_at = time.monotonic() + timeout_s
     pause = threading.Event()

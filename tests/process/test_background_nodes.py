@@ -7,7 +7,7 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LOOPBACK, choose_ports
 from tests.process.test_commands import script
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.long]
 
 
 @pytest.fixture

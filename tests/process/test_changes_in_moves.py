@@ -16,7 +16,7 @@ from tests.process.clusters import has_settled, report_of, running
 from tests.process.conftest import wait_for
 from tests.process.moving import copying, groups_that_will_move, random_points, written
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.long]
 
 POINTS = 200_000
 FEW_POINTS = 20_000
@@ -155,7 +155,6 @@ def difference(node, points, series):
     return f"{series.path} on {node.name}: {len(missing)} points miss {missing[:5]}, {len(more)} too many {more[:5]}"
 
 
-@pytest.mark.timeout(400)
 def test_what_is_deleted_while_its_slot_moves_is_gone_on_every_replica_and_nothing_else(cluster_of):
     cluster = cluster_of(3, slot_move_mb_per_second=1)
     steady, busy, expiring, dropped = moving = groups_that_will_move(cluster, 4)
@@ -175,7 +174,7 @@ def test_what_is_deleted_while_its_slot_moves_is_gone_on_every_replica_and_nothi
         changer = Changer(cluster, busy, columns[busy])
         try:
             cluster.add_node()
-            wait_for(lambda: copying(cluster), "a move in the middle of its copy", 60)
+            wait_for(lambda: copying(cluster), "a move in the middle of its copy")
             wait_for(changer.has_gone_on(3), "changes while files are copied")
             deleted = change_everything(session, points, groups)
             untils = itertools.count(500)

@@ -80,7 +80,7 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(cluster_of):
             reader.read(SERIES)
         return aside.exists()
 
-    wait_for(is_repaired, "the repair", 60)
+    wait_for(is_repaired, "the repair")
     cluster.wait_until_ready()
     with SeriesReader([(node.ip, node.meta_port)], at=(node.ip, node.data_port)) as reader:
         series = reader.read(SERIES)

@@ -87,7 +87,7 @@ def test_the_first_start_writes_a_configuration_and_later_ones_keep_it(
     assert (Path("conf"), conf) == (conf_to_start(single=False), conf_to_start(single=True))
 
 
-def test_local_clusters_have_a_gateway_for_each_node(tmp_path: Path) -> None:
+def test_local_clusters_have_a_gateway_for_each_node(tmp_path: Path, default_ports: None) -> None:
     process = subprocess.Popen(
         [*COMMAND, "local", "--nodes", "2", "--dir", str(tmp_path / "c")], stdout=subprocess.PIPE, text=True
     )

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.process
 
 
 @pytest.fixture
-def local(tmp_path):
+def local(tmp_path, default_ports):
     """Starts `iotdb-cluster local` in tmp_path and waits for its line."""
     started = []
 

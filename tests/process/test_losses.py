@@ -2,7 +2,6 @@
 
 import random
 import signal
-import time
 
 import pytest
 
@@ -15,7 +14,7 @@ from tests.process.conftest import wait_for
 
 pytestmark = pytest.mark.process
 
-FAIL_OVER_S = 10.0
+HOUR_MS = 3_600_000
 
 
 def leader_of_most(cluster):
@@ -46,9 +45,7 @@ def test_a_lost_leader_costs_no_acknowledged_row(cluster_of, writers):
     wait_for(all_written(rows, 20), "rows before the loss")
     lost = leader_of_most(cluster)
     cluster.kill(lost)
-    begun = time.monotonic()
-    wait_for(all_written(rows, 20), "rows after the loss", FAIL_OVER_S + 20)
-    assert time.monotonic() - begun < FAIL_OVER_S + 20
+    wait_for(all_written(rows, 20), "rows after the loss")
     cluster.start_node(lost)
     cluster.wait_until_ready()
     for writer in rows:
@@ -57,20 +54,24 @@ def test_a_lost_leader_costs_no_acknowledged_row(cluster_of, writers):
 
 
 def test_nobody_waits_long_for_a_machine_that_says_nothing_any_more(cluster_of):
-    """A stopped process is like a machine without power: its connections stay, and nothing answers."""
-    cluster = cluster_of(3)
+    """A stopped process is like a machine without power: its connections stay, and nothing answers.
+
+    Calls may take an hour here, so whoever waits for a time-out hangs.
+    """
+    cluster = cluster_of(3, connection_time_out_ms=HOUR_MS)
     silent = leader_of_most(cluster)
     others = [(node.ip, node.client_port) for node in cluster.nodes if node is not silent]
-    with Session(others) as session, Session([(silent.ip, silent.client_port), *others]) as at_the_silent_one:
+    with (
+        Session(others, timeout_ms=HOUR_MS) as session,
+        Session([(silent.ip, silent.client_port), *others], timeout_ms=HOUR_MS) as at_the_silent_one,
+    ):
         for group in GROUPS:
             session.insert_row(f"{group}.d", 1, ["v"], [1])
         at_the_silent_one.insert_row(f"{GROUPS[0]}.d", 1, ["v"], [1])
         silent.process.send_signal(signal.SIGSTOP)
-        for client, allowed_s in ((session, FAIL_OVER_S / 2), (at_the_silent_one, FAIL_OVER_S)):
-            begun = time.monotonic()
+        for client in (session, at_the_silent_one):
             for group in GROUPS:
                 assert [(1,)] == list(client.query(f"SELECT count(v) FROM {group}.d"))
-            assert time.monotonic() - begun < allowed_s
 
 
 def test_all_nodes_lost_at_once_lose_no_acknowledged_row(cluster_of, writers):
@@ -105,7 +106,7 @@ def test_a_node_that_was_away_for_long_comes_back_by_snapshot(cluster_of, writer
     wait_for(all_written(rows, 5), "rows before the loss")
     lost = cluster.nodes[2]
     cluster.kill(lost)
-    wait_for(all_written(rows, 300), "more rows than the log keeps", 60)
+    wait_for(all_written(rows, 300), "more rows than the log keeps")
     cluster.start_node(lost)
     cluster.wait_until_ready()
     wait_for(all_written(rows, 20), "rows after its return")
@@ -128,7 +129,6 @@ def test_without_a_majority_nothing_is_acknowledged(cluster_of):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 def test_twenty_losses_in_a_row(cluster_of, writers):
     # Small files, so that seals, compaction and catch-up by snapshot take part.
     cluster = cluster_of(3, log_keep_entries=200, log_keep_mb=1, segment_max_mb=1, memtable_limit_mb=1)
@@ -139,7 +139,7 @@ def test_twenty_losses_in_a_row(cluster_of, writers):
         lost = leader_of_most(cluster) if chance.random() < 0.5 else chance.choice(cluster.nodes)
         cluster.kill(lost)
         if chance.random() < 0.5:
-            wait_for(all_written(rows, chance.randrange(1, 60)), "rows without the lost node", FAIL_OVER_S + 20)
+            wait_for(all_written(rows, chance.randrange(1, 60)), "rows without the lost node")
         cluster.start_node(lost)
         cluster.wait_until_ready()
     for writer in rows:

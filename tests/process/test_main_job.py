@@ -10,7 +10,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo import __main__ as main_job
 from tests.process.conftest import COMMAND, is_alive, wait_for
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.long]
 
 
 def test_a_kept_cluster_is_reached_and_stopped_as_it_says(monkeypatch, tmp_path, capsys):

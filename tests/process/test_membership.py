@@ -52,7 +52,7 @@ def test_a_node_joins_and_the_meta_leader_leaves_while_clients_write_and_read(cl
     assert f"it owns {list(after.values()).count(gone)} slots" in done.stdout
     assert 0 == leader.process.wait(20)
     assert "the cluster has removed this node, and other nodes have its data" in last_line(leader)
-    wait_for(lambda: has_settled(cluster, size), "the others are settled", 60)
+    wait_for(lambda: has_settled(cluster, size), "the others are settled")
     last = owners_of_slots(cluster)
     assert {gone} == {after[slot] for slot in last if last[slot] != after[slot]}
     assert differ_by_one(last)
@@ -75,15 +75,16 @@ def differ_by_one(owners):
     return max(counts) - min(counts) <= 1
 
 
+@pytest.mark.long
 def test_a_removed_node_that_was_down_learns_of_it_when_it_starts(cluster, run_command):
     size = len(cluster.nodes)
     added = cluster.add_node()
-    wait_for(lambda: has_settled(cluster, size + 1), "the new node is in", 60)
+    wait_for(lambda: has_settled(cluster, size + 1), "the new node is in")
     cluster.kill(added)
     gone = run_command("remove", address(added), "--meta", address(cluster.nodes[1]), timeout_s=90)
     assert 0 == gone.returncode, gone.stdout + gone.stderr
     cluster.nodes.remove(added)
-    wait_for(lambda: has_settled(cluster, size), "the others are settled", 60)
+    wait_for(lambda: has_settled(cluster, size), "the others are settled")
     term = report_of(cluster.nodes[0]).groups[0].term
     cluster.start_node(added)
     assert 0 == added.process.wait(60)
@@ -93,18 +94,20 @@ def test_a_removed_node_that_was_down_learns_of_it_when_it_starts(cluster, run_c
     assert "was removed from its cluster" in last_line(added)
 
 
+@pytest.mark.long
 def test_a_join_that_is_cut_off_goes_on_however_the_node_is_started(cluster):
     size = len(cluster.nodes)
     added = cluster.add_node()
     wait_for(lambda: (added.folder / "identity").exists(), "it has begun")
     cluster.kill(added)
     cluster.start_node(added)
-    wait_for(lambda: has_settled(cluster, size + 1), "the new node is in", 60)
+    wait_for(lambda: has_settled(cluster, size + 1), "the new node is in")
     cluster.kill(added)
     cluster.start_node(added)
-    wait_for(lambda: has_settled(cluster, size + 1), "the new node is back", 60)
+    wait_for(lambda: has_settled(cluster, size + 1), "the new node is back")
 
 
+@pytest.mark.long
 def test_two_nodes_join_at_once_and_are_taken_in_one_after_the_other(cluster, writers):
     size = len(cluster.nodes)
     rows = writers(cluster, GROUPS[:2])
@@ -117,7 +120,7 @@ def test_two_nodes_join_at_once_and_are_taken_in_one_after_the_other(cluster, wr
     check_on_every_member(cluster, rows)
 
 
-@pytest.mark.timeout(400)
+@pytest.mark.long
 def test_leader_and_header_of_a_data_group_leave_also_when_they_are_asked_themselves(cluster, writers, run_command):
     size = max(5, len(cluster.nodes))
     while len(cluster.nodes) < size:
@@ -149,19 +152,19 @@ def test_leader_and_header_of_a_data_group_leave_also_when_they_are_asked_themse
     assert (0, "removed") == (leaving.returncode, said.splitlines()[-1]), said
     assert 0 == leading.process.wait(20)
     cluster.nodes.remove(leading)
-    wait_for(lambda: has_settled(cluster, size - 1), "the others are settled", 60)
+    wait_for(lambda: has_settled(cluster, size - 1), "the others are settled")
     wait_for(all_written(rows, 10), "rows without it")
 
     # A header that leads its own group and nothing else, by its own word.
     coordinator = leader_of(cluster, None)
     going = next(node for node in cluster.nodes if node is not coordinator)
     identifier = report_of(going).node.identifier
-    wait_for(lambda: leader_of(cluster, identifier) is going, "it leads its own group", 60)
+    wait_for(lambda: leader_of(cluster, identifier) is going, "it leads its own group")
     done = run_command("remove", address(going), "--meta", address(going), timeout_s=90)
     assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
     assert 0 == going.process.wait(20)
     cluster.nodes.remove(going)
-    wait_for(lambda: has_settled(cluster, size - 2), "the others are settled", 60)
+    wait_for(lambda: has_settled(cluster, size - 2), "the others are settled")
     wait_for(all_written(rows, 10), "rows without both")
     for writer in rows:
         writer.stop()
@@ -187,7 +190,7 @@ def leaving_until_done(cluster, removals):
     return counts
 
 
-@pytest.mark.timeout(400)
+@pytest.mark.long
 def test_changes_that_are_asked_for_at_once_take_turns(cluster, writers):
     while len(cluster.nodes) < 5:
         cluster.add_node()
@@ -222,6 +225,7 @@ def test_changes_that_are_asked_for_at_once_take_turns(cluster, writers):
     check_on_every_member(cluster, rows)
 
 
+@pytest.mark.long
 def test_a_node_with_other_settings_is_told_both_values(cluster):
     size = len(cluster.nodes)
     other = cluster.add_node(cluster_name="another")
@@ -252,16 +256,17 @@ def script(name, node, *arguments):
     )
 
 
+@pytest.mark.long
 def test_the_scripts_add_a_node_in_the_background_and_remove_it(cluster):
     size = len(cluster.nodes)
     node = cluster.prepare_node()
     try:
         done = script("add-node.sh", node, "-d")
         assert 0 == done.returncode, done.stderr
-        wait_for(lambda: report_of(node) and len(report_of(node).groups) == 4, "the new node is in", 60)
+        wait_for(lambda: report_of(node) and len(report_of(node).groups) == 4, "the new node is in")
         done = script("remove-node.sh", cluster.nodes[1], node.ip, str(node.meta_port))
         assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
         wait_for(lambda: not (node.folder / "node.pid").exists(), "the node has stopped itself")
     finally:
         script("stop-node.sh", node)
-    wait_for(lambda: has_settled(cluster, size), "the others are settled", 60)
+    wait_for(lambda: has_settled(cluster, size), "the others are settled")

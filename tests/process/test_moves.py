@@ -25,14 +25,13 @@ from tests.process.moving import (
     written,
 )
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.long]
 
 POINTS = 400_000
 FEWER_POINTS = 300_000
 GROUPS_MOVED = 3
 
 
-@pytest.mark.timeout(400)
 def test_a_move_goes_on_when_source_target_and_coordinator_are_killed(cluster_of, writers):
     cluster = cluster_of(3, slot_move_mb_per_second=1)
     groups = groups_that_will_move(cluster, GROUPS_MOVED)
@@ -48,14 +47,14 @@ def test_a_move_goes_on_when_source_target_and_coordinator_are_killed(cluster_of
         victims[:] = [] if move is None else [leader_of(cluster, each) for each in (move.source, move.target, None)]
         return victims and None not in victims
 
-    wait_for(are_known, "a move in the middle of its copy", 60)
+    wait_for(are_known, "a move in the middle of its copy")
     for node in victims:
         cluster.kill(node)
     for node in victims:
         if not node.is_running:
             cluster.start_node(node)
     wait_for(lambda: has_settled(cluster, 4), "every slot is where it belongs", 120)
-    wait_for(all_written(rows, 5), "rows behind the moves", 60)
+    wait_for(all_written(rows, 5), "rows behind the moves")
     for writer in rows:
         writer.stop()
     check_on_every_member(cluster, rows)
@@ -78,7 +77,6 @@ def check_values(cluster, values):
             assert np.array_equal(column, series.values), f"{group} on {node.name}"
 
 
-@pytest.mark.timeout(400)
 def test_moves_end_when_coordinator_or_target_leader_or_source_leader_is_killed_alone(cluster_of, writers, run_command):
     cluster = cluster_of(3, slot_move_mb_per_second=1)
     values, rows = {}, []
@@ -137,9 +135,9 @@ def kill_in_a_copy(cluster, victim, source, *, at):
         found[:] = [move for move in moves_at(at) if move.source == source]
         return found
 
-    wait_for(is_known, "a move in the middle of its copy", 60)
+    wait_for(is_known, "a move in the middle of its copy")
     cluster.kill(victim)
-    wait_for(lambda: is_over(cluster, found[0]), f"a move that goes on without {victim.name}", 60)
+    wait_for(lambda: is_over(cluster, found[0]), f"a move that goes on without {victim.name}")
     cluster.start_node(victim)
 
 
@@ -153,4 +151,4 @@ def is_over(cluster, move):
 
 def settle(cluster, size, rows):
     wait_for(lambda: has_settled(cluster, size), "every slot is where it belongs", 90)
-    wait_for(all_written(rows, 5), "rows behind the moves", 60)
+    wait_for(all_written(rows, 5), "rows behind the moves")

@@ -6,10 +6,9 @@ from iotdb_cluster.client.session import Session
 from tests.process.clusters import GROUPS, address, all_written, check_on_every_member, has_settled
 from tests.process.conftest import wait_for
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.long]
 
 
-@pytest.mark.timeout(300)
 def test_one_node_becomes_three_and_the_first_one_may_be_lost(cluster_of, writers, run_command):
     cluster = cluster_of(1)
     (first,) = cluster.nodes
@@ -40,12 +39,12 @@ def test_one_node_becomes_three_and_the_first_one_may_be_lost(cluster_of, writer
             ((count,),) = session.query(f"SELECT count(v) FROM {writer.group}.d")
             assert len(writer.acknowledged) <= count <= len(writer.acknowledged) + len(writer.unknown)
     cluster.start_node(first)
-    wait_for(lambda: has_settled(cluster, 3), "the first one is back", 60)
+    wait_for(lambda: has_settled(cluster, 3), "the first one is back")
     for writer in late:
         writer.stop()
     check_on_every_member(cluster, [*early, *late])
 
     lowered = run_command("replicas", "1", "--meta", address(first))
     assert (0, "every data group has 1 replica") == (lowered.returncode, lowered.stdout.splitlines()[-1]), lowered
-    wait_for(lambda: has_settled(cluster, 3), "replicas are dropped", 60)
+    wait_for(lambda: has_settled(cluster, 3), "replicas are dropped")
     check_on_every_member(cluster, [*early, *late])

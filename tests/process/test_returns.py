@@ -20,7 +20,7 @@ from tests.process.clusters import (
 )
 from tests.process.conftest import is_alive, wait_for
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.long]
 
 OF_THE_NODE = ("identity", "raft", "data")
 
@@ -45,7 +45,7 @@ def test_a_seed_node_with_an_empty_folder_is_refused_with_the_way_out(cluster, t
     move(OF_THE_NODE, node.folder, tmp_path / "empty")
     move(OF_THE_NODE, tmp_path / "kept", node.folder)
     cluster.start_node(node)
-    wait_for(lambda: has_settled(cluster, 3), "it is back", 60)
+    wait_for(lambda: has_settled(cluster, 3), "it is back")
     assert identifier == report_of(node).node.identifier
 
 
@@ -55,7 +55,7 @@ def test_an_old_copy_of_a_folder_is_refused_by_those_who_know_of_a_later_start(c
     shutil.copytree(node.folder, tmp_path / "copy")
     known = log_of(node).count("start_known")
     cluster.start_node(node)
-    wait_for(lambda: log_of(node).count("start_known") > known, "the others know of this start", 60)
+    wait_for(lambda: log_of(node).count("start_known") > known, "the others know of this start")
     cluster.kill(node)
     move(OF_THE_NODE, node.folder, tmp_path / "kept")
     move(OF_THE_NODE, tmp_path / "copy", node.folder)
@@ -93,7 +93,7 @@ def test_a_dead_founder_is_replaced_at_its_own_address_in_a_cluster_of_as_many_n
             psutil.Process(report.pid).terminate()
             wait_for(lambda: not is_alive(report.pid), "it has stopped")
         cluster.start_node(node)
-    wait_for(lambda: has_settled(cluster, 3), "the others are settled", 60)
+    wait_for(lambda: has_settled(cluster, 3), "the others are settled")
     assert not {old} & set(owners_of_slots(cluster).values())
     wait_for(all_written(rows, 10), "rows with the new node")
     for writer in rows:
@@ -103,7 +103,7 @@ def test_a_dead_founder_is_replaced_at_its_own_address_in_a_cluster_of_as_many_n
 
 def test_a_node_with_a_damaged_log_comes_back_as_a_new_one(cluster, run_command):
     node = cluster.add_node()
-    wait_for(lambda: has_settled(cluster, 4), "the new node is in", 60)
+    wait_for(lambda: has_settled(cluster, 4), "the new node is in")
     old = report_of(node).node.identifier
     cluster.kill(node)
     segment = max((node.folder / "raft").iterdir(), key=lambda path: path.stat().st_size)
@@ -127,7 +127,7 @@ def leave(cluster, node, run_command):
     """Remove a node that runs in the background; it stops itself."""
     asked = cluster.nodes[0]
     run_command("remove", f"{node.ip}:{node.meta_port}", "--meta", f"{asked.ip}:{asked.meta_port}", timeout_s=100)
-    wait_for(lambda: not (node.folder / "node.pid").exists(), "it has stopped itself", 60)
+    wait_for(lambda: not (node.folder / "node.pid").exists(), "it has stopped itself")
 
 
 def test_nodes_with_different_seed_lists_say_so_and_found_nothing(tmp_path):

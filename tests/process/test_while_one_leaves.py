@@ -8,14 +8,13 @@ from tests.process.clusters import address, has_settled, log_of, report_of
 from tests.process.conftest import wait_for
 from tests.process.moving import leader_of, moving_groups, random_points, written
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.long]
 
 POINTS = 800_000
 MORE_POINTS = 2 * POINTS
 IDENTIFIER_CONFLICT = -5
 
 
-@pytest.mark.timeout(300)
 def test_a_write_to_a_leaving_node_is_forwarded_or_answered_704_when_that_is_impossible(cluster_of, run_command):
     cluster = cluster_of(4, slot_move_mb_per_second=1, write_deadline_ms=2_000)
     leaving, *others = cluster.nodes
@@ -38,12 +37,11 @@ def test_a_write_to_a_leaving_node_is_forwarded_or_answered_704_when_that_is_imp
         cluster.start_node(node)
     assert 0 == leaving.process.wait(90)
     cluster.nodes.remove(leaving)
-    wait_for(lambda: has_settled(cluster, 3), "the others are settled", 60)
+    wait_for(lambda: has_settled(cluster, 3), "the others are settled")
     with stock("TSIService", (others[0].ip, others[0].client_port)) as client:
         assert StatusCode.SUCCESS_STATUS == said(LoggedIn(client).insert(f"{moving}.bulk", POINTS, v="4.5"))[0]
 
 
-@pytest.mark.timeout(300)
 def test_who_wants_to_come_in_while_another_leaves_is_told_to_ask_again_and_gets_in(cluster_of, run_command):
     cluster = cluster_of(4, slot_move_mb_per_second=1, connection_time_out_ms=3_000)
     leaving, *others = cluster.nodes
@@ -55,7 +53,7 @@ def test_who_wants_to_come_in_while_another_leaves_is_told_to_ask_again_and_gets
     with stock("TSMetaService", (others[0].ip, others[0].meta_port), knows_secret=False) as meta:
         assert IDENTIFIER_CONFLICT == meta.addNode(stranger(report_of(others[0]).node.identifier)).respNum
     added = cluster.add_node()
-    wait_for(lambda: "answers -10" in log_of(added), "it is told to ask again", 60)
+    wait_for(lambda: "answers -10" in log_of(added), "it is told to ask again")
     assert 0 == leaving.process.wait(90)
     cluster.nodes.remove(leaving)
     wait_for(lambda: has_settled(cluster, 4), "the new one is in, the other is gone", 90)

@@ -23,6 +23,7 @@ import typer.main
 import iotdb_cluster
 from iotdb_cluster import errors
 from tests.gateway.rig import ROOT, Http
+from tests.ports import default_ports
 
 PROJECT = Path(__file__).resolve().parents[2]
 RELEASED = Path(__file__).with_name("released.txt")
@@ -200,7 +201,7 @@ def thrift_type(spec) -> str:
 def local_cluster(folder: Path) -> Iterator[dict]:
     """What `iotdb-cluster local` prints. One node, so that no election can change an answer."""
     command = [COMMAND, "local", "--nodes", "1", "--dir", folder]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+    with default_ports(), subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield json.loads(process.stdout.readline())
         finally:

@@ -1,7 +1,6 @@
 """Each way in which a message can be wrong is refused in words, with little work, and nothing else happens."""
 
 import re
-import time
 from collections.abc import Callable
 
 import pytest
@@ -11,6 +10,7 @@ from iotdb_cluster.wire.codec import ApplicationError, Call, Codec
 from iotdb_cluster.wire.header import Header, MessageKind, Protocol
 from iotdb_cluster.wire.idl import STRUCTS
 from iotdb_cluster.wire.limits import Limits
+from tests.counting import calls_in
 from tests.wire.by_hand import (
     BOOL,
     BYTE,
@@ -128,10 +128,13 @@ BAD: dict[str, tuple[bytes, str]] = {
 @pytest.mark.parametrize("name", BAD)
 def test_a_bad_call_is_refused_in_words(name: str) -> None:
     data, why = BAD[name]
-    begun = time.thread_time()
-    with pytest.raises(MalformedInput, match=re.escape(why)):
-        CODEC.decode_call(data, "TSIService" if b"requestCommitIndex" not in data else "RaftService")
-    assert time.thread_time() - begun < 0.1
+
+    def refuse() -> None:
+        with pytest.raises(MalformedInput, match=re.escape(why)):
+            CODEC.decode_call(data, "TSIService" if b"requestCommitIndex" not in data else "RaftService")
+
+    refuse()  # The first call compiles the reader.
+    assert calls_in(refuse) < 1_000 + 10 * len(data)
 
 
 BAD_COMPACT: dict[str, tuple[bytes, str]] = {

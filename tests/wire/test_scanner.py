@@ -1,7 +1,6 @@
 """Messages one behind the other without frames: where each ends, however they are cut up, and what can be none."""
 
 import random
-import time
 
 import pytest
 
@@ -11,6 +10,7 @@ from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.header import Protocol
 from iotdb_cluster.wire.limits import Limits
 from iotdb_cluster.wire.scanner import MessageScanner
+from tests.counting import calls_in
 from tests.wire.by_hand import LIST, MAP, STOP, STRING, STRUCT, field, i32, message
 
 LIMITS = Limits(frame_bytes=1 << 16, elements=1000)
@@ -58,15 +58,11 @@ def test_a_long_message_in_small_pieces_costs_one_walk(protocol: Protocol) -> No
     """Were every piece a new walk, 1,500 pieces would cost as many walks."""
     data = insert(2000, protocol)
     limits = Limits(elements=100_000)
-    begun = time.thread_time()
     assert len(data) == MessageScanner(limits).scan(data)
-    one_walk = time.thread_time() - begun
-    scanner, buffer = MessageScanner(limits), bytearray()
-    begun = time.thread_time()
-    for start in range(0, len(data) - 1, len(data) // 1500):
-        buffer += data[start : start + len(data) // 1500]
-        scanner.scan(buffer)
-    assert time.thread_time() - begun < 20 * one_walk
+    one_walk = calls_in(lambda: MessageScanner(limits).scan(data))
+    scanner = MessageScanner(limits)
+    ends = range(1, len(data), len(data) // 1500)
+    assert calls_in(lambda: [scanner.scan(data[:end]) for end in ends]) < 20 * one_walk
 
 
 @pytest.mark.parametrize(
