@@ -11,6 +11,8 @@ from iotdb_cluster.gateway.requests import Call
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of
 
 PAGE_ROWS = 100
+TIMEOUT_MS = 20_000
+"""Shorter than for queries, so that the tree soon shows why it is empty."""
 _DIGITS = re.compile(r"[0-9]+")
 
 
@@ -21,7 +23,7 @@ def children(call: Call) -> Response:
     """
     parent, prefix = _names(call.parameter("parent", ROOT)), call.parameter("prefix").casefold()
     level = len(parent)
-    with call.session() as session:
+    with call.session(timeout_ms=TIMEOUT_MS) as session:
         with session.query("SHOW DATABASES") as rows:
             databases = [_names(row[0]) for row in rows]
         # The top of the tree costs nothing, however many series there are.
@@ -39,7 +41,7 @@ def children(call: Call) -> Response:
 
 def search(call: Call) -> Response:
     """GET `/api/search?text=&offset=`: the series whose paths contain every word of `text`, in any case."""
-    with call.session() as session:
+    with call.session(timeout_ms=TIMEOUT_MS) as session:
         paths = session.paths()
     words = call.parameter("text").replace("`", "").casefold().split()
     for word in words:

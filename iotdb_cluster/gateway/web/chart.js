@@ -138,7 +138,7 @@ export class Chart {
         ctx.fillStyle = color + (isAssumed ? "22" : color === GREY ? "44" : width < 6 ? "" : "99");
         ctx.fillRect(left, bbox.top, Math.max(2 * uPlot.pxRatio, width - uPlot.pxRatio), bbox.height);
         ctx.fillStyle = cssColor("--text");
-        if (!isAssumed && width > 20 && ctx.measureText(state).width < width - 10 * uPlot.pxRatio) ctx.fillText(state, left + 5 * uPlot.pxRatio, bbox.top + bbox.height / 2 + 1);
+        if (!isAssumed && width > 20) ctx.fillText(fitted(ctx, String(state), width - 10 * uPlot.pxRatio), left + 5 * uPlot.pxRatio, bbox.top + bbox.height / 2 + 1);
       }
       ctx.restore();
     };
@@ -175,6 +175,12 @@ export class Chart {
     this.tip.style.left = `${Math.max(0, left > box.width / 2 ? left - this.tip.offsetWidth - 20 : Math.min(left + 20, box.width - this.tip.offsetWidth))}px`;
     this.tip.style.top = `${Math.max(0, Math.min(top - 20, box.height - this.tip.offsetHeight))}px`;
   }
+}
+
+// The text, or its beginning if that still says something, within a width.
+function fitted(ctx, text, width) {
+  const length = Math.floor((text.length * width) / ctx.measureText(text).width);
+  return length >= text.length ? text : length > 8 ? `${text.slice(0, length - 3)}…` : "";
 }
 
 function nearest(sorted, value) {

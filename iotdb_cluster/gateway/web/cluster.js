@@ -5,6 +5,7 @@ import { bytes, failed, h, loading, number } from "./dom.js";
 
 const PAGE_REFRESH_MS = 2000;
 const BADGE_REFRESH_MS = 5000;
+const TIMEOUT_MS = 20000; // A gateway that hangs must not leave the badge green.
 
 let latest = null; // the last response of the gateway, or {error}
 let previous = null;
@@ -14,7 +15,7 @@ let onUpdate = null;
 export async function watchCluster(badge, signal) {
   latest = null;
   while (!signal.aborted) {
-    const now = await request("GET", "/api/cluster", { signal }).then((state) => ({ ...state, at: Date.now() }), (error) => ({ error }));
+    const now = await request("GET", "/api/cluster", { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]) }).then((state) => ({ ...state, at: Date.now() }), (error) => ({ error }));
     if (now.error && isAbort(now.error)) return;
     [previous, latest] = [latest?.error ? null : latest, now];
     const { state, problems } = now.health ?? { state: "unavailable", problems: [now.error.message] };

@@ -11,6 +11,7 @@ import { Tree } from "./tree.js";
 
 const SHOWN_MAX = COLORS.length;
 const REFRESH_MS = 5000;
+const REFRESH_MAX_MS = 300000;
 const HOUR = 36e5;
 const WEEK = 6048e5;
 const LAST_HOUR = { from: "now-1h", to: "now" };
@@ -111,7 +112,7 @@ export function dataPage(place, signal) {
       chart.clear(failed(error, () => load({ findRange })));
     }
     card.classList.remove("busy");
-    if (range && isLive(range)) timer = setTimeout(refresh, REFRESH_MS);
+    if (range && isLive(range)) timer = setTimeout(refresh, refreshMs(resolve(range)));
   }
 
   function refresh() {
@@ -199,6 +200,8 @@ export function dataPage(place, signal) {
   followAddress();
 }
 
+// A long range is refreshed rarely, because it takes long to move by a pixel.
+const refreshMs = ({ from, to }) => Math.min(REFRESH_MAX_MS, Math.max(REFRESH_MS, (to - from) / 1000));
 const around = (first, last) => (first === last ? between(first - 3e4, last + 3e4) : between(first, last + 1));
 
 // The shortest end of the path that tells a series from the others.

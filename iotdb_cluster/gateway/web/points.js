@@ -2,6 +2,7 @@
 
 import { NUMERIC, run, toCluster, toMs } from "./api.js";
 import { belowRoot, sqlPath } from "./paths.js";
+import { valueText } from "./table.js";
 
 const DAY = 864e5;
 const STEPS = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1e3, 2e3, 5e3, 1e4, 15e3, 3e4, 6e4, 12e4, 3e5, 6e5, 9e5, 18e5, 36e5, 72e5, 108e5, 216e5, 432e5, DAY];
@@ -29,7 +30,7 @@ export const countOf = async (names, range, signal) => firstRow(await select(nam
 // A track for the chart, with `summary`: the count, and for numbers the minimum, mean and maximum.
 export async function trackOf(names, range, width, signal) {
   const { type, last } = await describe(names, signal);
-  return NUMERIC.has(type) ? lineOf(names, range, width, signal) : { ...(await statesOf(names, range, width, signal)), last };
+  return NUMERIC.has(type) ? lineOf(names, range, width, signal) : { ...(await statesOf(names, type, range, width, signal)), last };
 }
 
 // Raw points if the chart is wide enough for them, else mean, minimum and maximum of each interval.
@@ -43,7 +44,7 @@ async function lineOf(names, range, width, signal) {
 }
 
 // Every change of state, so that a short alarm is not lost. If there are too many, the last state of each interval.
-async function statesOf(names, range, width, signal) {
+async function statesOf(names, type, range, width, signal) {
   const [count, [before]] = await Promise.all([
     countOf(names, range, signal),
     select(names, ["last_value"], `WHERE time < ${toCluster(range.from)}`, { signal }).then(firstRow),
@@ -52,7 +53,8 @@ async function statesOf(names, range, width, signal) {
   if (count <= CHANGE_POINTS_MAX) found = await select(names, [count <= CHANGES_MAX ? "" : "change_points"], within(range), { signal, limit: CHANGES_MAX });
   const isSampled = !found || found.is_cut;
   if (isSampled) found = await select(names, ["last_value"], windows(range, width), { signal, limit: 2 * width });
-  return { summary: [count], isStates: true, isSampled, before, times: found.times, values: found.columns[0] };
+  const state = (value) => (value === null || type === "BOOLEAN" ? value : valueText(value, type));
+  return { summary: [count], isStates: true, isSampled, before: state(before), times: found.times, values: found.columns[0].map(state) };
 }
 
 function windows(range, width) {

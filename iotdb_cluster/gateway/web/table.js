@@ -7,8 +7,11 @@ const ROWS_AT_ONCE = 200;
 
 export const rowCount = (result) => (result.times ?? result.columns[0] ?? []).length;
 
+// A value with all its digits.
+export const valueText = (value, type) => (type === "TIMESTAMP" ? time(toNs(value)) : type === "DATE" ? day(value) : String(value));
+
 function cell(value, type) {
-  const text = value === null ? h("i", { class: "null" }, "null") : type === "TIMESTAMP" ? time(toNs(value)) : type === "DATE" ? day(value) : String(value);
+  const text = value === null ? h("i", { class: "null" }, "null") : valueText(value, type);
   return h("td", { class: NUMERIC.has(type) ? "number" : type === "TIMESTAMP" ? "time" : "", title: text.length > 40 ? text : null }, text);
 }
 

@@ -1,8 +1,9 @@
 // The tree of series with their newest values. It loads one level and one page at a time; the gateway does the search.
 
 import { NUMERIC, isAbort, request, run, toNs, typed } from "./api.js";
-import { ago, counted, day, debounced, empty, failed, h, icon, loading, number, redraw, time } from "./dom.js";
+import { ago, counted, debounced, empty, failed, h, icon, loading, number, redraw, time } from "./dom.js";
 import { belowRoot, namesOf, sqlPath } from "./paths.js";
+import { valueText } from "./table.js";
 
 const REFRESH_MS = 5000;
 const TYPING_MS = 250;
@@ -168,7 +169,7 @@ export class Tree {
   fill(row, cell) {
     const point = this.newest.get(row.path);
     if (!point) return;
-    const shown = point.type === "DATE" ? day(point.text) : point.type === "TIMESTAMP" ? time(toNs(point.text)) : number(typed(point.text, point.type));
+    const shown = NUMERIC.has(point.type) ? number(typed(point.text, point.type)) : valueText(point.text, point.type);
     cell.textContent = this.showsTypes ? point.type : shown;
     cell.title = `${point.text}, ${ago(point.ns)} (${time(point.ns)})`;
   }
