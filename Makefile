@@ -30,7 +30,7 @@ FIRST ?= 1
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
 .PHONY: help run test test-slow test-slow-cases test-seeds lint verify fix sim sim-bugs random-sql test-process interop \
-  test-upgrade test-searches test-shuffled bench bench-queries bench-moves bench-peers clean
+  test-upgrade test-versions test-searches test-shuffled bench bench-queries bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -98,8 +98,13 @@ sim-bugs: $(VENV)/.has-test
 random-sql: $(VENV)/.has-test
 	$(BIN)/python -m tests.random_sql --first $(FIRST) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(SEED),--seed $(SEED))
 
+VERSIONS := tests/project/test_dependencies.py
+
+test-versions: $(VENV)/.has-test
+	$(PYTEST) -m long $(VERSIONS)
+
 test-process: $(VENV)/.has-test
-	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),--ignore=tests/upgrade) $(PARALLEL) --durations=10
+	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),--ignore=tests/upgrade --ignore=$(VERSIONS)) $(PARALLEL) --durations=10
 
 interop: $(VENV)/.has-interop
 	$(PYTEST) -m "process and $(LENGTH)" tests/interop $(PARALLEL) --durations=10

@@ -1,38 +1,25 @@
 """What is installed from a wheel is whole, without anything that only people and tests need."""
 
 import subprocess
-import sys
-import venv
 import zipfile
-from pathlib import Path
 
 import pytest
 
 from iotdb_cluster.examples import EXAMPLES
-
-PROJECT = Path(__file__).resolve().parents[2]
+from tests.project.installing import PROJECT, build_wheel, install
 
 pytestmark = pytest.mark.process
 
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("wheel")
-    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check"]
-    subprocess.run([*pip, "wheel", "--quiet", "--no-deps", "-w", str(folder), str(PROJECT)], check=True)
-    (path,) = folder.glob("*.whl")
-    return path
+    return build_wheel(tmp_path_factory.mktemp("wheel"))
 
 
 @pytest.fixture(scope="module")
 def bare_python(wheel, tmp_path_factory):
     """A fresh environment with the wheel and what a node needs."""
-    folder = tmp_path_factory.mktemp("venv")
-    venv.create(folder, with_pip=True)
-    python = folder / "bin" / "python"
-    command = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-    subprocess.run([python, *command, "-c", PROJECT / "constraints.txt", wheel], check=True)
-    return python
+    return install(tmp_path_factory.mktemp("venv"), "-c", PROJECT / "constraints.txt", wheel)
 
 
 def test_the_idl_travels_in_the_wheel(wheel):

@@ -1,0 +1,129 @@
+"""Every library is declared with a lower bound, and the product works with the lowest and the newest versions."""
+
+import json
+import re
+import subprocess
+import sys
+import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib.metadata import packages_distributions
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from tests.gateway.rig import ROOT, Http
+from tests.project.installing import PROJECT, build_wheel, install
+
+PACKAGE = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
+EXTRAS = sorted(PACKAGE["optional-dependencies"].keys() - {"test", "interop", "peers"})
+"""Those for users."""
+REQUIREMENTS = [
+    Requirement(text)
+    for texts in (PACKAGE["dependencies"], *(PACKAGE["optional-dependencies"][extra] for extra in EXTRAS))
+    for text in texts
+]
+
+
+def lower_bound(requirement: Requirement) -> str | None:
+    return next((each.version for each in requirement.specifier if each.operator == ">="), None)
+
+
+def imported_libraries() -> set[str]:
+    statement = re.compile(r"(?m)^ *(?:import (\w+)[\w.]*(?: as \w+)?$|from (\w+)[\w.]* import )")
+    texts = (file.read_text() for file in (PROJECT / "iotdb_cluster").rglob("*.py"))
+    names = {"".join(found) for text in texts for found in statement.findall(text)}
+    return names - sys.stdlib_module_names - {"iotdb_cluster"}
+
+
+def test_every_imported_library_is_declared():
+    declared = {canonicalize_name(each.name) for each in REQUIREMENTS}
+    providers = packages_distributions()
+    libraries = imported_libraries()
+    assert "pyarrow" in libraries
+    assert set() == {name for name in libraries if not declared & set(map(canonicalize_name, providers[name]))}
+
+
+def test_every_dependency_has_a_lower_bound_and_a_pin():
+    pins = [line.partition("==")[0] for line in (PROJECT / "constraints.txt").read_text().splitlines()]
+    assert [] == [each.name for each in REQUIREMENTS if lower_bound(each) is None]
+    assert set() == {canonicalize_name(each.name) for each in REQUIREMENTS} - set(map(canonicalize_name, pins))
+
+
+class Installation:
+    """The commands of one environment."""
+
+    def __init__(self, python: Path, home: Path) -> None:
+        self.python = python
+        self._command = python.with_name("iotdb-cluster")
+        self._options = {"cwd": home, "stdout": subprocess.PIPE, "text": True}
+
+    def run(self, *arguments: str) -> str:
+        return subprocess.run([self._command, *arguments], check=True, **self._options).stdout
+
+    def script(self, code: str) -> str:
+        return subprocess.run([self.python, "-c", code], check=True, **self._options).stdout
+
+    def count(self, series: str) -> int:
+        device, _, name = series.rpartition(".")
+        (row,) = json.loads(self.run("sql", "--format", "json", "-e", f"SELECT count({name}) FROM {device}"))
+        return row[f"count({series})"]
+
+    @contextmanager
+    def node(self) -> Iterator[dict]:
+        """A running node with its gateway. Commands find it by themselves."""
+        with subprocess.Popen([self._command, "local", "--nodes", "1", "--dir", "c"], **self._options) as process:
+            try:
+                yield json.loads(process.stdout.readline())["nodes"][0]
+            finally:
+                process.terminate()
+
+
+FRAMES = """
+import pandas, iotdb_cluster
+with iotdb_cluster.Session("127.0.0.1:{client_port}") as session:
+    session.insert_tablet("root.frames.d", pandas.DataFrame({{"time": [1, 2], "v": [1.5, 2.5], "t": ["a", None]}}))
+    print(session.query("SELECT v, t FROM root.frames.d").to_pandas()["root.frames.d.v"].sum())
+"""
+
+
+@pytest.mark.process
+@pytest.mark.long
+@pytest.mark.parametrize("versions", ["lowest", "newest"])
+def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path, default_ports):
+    """First without extras, because Arrow takes other paths where pandas is installed."""
+    pins = tmp_path / "pins.txt"
+    pins.write_text("".join(f"{each.name}=={lower_bound(each)}\n" for each in REQUIREMENTS if versions == "lowest"))
+    wheel = build_wheel(tmp_path)
+    user = Installation(install(tmp_path / "venv", "-c", pins, wheel), tmp_path)
+    rows = "".join(f"2024-01-01 00:00:{second:02},{second}.5,t{second}\n" for second in range(60))
+    (tmp_path / "in.csv").write_text(f"time,v,t\n{rows}")
+
+    with user.node() as node:
+        http = Http(f"http://127.0.0.1:{node['http_port']}")
+        lines = "".join(f"m,host=a v={number}.5,n={number}i {number}\n" for number in range(100))
+        assert 204 == http.post("/write", lines, db="lines", precision="ms").status
+        user.run("import", "in.csv", "--prefix", "root.file.d")
+        user.run("sql", "-e", "FLUSH")
+        assert "iotdb_up 1" in http.get("/metrics").body.decode()
+        assert 200 == http.get("/").status
+        assert "leader" in user.run("status")
+
+    with user.node() as node:
+        http = Http(f"http://127.0.0.1:{node['http_port']}")
+        query = {"sql": "SELECT sum(v) FROM root.lines.m.a WHERE n < 10"}
+        assert [[50.0]] == http.post("/rest/v2/query", query).json["values"]
+        assert b"50" in http.post("/rest/v2/query", query, headers={**ROOT, "Accept": "text/csv"}).body
+        assert "59.5" in user.run("sql", "-e", "SELECT max_value(v) FROM root.file.d")
+        assert "59.5" in user.run("sql", "-e", "\\plot SELECT v FROM root.file.d")
+        for file in ("out.csv", "out.parquet"):
+            user.run("export", "root.file.d", file)
+            user.run("sql", "-e", "DELETE FROM root.file.d.v WHERE time > 0")
+            user.run("import", file)
+            assert 60 == user.count("root.file.d.v")
+
+        install(tmp_path / "venv", "-c", pins, f"{wheel}[{','.join(EXTRAS)}]")
+        assert "4.0\n" == user.script(FRAMES.format(**node))
+    user.run("demo")
