@@ -38,9 +38,10 @@ def from_yaml(data: bytes, notices: list[str]) -> dict[str, Any]:
     try:
         found = yaml.load(_decoded(data), Loader=_StringLoader)
     except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise StartRefused(f"line {line} is not UTF-8; save the file as UTF-8") from error
+        raise StartRefused(f"line {_line_at(data, error.start)} is not UTF-8; save the file as UTF-8") from error
     except yaml.MarkedYAMLError as error:
+        if (place := data.find("\N{NO-BREAK SPACE}".encode())) >= 0:
+            raise StartRefused(f"line {_line_at(data, place)} has a no-break space; type a plain one") from error
         # The library's own message quotes the line, which may hold a secret.
         marks = sorted({mark.line + 1 for mark in (error.context_mark, error.problem_mark) if mark})
         raise StartRefused(
@@ -87,6 +88,10 @@ def from_properties(data: bytes, notices: list[str]) -> dict[str, Any]:
         else:
             values[name] = _converted(key, name, value)
     return values
+
+
+def _line_at(data: bytes, place: int) -> int:
+    return data.count(b"\n", 0, place) + 1
 
 
 def _decoded(data: bytes) -> str:

@@ -164,6 +164,7 @@ def test_seed_nodes_that_cannot_be_are_refused(seeds):
         ("password: [x]", "password: takes a single value; put"),
         ("replica_num: 1\npassword: @x", "line 2 is not YAML"),
         ("\treplica_num: 1", "without tabs"),
+        ("replica_num:\u00a01\nlog_level: info", "line 1 has a no-break space"),
         ("replica_num:1", "with a space after the colon"),
         ("log_level: WARN", "log_level = 'WARN': must be one of debug, info, warning"),
         ("replica_num: 3\nreplica_num: 5", "replica_num: is set twice"),
