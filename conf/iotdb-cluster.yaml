@@ -99,8 +99,8 @@ time_zone: "+08:00"
 # The main account, which may do everything.
 username: "root"
 
-# First password of that account. Change it before other machines can connect. Only read when the cluster is
-# bootstrapped; later, ALTER USER changes it on all nodes.
+# First password of the main account. Change it before other machines can connect. Only read when the cluster
+# is bootstrapped; later, ALTER USER changes it on all nodes.
 password: "root"
 
 # ---- The HTTP gateway, a separate process next to the node.

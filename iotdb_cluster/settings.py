@@ -254,8 +254,8 @@ class Settings:
     password: str = _setting(
         "clients",
         "root",
-        "First password of that account. Change it before other machines can connect. Only read when the cluster is "
-        "bootstrapped; later, ALTER USER changes it on all nodes.",
+        "First password of the main account. Change it before other machines can connect. Only read when the cluster "
+        "is bootstrapped; later, ALTER USER changes it on all nodes.",
         secret=True,
     )
 
