@@ -2,12 +2,15 @@
 
 import random
 import re
+import subprocess
 from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.cli.local.cluster import choose_ports
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
-from tests.process.conftest import home_with_free_ports
+from iotdb_cluster.node.config_text import as_yaml
+from tests.process.conftest import COMMAND, home_with_free_ports
 from tests.project.pages import NODE, PROJECT, Reader, examples_of
 
 pytestmark = pytest.mark.process
@@ -30,6 +33,20 @@ def test_the_readme_works_in_a_clone(tmp_path):
     assert f"using {tmp_path}/.iotdb-cluster/conf/iotdb-cluster.yaml" in output
     assert f"open http://127.0.0.1:{settings['http_port']}\n" in output
     assert "node stopped" in output
+
+
+def test_a_node_that_waits_for_others_prints_that_and_no_address(tmp_path):
+    settings = home_with_free_ports(tmp_path)
+    (file,) = tmp_path.glob("*/conf/*")
+    absent = "127.0.0.1:{}:{}".format(*choose_ports(1, None)[0])
+    file.write_text(as_yaml(settings | {"seed_nodes": f"{settings['seed_nodes']},{absent}"}))
+    with subprocess.Popen([*COMMAND, "start", "-c", file.parent], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout.readline().startswith(f"using {file}")
+            assert process.stdout.readline().startswith("node started: it waits for 127.0.0.1:")
+        finally:
+            process.terminate()
+        assert "" == process.stdout.read()
 
 
 def test_three_nodes_are_deployed_by_the_page(tmp_path):
