@@ -1,13 +1,12 @@
 """The answer of a query: its columns, and pages of rows."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 import numpy as np
 
 from iotdb_cluster.query.operators.streams import Pages, RowList
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import NATIVE, TIME, array_of
@@ -29,14 +28,14 @@ class Answer:
     pages: tuple[Pages, ...]
     has_time: bool = True
     aligned: bool = True
-    sources: Sources | None = None
+    on_close: Callable[[], None] | None = None
 
     def close(self) -> None:
         """Free all memory and files, also on other nodes."""
         for pages in self.pages:
             pages.close()
-        if self.sources is not None:
-            self.sources.close()
+        if self.on_close is not None:
+            self.on_close()
 
 
 def table_answer(

@@ -1,6 +1,6 @@
 """Conditions over the columns of rows. Columns are given by position, constants have the type of their column.
 
-A condition contains no NOT (`sql.conditions.without_not`). So removing values from a row never makes it true. That is
+A condition contains no NOT. So removing values from a row never makes it true. That is
 why parts of it can be tested where the points are stored, and the points that fail can be left out.
 """
 
@@ -9,12 +9,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.sql.conditions import Literal, LiteralKind
 from iotdb_cluster.timeseries.filters import FIRST_TIME, LAST_TIME, fulfilled, time_bounds
 from iotdb_cluster.timeseries.frames import Mask, Points
-from iotdb_cluster.timeseries.values import CONVERTERS
+from iotdb_cluster.timeseries.values import Value
 from iotdb_cluster.types import filters
 from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
@@ -31,8 +29,6 @@ VALUE_CLASSES = {
     DataType.TEXT: ValueClass.BINARY,
 }
 """The class of constants for each type of values."""
-
-_SHOWN_CHARACTERS = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,13 +74,15 @@ def time_test(op: CompareOp, time: int) -> TimeTest:
     return TimeTest(Compare(op, FilterKind.TIME, Scalar(ValueClass.LONG, time)))
 
 
-def value_test(position: int, path: str, data_type: DataType, op: CompareOp, literal: Literal) -> ValueTest:
-    """The test of a comparison with a series. Raises 401 if the literal is not a value of the series' type."""
-    return ValueTest(
-        position,
-        data_type,
-        Compare(op, FilterKind.VALUE, Scalar(VALUE_CLASSES[data_type], _value(path, data_type, literal))),
-    )
+def value_test(position: int, data_type: DataType, op: CompareOp, value: Value) -> ValueTest:
+    """The test of a comparison with the series at a position."""
+    return ValueTest(position, data_type, Compare(op, FilterKind.VALUE, Scalar(VALUE_CLASSES[data_type], value)))
+
+
+def all_of(*terms: Predicate | None) -> Predicate | None:
+    """Join conditions with AND. None means no condition."""
+    known = [term for term in terms if term is not None]
+    return AllOf(tuple(known)) if len(known) > 1 else known[0] if known else None
 
 
 def holds(condition: Predicate, rows: Rows) -> Mask:
@@ -270,18 +268,3 @@ def _depth(filter: Filter) -> int:
         case filters.Not(inner):
             return 1 + _depth(inner)
     return 1
-
-
-def _value(path: str, data_type: DataType, literal: Literal) -> bool | int | float | bytes:
-    """The constant as a value of the series' type (interface page "SQL", "Literals")."""
-    if data_type is DataType.TEXT:
-        return literal.content.encode("utf-8", "surrogateescape")
-    if data_type is DataType.BOOLEAN and literal.kind is LiteralKind.NAME:
-        return literal.text.lower() == "true"
-    try:
-        return CONVERTERS[data_type](literal.text)
-    except ValueError:
-        shown = literal.text[:_SHOWN_CHARACTERS]
-        raise RequestError(
-            f"{path} is {data_type.name} and cannot be compared with {shown!r}", code=StatusCode.SQL_PARSE_ERROR
-        ) from None

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
+from numpy.typing import NDArray
 
 from iotdb_cluster.timeseries.frames import Column, Mask, merged_times
 from iotdb_cluster.timeseries.values import NATIVE, TIME, Times, blank
@@ -45,6 +46,10 @@ class Rows:
             return self
         return Rows(self.times[keep], tuple([column.where(keep) for column in self.columns]))
 
+    def take(self, places: NDArray[np.intp]) -> "Rows":
+        """The rows at these positions, in this order."""
+        return Rows(self.times[places], tuple([column.where(places) for column in self.columns]))
+
     def select(self, positions: Sequence[int]) -> "Rows":
         """Some of the columns, in this order."""
         return Rows(self.times, tuple([self.columns[position] for position in positions]))
@@ -79,18 +84,19 @@ def concat_rows(parts: Sequence[Rows], data_types: Sequence[DataType]) -> Rows:
         return filled[0]
     if not filled:
         return empty_rows(data_types)
-    columns: list[Column] = []
-    for position in range(len(data_types)):
-        pieces = [part.columns[position] for part in filled]
-        valid: Mask | None = None
-        if any(piece.valid is not None for piece in pieces):
-            masks = [
-                np.ones(len(part), np.bool_) if piece.valid is None else piece.valid
-                for part, piece in zip(filled, pieces, strict=True)
-            ]
-            valid = np.concatenate(masks)
-        columns.append(Column(np.concatenate([piece.values for piece in pieces]), valid))
+    columns = map(concat_columns, zip(*[part.columns for part in filled], strict=True))
     return Rows(np.concatenate([part.times for part in filled]), tuple(columns))
+
+
+def concat_columns(pieces: Sequence[Column]) -> Column:
+    """Concatenate the pieces of a column."""
+    if len(pieces) == 1:
+        return pieces[0]
+    values = np.concatenate([piece.values for piece in pieces])
+    if all(piece.valid is None for piece in pieces):
+        return Column(values)
+    masks = [np.ones(len(piece.values), np.bool_) if piece.valid is None else piece.valid for piece in pieces]
+    return Column(values, np.concatenate(masks))
 
 
 def join_by_time(parts: Sequence[Rows], data_types: Sequence[DataTypes]) -> Rows:

@@ -1,18 +1,13 @@
-"""The series, columns and conditions of a query after binding. Both SQL dialects use them."""
+"""The series, columns and conditions of a query after binding."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from iotdb_cluster.query.predicates import Predicate
-from iotdb_cluster.sql.statements import Function
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, TimeseriesSchema
 from iotdb_cluster.types.values import value
-
-MAX_MATCHES = 250_000
-"""The most matches between a statement's paths and series, including repeats. Binding so many takes about a second."""
 
 
 @value
@@ -75,29 +70,13 @@ class OutputColumn:
 
     @property
     def type_name(self) -> str:
-        """The type as today's clients know it."""
+        """The type as current clients know it."""
         return (self.logical_type or self.data_type).name
 
 
-class Target(NamedTuple):
-    """The source of a column: a series at a position of a selection, or an aggregate function of it."""
-
-    position: int
-    function: Function | None
-
-
-@dataclass(frozen=True, slots=True)
+@value
 class Selection:
-    """Series to read together, and a condition on their rows. Columns are given by their position in `series`.
+    """Series to read together, and a condition on their rows. Its columns are positions in `series`."""
 
-    `targets` are the columns, and their series come first. Only the dialect of 2020 uses the other fields. `places` has
-    for each target its number among the answer's distinct columns. `device` is the device of GROUP BY DEVICE. `windows`
-    has the numbers of the windows that LIMIT and OFFSET leave.
-    """
-
-    series: tuple[KnownSeries, ...]
-    targets: tuple[Target, ...]
-    places: tuple[int, ...]
+    series: Sequence[KnownSeries]
     condition: Predicate | None = None
-    device: str | None = None
-    windows: range | None = None

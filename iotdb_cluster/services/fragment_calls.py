@@ -10,6 +10,8 @@ from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.payloads.schemas import decode_schemas, encode_schemas
 from iotdb_cluster.query.cursors import OpenQueries
 from iotdb_cluster.query.fragments.service import Fragments
+from iotdb_cluster.query.functions.partial_aggregates import Function
+from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import (
     ExtentAnswer,
@@ -27,7 +29,6 @@ from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.peer_calls import PeerCalls
 from iotdb_cluster.services.raft import Caller
-from iotdb_cluster.sql.statements import Function, Windows
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 from iotdb_cluster.wire import structs

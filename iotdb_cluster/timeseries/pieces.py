@@ -45,8 +45,8 @@ class WholePart:
         """The values in order of time. Their times are not decoded."""
         return self.reader.column(self.part, self.measurement).values
 
-    def partials(self, names: Iterable[str]) -> dict[str, Any]:
-        """The named partial aggregates: `sum`, `least`, `greatest`, `first` and `last`. Not for TEXT.
+    def partials(self, names: Iterable[str], reduce: Callable[[str, Values], Any]) -> dict[str, Any]:
+        """The named partial aggregates: `sum`, `least`, `greatest`, `first` and `last`. `reduce` computes one.
 
         Files never change, so the aggregates of a large part are cached. The least and the greatest integer are in the
         file's statistics, so the values need not be read.
@@ -56,11 +56,11 @@ class WholePart:
         made: dict[str, Any] = {}
         if missing:
             bounds = self.reader.bounds(self.part, self.measurement) if missing <= _BOUNDS else None
-            made = (
-                _made(self.values(), missing)
-                if bounds is None
-                else dict(zip(("least", "greatest"), bounds, strict=True))
-            )
+            if bounds is None:
+                values = self.values()
+                made = {name: reduce(name, values) for name in missing}
+            else:
+                made = dict(zip(("least", "greatest"), bounds, strict=True))
             if self.part.rows >= KEPT_ROWS:
                 for name, value in made.items():
                     self.reader.cache_aggregate(self.part, self.measurement, name, value)
@@ -135,21 +135,3 @@ def _cut(loaded: list[tuple[int, Points]], following: int | None) -> tuple[list[
         if at < len(points):
             rest.append((age, points.slice(at, len(points))))
     return parts, rest
-
-
-def _made(values: Values, names: Iterable[str]) -> dict[str, Any]:
-    """Compute aggregates. NaN is greater than every number, so it is the least value only if there is no number."""
-    found: dict[str, Any] = {}
-    for name in names:
-        match name:
-            case "sum":
-                found[name] = float(values.sum(dtype=np.float64))
-            case "least":
-                found[name] = values.all() if values.dtype == np.bool_ else np.fmin.reduce(values)
-            case "greatest":
-                found[name] = values.any() if values.dtype == np.bool_ else np.maximum.reduce(values)
-            case "first":
-                found[name] = values[0]
-            case "last":
-                found[name] = values[-1]
-    return found

@@ -27,8 +27,6 @@ def current(node, new_name):
         "SELECT i + t FROM root.d",
         "SELECT t REGEXP '(a' FROM root.d",
         "SELECT t REGEXP '(?=a)a' FROM root.d",
-        "SELECT count(i + 1) FROM root.d GROUP BY ([0, 1000000000000), 1ms)",
-        "SELECT count(i) FROM root.d GROUP BY ([0, 1000000000000), 2ms, 1ms)",
         "SELECT i + 99999999999999999999 FROM root.d",
         "SELECT cast(x AS NOTHING) FROM root.d",
         "SELECT cast(t AS INT32) FROM root.d",

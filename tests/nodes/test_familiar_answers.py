@@ -56,7 +56,7 @@ def hall(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CurrentSession]:
          "701: two columns are called floor: give one another name with AS"),
         ("SELECT day FROM root.hall.a WHERE day > 2024-01-01",
          ("701: Invalid input expression data type. expression: 2024-01-01, actual data type: INT64, "
-          "expected data type(s): [TEXT, DATE, STRING]. Write a date in quotes: '2024-01-31'")),
+          "expected data type(s): [DATE]. Write a date in quotes: '2024-01-31'")),
         ("SELECT s1 FROM root.hall.a WHERE s1 IN (1, 'x')", '301: "x" cannot be cast to [INT32]'),
         (f"CREATE DATABASE root.{'a' * 60}",
          f"509: root.{'a' * 60} is not a legal path, because the length of database name shall not exceed 64"),
@@ -118,13 +118,13 @@ def test_gaps_are_filled_by_what_a_type_can_be(hall: CurrentSession, fill: str, 
     assert row == hall.rows(f"SELECT d, t, s, b, x FROM root.hall.h FILL({fill})")[1][:5]
 
 
-def test_a_linear_fill_goes_from_row_to_row(hall: CurrentSession) -> None:
+def test_a_linear_fill_takes_no_value_of_another_device(hall: CurrentSession) -> None:
     """Rows of several devices can have the same time."""
     for device, rows in (("a", "(1, 1), (2, null)"), ("b", "(1, 3), (2, 22)"), ("c", "(1, 4), (2, 33)")):
         insert = f"INSERT INTO root.hall.many.{device}(time, s, x) VALUES {rows.replace(')', ', 0)')}"
         assert ["ok"] == answer_of(hall, insert)
     rows = hall.rows("SELECT s, x FROM root.hall.many.* ORDER BY TIME FILL(linear) ALIGN BY DEVICE")
-    assert [1, 3, 4, 22, 22, 33] == [row[-2] for row in rows]
+    assert [1, 3, 4, None, 22, 33] == [row[-2] for row in rows]
 
 
 def test_a_fill_ends_with_its_device(hall: CurrentSession) -> None:

@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.query.functions.partial_aggregates import Grid, PartialAggregates
+from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates
+from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.remote.aggregate_bytes import decode_aggregates, encode_aggregates
-from iotdb_cluster.sql.statements import Function, Windows
 from iotdb_cluster.timeseries.values import array_of
 from iotdb_cluster.types.schema import DataType
 

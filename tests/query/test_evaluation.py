@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.query.functions.evaluation import Batch
+from iotdb_cluster.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.sql.current.expressions import parse_expression
 from iotdb_cluster.sql.current.tokens import Tokens
 from iotdb_cluster.sql.expressions import Path
@@ -26,8 +27,8 @@ def values(text, times=(1,), s=(0,), x=(0.0,)):
     """The values of an expression over the times, the whole numbers `s` and the decimals `x`. One value fits all."""
     count = max(map(len, (times, s, x)))
     times, s, x = (np.resize(np.array(each, kind), count) for each, kind in ((times, "i8"), (s, "i8"), (x, "f8")))
-    columns = {Path("s"): Column(s), Path("x"): Column(x)}
-    column = Batch(times, columns, KINDS).column(parse_expression(Tokens(text, UTC, 0, Precision.NS)))
+    batch = Batch(Rows(times, (Column(s), Column(x))), Layout(list(KINDS), KINDS))
+    column = batch.column(parse_expression(Tokens(text, UTC, 0, Precision.NS)))
     return column.values.tolist()
 
 

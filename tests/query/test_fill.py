@@ -3,9 +3,10 @@
 import numpy as np
 import pytest
 
-from iotdb_cluster.query.operators.fill import FillGaps
+from iotdb_cluster.query.operators.fill import fill_gaps
 from iotdb_cluster.query.rows import Rows, concat_rows
-from iotdb_cluster.sql.conditions import Literal, LiteralKind
+from iotdb_cluster.query.selection import OutputColumn
+from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import FillMethod, GapFill
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import array_of
@@ -49,8 +50,13 @@ def present(cells):
     return np.array([cell is not None for cell in cells])
 
 
+def filling(batches, fill):
+    columns = {place: OutputColumn("", data_type) for place, data_type in enumerate(batches.data_types)}
+    return fill_gaps(batches, fill, columns, NoLimit())
+
+
 def filled(fill, sizes, **order):
-    stream, parts = FillGaps(Batches(sizes, **order), fill, NoLimit()), []
+    stream, parts = filling(Batches(sizes, **order), fill), []
     while True:
         coroutine = stream.next_rows()
         with pytest.raises(StopIteration) as done:
@@ -91,20 +97,20 @@ def test_fill_linear_does_not_wait_for_a_later_text():
     batches = Batches((4, 1))
     batches.data_types, batches.left = TYPES[::2], [rows.select([0, 2]) for rows in batches.left]
     with pytest.raises(StopIteration) as done:
-        FillGaps(batches, GapFill(FillMethod.LINEAR), NoLimit()).next_rows().send(None)
+        filling(batches, GapFill(FillMethod.LINEAR)).next_rows().send(None)
     assert TIMES[:4] == done.value.value.times.tolist()
 
 
 @pytest.mark.parametrize(
-    ("kind", "text", "expected"),
+    ("value", "text", "expected"),
     [
-        (LiteralKind.INTEGER, "-7", [-7.0, -7, b"-7"]),
-        (LiteralKind.INTEGER, "3000000000", [3e9, None, b"3000000000"]),
-        (LiteralKind.DECIMAL, "7.5", [7.5, None, b"7.5"]),
-        (LiteralKind.STRING, "'x'", [None, None, b"x"]),
-        (LiteralKind.NAME, "true", [None, None, b"true"]),
+        (-7, "-7", [-7.0, -7, b"-7"]),
+        (3_000_000_000, "3000000000", [3e9, None, b"3000000000"]),
+        (7.5, "7.5", [7.5, None, b"7.5"]),
+        ("x", "'x'", [None, None, b"x"]),
+        (True, "true", [None, None, b"true"]),
     ],
 )
-def test_a_constant_fills_only_columns_of_its_type(kind, text, expected):
-    found = filled(GapFill(FillMethod.CONSTANT, Literal(kind, text).constant), (5,))
+def test_a_constant_fills_only_columns_of_its_type(value, text, expected):
+    found = filled(GapFill(FillMethod.CONSTANT, Constant(value, text)), (5,))
     assert expected == [found[0][0], found[1][1], found[2][0]]

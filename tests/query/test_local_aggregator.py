@@ -15,8 +15,8 @@ from iotdb_cluster.query.aggregate import local_aggregator
 from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS, LastPointAggregator, SeriesAggregator
 from iotdb_cluster.query.aggregate.local_aggregator import LocalAggregator
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
-from iotdb_cluster.query.functions.partial_aggregates import NUMERIC, Grid, PartialAggregates, SeriesAggregates
-from iotdb_cluster.sql.statements import Function, Windows
+from iotdb_cluster.query.functions.partial_aggregates import NUMERIC, Function, PartialAggregates, SeriesAggregates
+from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.timeseries.group_reader import LAST, FileSource
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore

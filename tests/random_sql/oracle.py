@@ -92,6 +92,7 @@ def _by_time(select: Select, database: Database) -> Answer:
             for series in _found(f"{prefix}.{item.path}", database):
                 columns.append(_column(select, item, series, series.path))
     columns = _cut(select, columns)
+    _check_types(columns)
     holds = _condition(select, database, select.prefixes)
     distinct = list({column.name: column for column in columns}.values())
     listed = [(column.name, column.data_type) for column in columns]
@@ -155,7 +156,6 @@ def _text(value: Value, data_type: str) -> str:
 def _by_device(select: Select, database: Database) -> Answer:
     columns = []
     of_device: dict[str, dict[str, Column]] = {}
-    types: dict[str, str] = {}
     for prefix in select.prefixes:
         for item in select.items:
             for series in database.matching(f"{prefix}.{item.path}"):
@@ -165,8 +165,6 @@ def _by_device(select: Select, database: Database) -> Answer:
         for prefix in select.prefixes:
             for series in database.matching(f"{prefix}.{item.path}"):
                 column = _column(select, item, series, series.measurement)
-                if types.setdefault(column.name, column.data_type) != column.data_type:
-                    raise Mistake(f"{column.name} has two types")
                 of_item.setdefault(column.name, column)
                 of_device[series.device][column.name] = column
         columns += of_item.values()
@@ -174,6 +172,7 @@ def _by_device(select: Select, database: Database) -> Answer:
         raise Mistake("no device has any of the measurements")
     columns = _cut(select, columns)
     names = list(dict.fromkeys(column.name for column in columns))
+    _check_types([known[name] for known in of_device.values() for name in names if name in known])
     devices = [device for device, known in of_device.items() if any(name in known for name in names)]
     rows = []
     for device in devices:
@@ -199,10 +198,17 @@ def _found(pattern: str, database: Database) -> list[Series]:
 def _column(select: Select, item: Item, series: Series, name: str) -> Column:
     if not item.function or select.fill:
         return Column(name, series.data_type, series)
-    if item.function in ("sum", "avg") and series.data_type not in NUMBERS:
-        raise Mistake(f"{item.function} of {series.data_type}")
     data_type = {"count": "INT64", "min_time": "INT64", "max_time": "INT64", "sum": "DOUBLE", "avg": "DOUBLE"}
     return Column(item.label(name), data_type.get(item.function, series.data_type), series, item.function)
+
+
+def _check_types(columns: list[Column]) -> None:
+    types: dict[str, str] = {}
+    for column in columns:
+        if column.function in ("sum", "avg") and column.series.data_type not in NUMBERS:
+            raise Mistake(f"{column.function} of {column.series.data_type}")
+        if types.setdefault(column.name, column.data_type) != column.data_type:
+            raise Mistake(f"{column.name} has two types")
 
 
 def _cut(select: Select, columns: list[Column]) -> list[Column]:

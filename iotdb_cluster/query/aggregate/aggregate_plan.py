@@ -1,18 +1,23 @@
-"""What an aggregation needs to know of its series and functions. Dashboards repeat both, so it is cached."""
+"""What an aggregation needs to know of its series and functions. It is cached with the bound statement."""
 
-from collections.abc import Mapping
-from functools import cached_property
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.query.aggregate.aggregators import Wanted
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
-from iotdb_cluster.query.functions.partial_aggregates import result_type
+from iotdb_cluster.query.functions.aggregates import prefers_nan
+from iotdb_cluster.query.functions.partial_aggregates import Function, result_type
 from iotdb_cluster.query.rows import DataTypes
-from iotdb_cluster.query.selection import BOUND_MATCHES, KnownSeries, Selection, Target
-from iotdb_cluster.sql.statements import Function
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import split_series
+
+
+class StoredCall(NamedTuple):
+    """A function, and the positions of the series whose points it takes together."""
+
+    function: Function
+    positions: tuple[int, ...]
 
 
 class LocalPart(NamedTuple):
@@ -27,13 +32,19 @@ class LocalPart(NamedTuple):
 class AggregatePlan:
     """Functions of series, whatever the windows and the condition are. Queries in several threads may share it."""
 
-    def __init__(self, series: tuple[KnownSeries, ...], targets: tuple[Target, ...]) -> None:
-        self._series = series
-        self.columns = [(position, function) for position, function in targets if function is not None]
-        """The position of the series and the function, for each column."""
+    def __init__(self, series: Sequence[KnownSeries], calls: Sequence[StoredCall]) -> None:
+        self.series = series
+        self.calls = calls
+        self.data_types: DataTypes = tuple([result_type(function, series[at[0]].data_type) for function, at in calls])
+        """The type of each call."""
+        self.greatest_decimals = [
+            number for number, (function, at) in enumerate(calls) if prefers_nan(function, series[at[0]].data_type)
+        ]
+        """The numbers of the calls whose result is NaN if one value is."""
         wanted: dict[int, frozenset[Function]] = {}
-        for position, function in self.columns:
-            wanted[position] = wanted.get(position, frozenset()) | {function}
+        for function, positions in calls:
+            for position in positions:
+                wanted[position] = wanted.get(position, frozenset()) | {function}
         self.wanted: Wanted = wanted
         self.groups: dict[GroupId, list[int]] = {}
         """The positions of the wanted series in each data group."""
@@ -41,10 +52,10 @@ class AggregatePlan:
             self.groups.setdefault(series[position].group, []).append(position)
         self._local: LocalPart | None = None
 
-    @cached_property
-    def data_types(self) -> DataTypes:
-        """The type of each column."""
-        return tuple([result_type(function, self._series[position].data_type) for position, function in self.columns])
+    @classmethod
+    def of_each(cls, series: Sequence[KnownSeries], function: Function) -> "AggregatePlan":
+        """One function of each series."""
+        return cls(series, [StoredCall(function, (position,)) for position in range(len(series))])
 
     def local_part(self, groups: tuple[GroupId, ...]) -> LocalPart:
         """The part of the plan that concerns some data groups."""
@@ -57,7 +68,7 @@ class AggregatePlan:
         series: list[WantedSeries] = []
         of_device: dict[str, KnownSeries] = {}
         for position in sorted([position for group in groups for position in self.groups[group]]):
-            known = self._series[position]
+            known = self.series[position]
             device, measurement = split_series(known.path)
             series.append(WantedSeries(position, device, measurement, known.data_type, self.wanted[position]))
             # If its slot has just moved, series of a device may name different groups. It is read in one of them.
@@ -66,21 +77,3 @@ class AggregatePlan:
         for device, known in of_device.items():
             devices.setdefault(known.group, {})[device] = known
         return LocalPart(groups, LocalSeries(series), devices)
-
-
-_PLANS: BoundedCache[tuple[int, tuple[Target, ...]], AggregatePlan] = BoundedCache(4 * BOUND_MATCHES)
-"""By the identity of the series, and the targets. A plan keeps its series alive, so no others get their identity."""
-_SERIES_PER_PLAN = 10
-"""A plan itself takes as much memory as so many series."""
-
-
-def aggregate_plan(selection: Selection) -> AggregatePlan:
-    """The plan for the targets of a selection. A statement that is bound again has the same tuple of series."""
-    key = id(selection.series), selection.targets
-    plan = _PLANS.get(key)
-    if plan is None:
-        plan = AggregatePlan(selection.series, selection.targets)
-        size = max(len(selection.series), len(selection.targets))
-        if size <= BOUND_MATCHES:
-            _PLANS.put(key, plan, _SERIES_PER_PLAN + size)
-    return plan

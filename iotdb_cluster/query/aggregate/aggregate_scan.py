@@ -1,29 +1,34 @@
 """Chooses how to aggregate each series: on this node or on another one, alone or with many others."""
 
-from dataclasses import replace
+from collections.abc import Mapping
 from functools import partial
+from typing import Any
 
-from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan, aggregate_plan
+from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregators import (
     LAST_FUNCTIONS,
-    AggregateRows,
     Aggregator,
     LastPointAggregator,
     RowAggregator,
     SeriesAggregator,
     Wanted,
+    aggregate_all,
 )
 from iotdb_cluster.query.aggregate.local_aggregator import local_aggregator
 from iotdb_cluster.query.aggregate.remote_aggregator import RemoteAggregator, RequestedSeries
 from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.functions.partial_aggregates import SeriesAggregates
+from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.operators.streams import Lazy
-from iotdb_cluster.query.predicates import filter_of, time_range
+from iotdb_cluster.query.predicates import Predicate, filter_of, time_range
 from iotdb_cluster.query.scan.row_scan import RowScan, residual_condition
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import Selection
-from iotdb_cluster.sql.statements import Windows
 from iotdb_cluster.timeseries.filters import is_time_range, time_bounds
+
+Point = tuple[int, Any]
+"""A time and a value."""
 
 
 class AggregateScan:
@@ -35,21 +40,34 @@ class AggregateScan:
         self._sources = sources
         self._scan = scan
 
-    def rows(self, selection: Selection, windows: Windows | None) -> AggregateRows:
-        """The functions of the selection's targets: a row for each window, or one row for all points."""
-        plan = aggregate_plan(selection)
-        return AggregateRows(self._aggregators(selection, windows, plan), plan.columns, plan.data_types, windows)
+    async def once(
+        self, plan: AggregatePlan, condition: Predicate | None, grid: Grid
+    ) -> Mapping[int, SeriesAggregates]:
+        """The partial aggregates of a plan, for windows that fit in memory."""
+        aggregators = self.of(plan, condition, grid.windows)
+        try:
+            return await aggregate_all(aggregators, grid)
+        finally:
+            for aggregator in aggregators:
+                aggregator.close()
 
-    def of(self, selection: Selection, windows: Windows | None) -> list[Aggregator]:
-        """Aggregators for the selection's targets, over the points at which its condition is true."""
-        return self._aggregators(selection, windows, aggregate_plan(selection))
+    async def last_points(self, plan: AggregatePlan, condition: Predicate | None) -> list[Point | None]:
+        """The last point of each series, for a plan that has `last_value` of each."""
+        found = await self.once(plan, condition, Grid(1))
+        cells = [(found[at].together, found[at].number) for at in range(len(plan.series))]
+        return [(int(each.max_time[at]), each.partials["last"][at]) if each.count[at] else None for each, at in cells]
 
-    def _aggregators(self, selection: Selection, windows: Windows | None, plan: AggregatePlan) -> list[Aggregator]:
-        """If possible, one for each data group on other nodes and one for all local series, to run together."""
-        selection = _within_windows(selection, windows)
-        if not is_independent(selection):
+    def of(self, plan: AggregatePlan, condition: Predicate | None, windows: Windows | None) -> list[Aggregator]:
+        """Aggregators for the points at which a condition is true.
+
+        If possible, there is one for each data group on other nodes and one for all local series, to run together.
+        """
+        if windows is not None:
+            condition = time_range(windows.start, windows.end, condition)
+        selection = Selection(plan.series, condition)
+        if residual_condition(plan.series, condition) is not None:  # A series cannot be tested alone.
             positions = sorted(plan.wanted)
-            return [RowAggregator(self._scan.rows(selection, positions), positions, None, plan.wanted)]
+            return [RowAggregator(self._scan.rows(selection, positions), positions, plan.wanted)]
         one_by_one = partial(self._aggregator, selection, windows, plan.wanted)
         local = tuple(filter(self._sources.has_group, plan.groups))
         aggregators: list[Aggregator] = []
@@ -65,8 +83,8 @@ class AggregateScan:
         if local:
             _, series, devices = plan.local_part(local)
             begin = partial(self._sources.open_devices, devices, len(series.positions))
-            condition = filter_of(selection.condition, series.positions[0])
-            aggregators.append(local_aggregator(series, condition, windows, begin, one_by_one, self._context))
+            common = filter_of(condition, series.positions[0])
+            aggregators.append(local_aggregator(series, common, windows, begin, one_by_one, self._context))
         return aggregators
 
     def _aggregator(self, selection: Selection, windows: Windows | None, wanted: Wanted, position: int) -> Aggregator:
@@ -80,16 +98,4 @@ class AggregateScan:
             begin = partial(self._sources.read, series, condition)
             return SeriesAggregator(begin, position, series.data_type, functions, self._context)
         stream = Lazy((series.data_type,), lambda: self._scan.rows(selection, [position]))
-        return RowAggregator(stream, [position], None, wanted)
-
-
-def is_independent(selection: Selection) -> bool:
-    """True if each series can be read alone, because its own filter tests the whole condition."""
-    return residual_condition(selection.series, selection.condition) is None
-
-
-def _within_windows(selection: Selection, windows: Windows | None) -> Selection:
-    """Restrict a selection to times that can lie in a window."""
-    if windows is None:
-        return selection
-    return replace(selection, condition=time_range(windows.start, windows.end, selection.condition))
+        return RowAggregator(stream, [position], wanted)

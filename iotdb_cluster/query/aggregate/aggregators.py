@@ -1,4 +1,4 @@
-"""Aggregators compute partial aggregates of series, block by block. `AggregateRows` makes rows of them."""
+"""Aggregators compute partial aggregates of series, block by block."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
@@ -7,11 +7,11 @@ import numpy as np
 
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.context import Guard
-from iotdb_cluster.query.functions.partial_aggregates import LAST_TIME, Grid, PartialAggregates, SeriesAggregates
+from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
+from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.operators.streams import RowStream
-from iotdb_cluster.query.predicates import Predicate, holds
-from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
-from iotdb_cluster.sql.statements import Function, Windows
+from iotdb_cluster.query.rows import Rows, empty_rows
+from iotdb_cluster.timeseries.filters import LAST_TIME
 from iotdb_cluster.timeseries.frames import Points
 from iotdb_cluster.timeseries.pieces import WholePart
 from iotdb_cluster.timeseries.values import TIME, Value, array_of
@@ -32,16 +32,13 @@ class Aggregator(Protocol):
 
 
 class RowAggregator:
-    """Aggregates rows at which a condition is true, if the condition needs several series.
+    """Aggregates rows: those of another node, or those of a condition that needs several series.
 
     The columns of `stream` are the series at `positions` of a selection.
     """
 
-    def __init__(
-        self, stream: RowStream, positions: Sequence[int], condition: Predicate | None, wanted: Wanted
-    ) -> None:
+    def __init__(self, stream: RowStream, positions: Sequence[int], wanted: Wanted) -> None:
         self._stream = stream
-        self._condition = condition
         self._wanted = [(at, position, wanted[position]) for at, position in enumerate(positions) if position in wanted]
         self._ready = empty_rows(stream.data_types)
 
@@ -58,8 +55,6 @@ class RowAggregator:
                 if not len(self._ready):
                     return found
             rows, self._ready = _split(self._ready, grid.last)
-            if self._condition is not None:
-                rows = rows.where(holds(self._condition, rows))
             if len(rows):
                 for at, position, _ in self._wanted:
                     points = rows.columns[at].present(rows.times)
@@ -199,41 +194,3 @@ async def aggregate_all(aggregators: Sequence[Aggregator], grid: Grid) -> dict[i
     for part in await gather([each.aggregate(grid) for each in aggregators]):
         found |= part
     return found
-
-
-class AggregateRows:
-    """The rows of aggregate functions in SQL of 2020: one for each window, or one for all points.
-
-    Without windows, there is no row if no function has a value.
-    """
-
-    def __init__(
-        self,
-        aggregators: Sequence[Aggregator],
-        columns: Sequence[tuple[int, Function]],
-        data_types: DataTypes,
-        windows: Windows | None,
-    ) -> None:
-        """`columns` has the position of the series and the function for each column."""
-        self._aggregators = aggregators
-        self._columns = columns
-        self._windows = windows
-        self._grids = Grid.of(windows).blocks(len(columns))
-        self.data_types = data_types
-
-    async def next_rows(self) -> Rows:
-        """The rows of the next windows; none at the end."""
-        for grid in self._grids:
-            aggregates = await aggregate_all(self._aggregators, grid)
-            columns = [aggregates[position].result(function) for position, function in self._columns]
-            rows = Rows(grid.starts(), tuple(columns))
-            if self._windows is None:
-                rows = rows.where(rows.has_value())
-            if len(rows):
-                return rows
-        return empty_rows(self.data_types)
-
-    def close(self) -> None:
-        """Close all aggregators."""
-        for aggregator in self._aggregators:
-            aggregator.close()

@@ -9,13 +9,9 @@ import numpy as np
 from iotdb_cluster.query.aggregate.aggregators import Aggregator, SequentialAggregator
 from iotdb_cluster.query.aggregate.local_series import ColumnOfDevices, LocalSeries
 from iotdb_cluster.query.context import Guard
-from iotdb_cluster.query.functions.partial_aggregates import (
-    Grid,
-    PartialAggregates,
-    SeriesAggregates,
-)
+from iotdb_cluster.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.runs import Positions, Runs
-from iotdb_cluster.sql.statements import Windows
+from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.timeseries.filters import is_time_range, time_bounds
 from iotdb_cluster.timeseries.frames import Mask
 from iotdb_cluster.timeseries.group_reader import (

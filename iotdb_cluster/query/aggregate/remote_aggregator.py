@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.query.aggregate.aggregators import Aggregator, SequentialAggregator
 from iotdb_cluster.query.context import QueryContext
-from iotdb_cluster.query.functions.partial_aggregates import Grid, SeriesAggregates
+from iotdb_cluster.query.functions.partial_aggregates import Function, SeriesAggregates
+from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, decode_aggregates
 from iotdb_cluster.query.remote.calls import WindowsOfSeries, WindowsRequest
 from iotdb_cluster.query.selection import KnownSeries
-from iotdb_cluster.sql.statements import Function, Windows
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId
 

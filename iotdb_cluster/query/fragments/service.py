@@ -18,7 +18,8 @@ from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.context import Guard, QueryTooLarge, QueryTooLong
 from iotdb_cluster.query.fragments.rows import RowFragments, open_series
 from iotdb_cluster.query.fragments.series_checks import SeriesChecks
-from iotdb_cluster.query.functions.partial_aggregates import Grid, SeriesAggregates, result_type
+from iotdb_cluster.query.functions.partial_aggregates import SeriesAggregates, result_type
+from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
 from iotdb_cluster.query.remote.calls import (

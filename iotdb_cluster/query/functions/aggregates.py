@@ -1,23 +1,27 @@
-"""All aggregate functions of today's SQL, over groups of rows that are in memory.
+"""All aggregate functions over groups of rows. Rows arrive batch by batch, and most functions keep none of them."""
 
-`query/functions/partial_aggregates.py` has the functions that can be computed in parts, where the points are stored.
-"""
-
-from collections import Counter
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from typing import Protocol
 
 import numpy as np
 
 from iotdb_cluster.query.functions.groups import Groups, satisfied
-from iotdb_cluster.query.functions.partial_aggregates import farthest, result_type
-from iotdb_cluster.query.functions.runs import Runs
-from iotdb_cluster.query.functions.sql_types import NUMBERS, ExpressionRefused, SqlType, stored_as
-from iotdb_cluster.query.rows import empty_column
-from iotdb_cluster.sql.expressions import Call, Constant, text_of
-from iotdb_cluster.sql.statements import Function
-from iotdb_cluster.timeseries.frames import Column, Points
-from iotdb_cluster.timeseries.values import Times, array_of
+from iotdb_cluster.query.functions.numbers import is_nan, subtract
+from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates, result_type
+from iotdb_cluster.query.functions.runs import Positions, Runs
+from iotdb_cluster.query.functions.sql_types import (
+    NUMBERS,
+    ExpressionRefused,
+    SqlType,
+    check_options,
+    kind_of,
+    stored_as,
+)
+from iotdb_cluster.query.rows import Rows, concat_rows, empty_column
+from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text_of
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.timeseries.frames import Column, ranges
+from iotdb_cluster.timeseries.values import NATIVE, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 _MOMENTS = {
@@ -25,11 +29,9 @@ _MOMENTS = {
     "var_samp": (1, False), "var_pop": (0, False),
 }  # fmt: skip
 """The delta degrees of freedom (`ddof` in NumPy), and whether the result is the square root."""
-MOMENTS = frozenset(_MOMENTS)
 _BY_ANOTHER = frozenset({"max_by", "min_by"})
-_LOOPS = frozenset({"mode", "count_if", *_BY_ANOTHER, *_MOMENTS})
 STANDARD = frozenset(Function)
-AGGREGATES = STANDARD | _LOOPS | {"time_duration", "count_time"}
+AGGREGATES = STANDARD | {"mode", "count_if", "time_duration", "count_time", *_BY_ANOTHER, *_MOMENTS}
 """The names of all aggregate functions."""
 
 _PICKED = frozenset({"min_value", "max_value", "first_value", "last_value", "extreme", "mode", *_BY_ANOTHER})
@@ -46,19 +48,33 @@ _NEEDS_ORDER = (
 """The messages are those of Apache IoTDB, which users and their tools know."""
 
 
-def kind_of_aggregate(call: Call, kinds: Sequence[SqlType | None]) -> SqlType:
+_GATHERED_VALUES = 1 << 20
+"""About so many values of groups are copied at once. A value is in many groups if they overlap."""
+
+
+def arguments_of(call: Call) -> Sequence[Expression]:
+    """The arguments that are columns. The second argument of `count_if` is a rule as text."""
+    if call.name == "count_time":
+        return (Time(),)
+    return call.arguments[:1] if call.name == "count_if" else call.arguments
+
+
+def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Rules) -> SqlType:
     """The type of an aggregate's result. Raises 401 for arguments that the function does not accept."""
-    name, kind = call.name, DataType.DOUBLE if kinds[0] is None else kinds[0]
+    name = call.name
     wanted = 2 if name in _BY_ANOTHER or name == "count_if" else 1
-    if len(kinds) != wanted:
-        raise ExpressionRefused(f"{text_of(call)}: {len(kinds)} arguments, expected {wanted}")
-    if name in ("sum", "avg", "extreme", *_MOMENTS) and kind not in NUMBERS:
-        raise ExpressionRefused(_NEEDS_NUMBERS)
-    compared = kinds[1] if name in _BY_ANOTHER else kind if name in ("min_value", "max_value") else None
-    if compared is not None and compared not in _ORDERED and name not in _BY_ANOTHER:
-        raise ExpressionRefused(_NEEDS_ORDER)
-    if compared is not None and compared not in _ORDERED:
-        raise ExpressionRefused(f"Unsupported data type in MaxBy/MinBy: {compared.name}")
+    if len(call.arguments) != wanted:
+        raise ExpressionRefused(f"{text_of(call)}: {len(call.arguments)} arguments, expected {wanted}")
+    check_options(call, ("ignoreNull",) if name == "count_if" else ())
+    kinds = [DataType.DOUBLE if (found := kind_of(each, known)) is None else found for each in arguments_of(call)]
+    kind = kinds[0]
+    is_number = (stored_as(kind) if rules.orders_all_types else kind) in NUMBERS
+    if name in ("sum", "avg", "extreme", *_MOMENTS) and not is_number:
+        raise ExpressionRefused(f"{_NEEDS_NUMBERS}: {text_of(call)} has {kind.name} values")
+    if name in ("min_value", "max_value") and kind not in _ORDERED and not rules.orders_all_types:
+        raise ExpressionRefused(f"{_NEEDS_ORDER}: {text_of(call)} has {kind.name} values")
+    if name in _BY_ANOTHER and kinds[1] not in _ORDERED:
+        raise ExpressionRefused(f"Unsupported data type in MaxBy/MinBy: {kinds[1].name}")
     if name == "count_if" and kind is not DataType.BOOLEAN:
         raise ExpressionRefused(f"{text_of(call)}: {call.written} needs a condition")
     if name in _PICKED:
@@ -68,129 +84,202 @@ def kind_of_aggregate(call: Call, kinds: Sequence[SqlType | None]) -> SqlType:
     return result_type(Function(name), stored_as(kind)) if name in STANDARD else DataType.INT64
 
 
-def aggregate_groups(call: Call, arguments: Sequence[Column], times: Times, groups: Groups, kind: SqlType) -> Column:
-    """Compute an aggregate for each group. In a group without values, counts are 0 and other results are null."""
+def prefers_nan(name: str, data_type: DataType) -> bool:
+    """True if one NaN among the values is the result, because partial aggregates take it as the greatest value."""
+    return data_type in (DataType.FLOAT, DataType.DOUBLE) and name in (Function.MAX_VALUE, Function.EXTREME)
+
+
+def prefer_numbers(column: Column, of_numbers: Column) -> Column:
+    """The results without NaN, in the groups that have a number."""
+    if of_numbers.valid is None:
+        return of_numbers
+    return Column(np.where(of_numbers.valid, of_numbers.values, column.values), column.valid)
+
+
+class Accumulator(Protocol):
+    """Computes one aggregate for each group. The batches of one series ascend, but several series may follow."""
+
+    size_bytes: int
+    """The size of the rows that it keeps."""
+
+    def add(self, rows: Rows, source: Hashable) -> None:
+        """Add a batch. Its columns are the arguments. `source` tells the series of GROUP BY LEVEL apart."""
+
+    def result(self) -> Column:
+        """The result of each group. Without values, counts are 0 and other results are null."""
+
+
+def accumulator(call: Call, types: Sequence[DataType], groups: Groups, rules: Rules) -> Accumulator:
+    """The accumulator of a call whose arguments have these types."""
+    if call.name in _MOMENTS:
+        return _Moments(call, groups)
     if call.name in _BY_ANOTHER:
-        return _picked_by(call, arguments, times, groups, stored_as(kind))
-    points = arguments[0].present(times)
-    begins = np.searchsorted(points.times, groups.first, "left")
-    ends = np.maximum(begins, np.searchsorted(points.times, groups.last, "right"))
+        return _PickedBy(call, types, groups, rules)
+    if call.name in ("mode", "count_if"):
+        return _Collected(call, types, groups)
+    return _Standard(call, types[0], groups, rules)
+
+
+class _Standard:
+    size_bytes = 0
+
+    def __init__(self, call: Call, data_type: DataType, groups: Groups, rules: Rules) -> None:
+        self._is_duration = call.name == "time_duration"
+        self._function = Function(call.name) if call.name in STANDARD else Function.COUNT
+        self._rules = rules
+        functions = frozenset({self._function})
+        self._all = PartialAggregates(data_type, groups, functions)
+        skips = prefers_nan(call.name, data_type) and not rules.nan_is_greatest
+        self._numbers = PartialAggregates(data_type, groups, functions) if skips else None
+
+    def add(self, rows: Rows, source: Hashable) -> None:
+        points = rows.columns[0].present(rows.times)
+        self._all.add(points.times, points.values)
+        if self._numbers is not None:
+            points = points.where(~np.isnan(points.values))
+            self._numbers.add(points.times, points.values)
+
+    def result(self) -> Column:
+        found = self._all
+        if self._is_duration:
+            return Column(found.max_time - found.min_time, found.count > 0)
+        column = SeriesAggregates(found).result(self._function, self._rules.empty_sum_is_zero)
+        if self._numbers is None:
+            return column
+        return prefer_numbers(column, SeriesAggregates(self._numbers).result(self._function))
+
+
+class _Moments:
+    """Variance and deviation. Batches are merged as Apache IoTDB merges them, so that the last digits agree."""
+
+    size_bytes = 0
+
+    def __init__(self, call: Call, groups: Groups) -> None:
+        self._ddof, self._is_root = _MOMENTS[call.name]
+        self._groups = groups
+        self._counts, self._means, self._squares = np.zeros((3, groups.count))
+        self._origins = np.zeros(groups.count, np.int64)
+        """Large integers count from the first one of their group, because DOUBLE cannot tell them apart."""
+
+    def add(self, rows: Rows, source: Hashable) -> None:
+        points = rows.columns[0].present(rows.times)
+        for at, places, runs, counts in _gathered(*self._groups.runs(points.times)):
+            values, known = points.values[places], self._counts[at]
+            if values.dtype == np.int64:
+                first = runs.reduced("first", values)
+                is_new = (known == 0) & (np.abs(first.astype(np.float64)) > 2.0**32)
+                self._origins[at[is_new]] = first[is_new]
+                values = subtract(values, self._origins[at].repeat(counts))
+            else:
+                values = values - self._origins[at].astype(np.float64).repeat(counts)
+            with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid results
+                means = runs.reduced("sum", values) / counts
+                squares = runs.reduced("sum", (values - means.repeat(counts)) ** 2)
+                total, delta = known + counts, np.where(known > 0, means - self._means[at], 0)
+                self._squares[at] += squares + delta * delta * counts * known / total
+                self._means[at] = (counts * means + known * self._means[at]) / total
+            self._counts[at] = total
+
+    def result(self) -> Column:
+        valid = self._counts > self._ddof
+        variances = self._squares / np.where(valid, self._counts - self._ddof, 1)
+        return Column(np.sqrt(variances) if self._is_root else variances, valid)
+
+
+class _PickedBy:
+    """`max_by` and `min_by`: the first argument at the first row where the second one is greatest or smallest."""
+
+    def __init__(self, call: Call, types: Sequence[DataType], groups: Groups, rules: Rules) -> None:
+        greatest = "greatest" if rules.nan_is_greatest else "greatest number"
+        self._partial = greatest if call.name == "max_by" else "least"
+        self._types = (*types, DataType.INT64)
+        self._groups = groups
+        self._best: list[Rows] = []
+        """The best row of each group in each batch. The last column is the number of the group."""
+        self.size_bytes = 0
+
+    def add(self, rows: Rows, source: Hashable) -> None:
+        valid = rows.columns[1].valid
+        rows = rows if valid is None else rows.where(valid)
+        for best in self._best_of(rows, *self._groups.runs(rows.times)):
+            self._best.append(best)
+            self.size_bytes += best.size_bytes
+
+    def result(self) -> Column:
+        rows = concat_rows(self._best, self._types)
+        rows = rows.take(np.lexsort((rows.times, rows.columns[2].values)))
+        at, begins, counts = np.unique(rows.columns[2].values, return_index=True, return_counts=True)
+        column = empty_column(self._groups.count, self._types[0])
+        assert column.valid is not None, "an empty column has a mask"
+        for best in self._best_of(rows, at, begins, begins + counts):
+            picked, _, group = best.columns
+            column.values[group.values] = picked.values
+            column.valid[group.values] = True if picked.valid is None else picked.valid
+        return column
+
+    def _best_of(self, rows: Rows, numbers: Positions, begins: Positions, ends: Positions) -> Iterator[Rows]:
+        for at, places, runs, counts in _gathered(numbers, begins, ends):
+            values = rows.columns[1].values[places]
+            best = runs.reduced(self._partial, values).repeat(counts)
+            hits = np.flatnonzero((values == best) | (is_nan(values) & is_nan(best)))
+            found = rows.take(places[hits[hits.searchsorted(counts.cumsum() - counts)]])
+            yield Rows(found.times, (*found.columns[:2], Column(at)))
+
+
+def _gathered(
+    at: Positions, begins: Positions, ends: Positions
+) -> Iterator[tuple[Positions, Positions, Runs, Positions]]:
+    """Some groups at a time: their numbers, the positions of their rows, the runs among these, and their lengths."""
     counts = ends - begins
-    filled = counts > 0
-    match call.name:
-        case "count":
-            return Column(counts.astype(np.int64))
-        case "count_time":
-            return Column(np.searchsorted(times, groups.last, "right") - np.searchsorted(times, groups.first, "left"))
-        case "count_if":
-            return _count_runs(call, arguments[0], times, groups)
-    if not filled.any():
-        return empty_column(len(groups), stored_as(kind))
-    if call.name in _LOOPS:
-        return _by_loop(call.name, points, begins, ends, stored_as(kind))
-    # Empty groups after the last value begin at the array's length. One more value makes that a valid position. Their
-    # results are masked.
-    longer = Points(np.append(points.times, 0), np.append(points.values, points.values[-1:]))
-    return Column(_standard(call.name, longer, begins, ends, counts), None if filled.all() else filled)
+    cuts = np.flatnonzero(np.diff(counts.cumsum() // _GATHERED_VALUES)) + 1
+    for some in np.split(np.arange(len(at)), cuts) if len(at) else ():
+        after = counts[some].cumsum()
+        yield at[some], ranges(begins[some], counts[some]), Runs(after - counts[some], after), counts[some]
 
 
-def _standard(name: str, points: Points, begins: Any, ends: Any, counts: Any) -> Any:
-    times, values = points.times, points.values
-    match name:
-        case "min_time":
-            return times[begins]
-        case "max_time":
-            return times[ends - 1]
-        case "time_duration":
-            return times[ends - 1] - times[begins]
-        case "sum":
-            return Runs(begins, ends).reduced("sum", values)
-        case "avg":
-            return Runs(begins, ends).reduced("sum", values) / np.maximum(counts, 1)
-        case "extreme":
-            runs = Runs(begins, ends)
-            return farthest(runs.reduced("least", values), runs.reduced("greatest", values))
-    partials = {"min_value": "least", "max_value": "greatest", "first_value": "first", "last_value": "last"}
-    return Runs(begins, ends).reduced(partials[name], values)
+class _Collected:
+    """`mode` and `count_if` need all values of a group at once."""
 
+    def __init__(self, call: Call, types: Sequence[DataType], groups: Groups) -> None:
+        self._call = call
+        self._types = types
+        self._groups = groups
+        self._of_source: dict[Hashable, list[Rows]] = {}
+        self.size_bytes = 0
 
-def _by_loop(name: str, points: Points, begins: Any, ends: Any, data_type: DataType) -> Column:
-    """Functions without a vectorized form: compute each group by itself."""
-    function: Callable[[Any], Any]
-    least = 1
-    if name == "mode":
-        function = _most_frequent
-    else:
-        ddof, is_root = _MOMENTS[name]
-        least = ddof + 1
-        moment = np.std if is_root else np.var
-        function = lambda values: moment(values.astype(np.float64), ddof=ddof)  # noqa: E731
-    column = empty_column(len(begins), data_type)
-    assert column.valid is not None, "an empty column has a mask"
-    for group, (begin, end) in enumerate(zip(begins.tolist(), ends.tolist(), strict=True)):
-        if end - begin >= least:
-            column.values[group] = function(points.values[begin:end])
-            column.valid[group] = True
-    return column
+    def add(self, rows: Rows, source: Hashable) -> None:
+        (column,) = rows.columns
+        if column.valid is not None and self._call.option("ignoreNull").lower() == "false":
+            rows = Rows(rows.times, (Column(column.values & column.valid),))
+        elif column.valid is not None:
+            rows = rows.where(column.valid)
+        self._of_source.setdefault(source, []).append(rows)
+        self.size_bytes += 2 * rows.size_bytes  # `result` makes a copy.
 
+    def result(self) -> Column:
+        sources = [concat_rows(parts, self._types) for parts in self._of_source.values()]
+        if self._call.name == "count_if":
+            counts = np.zeros(self._groups.count, NATIVE[DataType.INT64])
+            for rows in sources:  # A run ends with its series.
+                for group, values in self._values_of(rows.times, rows.columns[0].values):
+                    counts[group] += self._count_runs(values)
+            return Column(counts)
+        rows = concat_rows(sources, self._types)
+        rows = rows.take(rows.times.argsort(kind="stable")) if len(sources) > 1 else rows
+        column = empty_column(self._groups.count, self._types[0])
+        assert column.valid is not None, "an empty column has a mask"
+        for group, values in self._values_of(rows.times, rows.columns[0].values):
+            _, firsts, counts = np.unique(values, return_index=True, return_counts=True)
+            column.values[group], column.valid[group] = values[firsts[counts == counts.max()].min()], True
+        return column
 
-def merged_moments(call: Call, series: Sequence[Points], groups: Groups) -> Column:
-    """Variance and deviation over several series, from those of each series.
+    def _values_of(self, times: Times, values: Values) -> Iterator[tuple[int, Values]]:
+        for group, begin, end in zip(*[each.tolist() for each in self._groups.runs(times)], strict=True):
+            yield group, values[begin:end]
 
-    Apache IoTDB merges them in the same way, so that the last digits agree.
-    """
-    ddof, is_root = _MOMENTS[call.name]
-    counts, means, squares = np.zeros((3, len(groups)))
-    for points in series:
-        begins = np.searchsorted(points.times, groups.first, "left")
-        ends = np.searchsorted(points.times, groups.last, "right")
-        for group in np.flatnonzero(ends > begins).tolist():
-            values = points.values[begins[group] : ends[group]].astype(np.float64)
-            count, mean = len(values), values.mean()
-            total, delta = counts[group] + count, mean - means[group]
-            squares[group] += ((values - mean) ** 2).sum() + delta * delta * count * counts[group] / total
-            means[group] = (count * mean + counts[group] * means[group]) / total
-            counts[group] = total
-    valid = counts > ddof
-    variances = squares / np.where(valid, counts - ddof, 1)
-    return Column(np.sqrt(variances) if is_root else variances, None if valid.all() else valid)
-
-
-def _most_frequent(values: Any) -> Any:
-    return Counter(values.tolist()).most_common(1)[0][0]
-
-
-def _picked_by(call: Call, arguments: Sequence[Column], times: Times, groups: Groups, data_type: DataType) -> Column:
-    """`max_by` and `min_by`: the first argument at the row where the second one is greatest or smallest."""
-    picked, judged = arguments
-    points = judged.present(times)
-    places = np.searchsorted(times, points.times)
-    choose = np.argmax if call.name == "max_by" else np.argmin
-    column = empty_column(len(groups), data_type)
-    assert column.valid is not None, "an empty column has a mask"
-    for group, (first, last) in enumerate(zip(groups.first.tolist(), groups.last.tolist(), strict=True)):
-        within = points.between(first, last)
-        if len(within):
-            begin = int(np.searchsorted(points.times, first))
-            place = places[begin + int(choose(within.values))]
-            if picked.valid is None or picked.valid[place]:
-                column.values[group], column.valid[group] = picked.values[place], True
-    return column
-
-
-def _count_runs(call: Call, condition: Column, times: Times, groups: Groups) -> Column:
-    """`count_if`: the number of runs in which the condition is true and whose length fulfils the rule `keep`."""
-    keep = str(call.arguments[1].value) if isinstance(call.arguments[1], Constant) else ""
-    values, at = condition.values, times
-    if condition.valid is not None:
-        if call.option("ignoreNull", "true").lower() == "false":
-            values = values & condition.valid
-        else:
-            values, at = values[condition.valid], times[condition.valid]
-    counts: list[int] = []
-    for first, last in zip(groups.first.tolist(), groups.last.tolist(), strict=True):
-        inside = values[np.searchsorted(at, first) : np.searchsorted(at, last, "right")]
-        edges = np.diff(np.concatenate(([0], inside.astype(np.int8), [0])))
+    def _count_runs(self, truths: Values) -> int:
+        """The number of runs in which the condition is true and whose length fulfils the rule `keep`."""
+        keep = self._call.arguments[1]
+        edges = np.diff(np.concatenate(([0], truths.astype(np.int8), [0])))
         lengths = np.flatnonzero(edges == -1) - np.flatnonzero(edges == 1)
-        counts.append(int(satisfied(keep, lengths).sum()))
-    return Column(array_of(counts, DataType.INT64))
+        return int(satisfied(str(keep.value) if isinstance(keep, Constant) else "", lengths).sum())

@@ -3,7 +3,8 @@
 SELECT, WHERE, HAVING, ORDER BY and GROUP BY all use it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from functools import reduce
 from typing import Any
 
@@ -16,17 +17,18 @@ from iotdb_cluster.query.functions.scalars import SCALARS, Array, as_double, as_
 from iotdb_cluster.query.functions.sql_types import (
     ARITHMETIC,
     COMPARISONS,
+    NUMBERS,
     ExpressionRefused,
     SqlType,
     kind_of,
     stored_as,
     stored_type,
 )
-from iotdb_cluster.query.rows import empty_column
-from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, parts_of, text_of
+from iotdb_cluster.query.rows import Rows, empty_column
+from iotdb_cluster.sql.expressions import NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
 from iotdb_cluster.timeseries.frames import Column, Mask
-from iotdb_cluster.timeseries.values import NATIVE, Times, object_array
-from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.timeseries.values import NATIVE, TIME, object_array
+from iotdb_cluster.types.schema import DataType
 
 _OPERATORS = {
     "=": pc.equal, "!=": pc.not_equal, "<": pc.less, "<=": pc.less_equal, ">": pc.greater, ">=": pc.greater_equal,
@@ -48,29 +50,45 @@ def needs_all_rows(*expressions: Expression | None) -> bool:
     )
 
 
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The meaning of rows: the expression that each column stands for, the types, and how NaN compares."""
+
+    names: Sequence[Expression]
+    kinds: Mapping[Expression, SqlType]
+    nan_is_greatest: bool = False
+
+
+def constant_value(expression: Expression) -> Value:
+    """The value of an expression without series. Integers stay integers."""
+    kind_of(expression, {})
+    found = Batch(Rows(np.zeros(1, TIME), ()), Layout((), {})).computed(expression)
+    value: Value = (found if isinstance(found, pa.Scalar) else found[0]).as_py()
+    return value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
+
+
 class Batch:
-    """A batch of rows in which expressions can be evaluated. `columns` and `kinds` belong to known expressions.
+    """A batch of rows in which expressions can be evaluated. A part that occurs several times is computed once."""
 
-    Subexpressions that occur several times are computed once.
-    """
-
-    def __init__(self, times: Times, columns: Mapping[Expression, Column], kinds: Mapping[Expression, SqlType]) -> None:
-        self.times = times
-        self._columns = columns
-        self._kinds = kinds
+    def __init__(self, rows: Rows, layout: "Layout") -> None:
+        self.times = rows.times
+        self._columns = dict(zip(layout.names, rows.columns, strict=False))
+        self._kinds = layout.kinds
+        self._nan_is_greatest = layout.nan_is_greatest
         self._arrays: dict[Expression, Array] = {}
 
-    def column(self, expression: Expression) -> Column:
-        """The values of an expression."""
-        known = self._columns.get(expression)
-        if known is not None:
-            return known
+    def column(self, expression: Expression, data_type: DataType | None = None) -> Column:
+        """The values of an expression. Numbers become those of `data_type`, which a null constant gets, too."""
         kind = kind_of(expression, self._kinds)
         if kind is None:
-            return empty_column(len(self.times), DataType.BOOLEAN)
-        if isinstance(expression, Time):
-            return Column(self.times)
-        found = self._computed(expression)
+            return empty_column(len(self.times), DataType.BOOLEAN if data_type is None else data_type)
+        if data_type in NUMBERS and stored_as(kind) in NUMBERS and stored_as(kind) is not data_type:
+            column = self.column(expression)
+            return Column(column.values.astype(NATIVE[data_type]), column.valid)
+        known = Column(self.times) if isinstance(expression, Time) else self._columns.get(expression)
+        if known is not None:
+            return known
+        found = self.computed(expression)
         if kind is DataType.DOUBLE and pa.types.is_integer(found.type):
             self._refuse_rounded_times(expression, found)
         return _column(found, stored_as(kind), len(self.times))
@@ -84,7 +102,7 @@ class Batch:
     def _refuse_rounded_times(self, expression: Expression, found: Array) -> None:
         """Refuse a time in nanoseconds as the result of arithmetic, because DOUBLE rounds it."""
         times = [
-            self._computed(part)
+            self.computed(part)
             for part in parts_of(expression)
             if isinstance(part, Time) or (isinstance(part, Call) and part.name in _TIME_FUNCTIONS)
         ]
@@ -94,7 +112,8 @@ class Batch:
                 "Write CAST(... AS INT64) around an expression of whole numbers"
             )
 
-    def _computed(self, expression: Expression) -> Array:
+    def computed(self, expression: Expression) -> Array:
+        """The values of an expression as Arrow has them. A result of type DOUBLE may still be integers."""
         if expression in self._arrays:
             return self._arrays[expression]
         known = self._columns.get(expression)
@@ -122,7 +141,7 @@ class Batch:
             return self._whole(call)
         if name in COMPARISONS:
             return self._compared(name, call)
-        arguments = [self._computed(each) for each in call.arguments]
+        arguments = [self.computed(each) for each in call.arguments]
         if name in ARITHMETIC or (name in _SIGNS and stored_type(call, self._kinds) is DataType.DOUBLE):
             return _arithmetic(name, arguments)
         if scalar is not None:
@@ -164,21 +183,26 @@ class Batch:
         raise ExpressionRefused(f"there is no function {call.name!r}")
 
     def _compared(self, name: str, call: Call, place: int = 1) -> Array:
-        """Compare the first argument of a call with the one at `place`. Text constants become dates beside a date."""
+        """Compare the first argument of a call with the one at `place`."""
         first, second = call.arguments[0], call.arguments[place]
-        one, other = self._computed(first), self._computed(second)
-        if isinstance(other, pa.BinaryScalar) and kind_of(first, self._kinds) is LogicalType.DATE:
-            other = _date(other)
+        one, other = self.computed(first), self.computed(second)
+        if NULL in (first, second):
+            return _scalar(NULL)
         compare = _OPERATORS[name]
         try:
-            return compare(one, other)
+            found = compare(one, other)
         except pa.ArrowInvalid:
             # One argument is a decimal, and Arrow would have to round the whole numbers of the other one.
             if pa.types.is_floating(one.type):
                 self._refuse_rounded_times(first, one)
-                return compare(0.0, _difference(other, one))
-            self._refuse_rounded_times(second, other)
-            return compare(_difference(one, other), 0.0)
+                found = compare(0.0, _difference(other, one))
+            else:
+                self._refuse_rounded_times(second, other)
+                found = compare(_difference(one, other), 0.0)
+        if self._nan_is_greatest and (pa.types.is_floating(one.type) or pa.types.is_floating(other.type)):
+            are_nan = pc.is_nan(one), pc.is_nan(other)
+            return pc.if_else(pc.or_(*are_nan), compare(*are_nan), found)
+        return found
 
     def _case(self, call: Call, arguments: list[Array]) -> Array:
         target = ARROW_TYPES[stored_type(call, self._kinds)]
@@ -258,12 +282,6 @@ def _like_pattern(pattern: str, escape: str) -> str:
     if escape == "\\":
         return pattern
     return pattern.replace("\\", "\\\\").replace(escape, "\\")
-
-
-def _date(text: Any) -> Any:
-    """A text such as `2024-02-29` as the number that stores a date: 20240229. Null if it is not a date."""
-    digits = text.as_py().decode().replace("-", "")
-    return pa.scalar(int(digits) if digits.isdecimal() else None, pa.int64())
 
 
 def _scalar(constant: Constant) -> Any:

@@ -26,7 +26,7 @@ class Runs:
         """The positions of the values that are copied first, or None. `_bounds` then count in the copy."""
 
     def reduced(self, name: str, values: Values) -> Values:
-        """One partial aggregate for each run."""
+        """One partial aggregate for each run. NaN is the `greatest`, but the `least` only if there is no number."""
         match name:
             case "sum":
                 with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid sums
@@ -35,6 +35,8 @@ class Runs:
                 return self._reduce(np.logical_and if values.dtype == np.bool_ else np.fmin, values, values.dtype)
             case "greatest":
                 return self._reduce(np.logical_or if values.dtype == np.bool_ else np.maximum, values, values.dtype)
+            case "greatest number":
+                return self._reduce(np.fmax, values, values.dtype)
             case "first":
                 return values[self._begins]
         return values[self._ends - 1]
@@ -49,6 +51,9 @@ class Runs:
             self._bounds = self._find_bounds(len(values))
         if self._copied is not None:
             values = values[self._copied]
+        elif self._ends[-2] == len(values):
+            # Runs that overlap may end together, and only the last bound can be left out.
+            values = np.append(values, values[-1:])
         return np.asarray(operation.reduceat(values, self._bounds, dtype=computed_as)[::2], dtype)
 
     def _find_bounds(self, length: int) -> Positions:
@@ -63,4 +68,4 @@ class Runs:
                 begins = ends - counts
         bounds = np.empty(2 * len(begins), np.int64)
         bounds[::2], bounds[1::2] = begins, ends
-        return bounds[:-1] if bounds[-1] == length else bounds
+        return bounds[:-1] if bounds[-1] == length != ends[-2] else bounds

@@ -1,6 +1,8 @@
 """Determines the types of expressions and refuses wrong argument types."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
 
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.query.functions.scalars import SCALARS
@@ -8,7 +10,7 @@ from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 SqlType = DataType | LogicalType
-"""A type as today's clients know it."""
+"""A type as current clients know it."""
 
 NUMBERS: frozenset[SqlType] = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
 TEXTS: frozenset[SqlType] = frozenset({DataType.TEXT, LogicalType.STRING})
@@ -27,6 +29,21 @@ class ExpressionRefused(RequestError):
     code = StatusCode.SQL_PARSE_ERROR
 
 
+@dataclass(frozen=True, slots=True)
+class TypedConstant(Constant):
+    """A constant that the binder has converted to the type of the series that it is compared with."""
+
+    kind: SqlType
+
+
+def check_options(call: Call, known: Sequence[str]) -> None:
+    """Refuse an option that the function does not have. The case of its name does not matter."""
+    for name, _ in call.options:
+        if not any(fnmatchcase(name.lower(), each.lower()) for each in known):
+            others = f"it has {', '.join(known)}" if known else "it has none"
+            raise ExpressionRefused(f"{call.written} has no option {name[:60]!r}: {others}")
+
+
 def stored_as(kind: SqlType) -> DataType:
     """The type in which values of this kind are stored."""
     return kind.stored_as if isinstance(kind, LogicalType) else kind
@@ -43,6 +60,8 @@ def kind_of(expression: Expression, known: Mapping[Expression, SqlType]) -> SqlT
     if expression in known:
         return known[expression]
     match expression:
+        case TypedConstant():
+            return expression.kind
         case Constant(value):
             return _kind_of_constant(value)
         case Time():
@@ -121,18 +140,20 @@ def _check(call: Call, kinds: Sequence[SqlType | None], expected: frozenset[SqlT
 
 
 def _check_castable(call: Call, kinds: Sequence[SqlType | None]) -> None:
-    """A text can only be compared with texts and dates."""
-    if kinds[0] in NUMBERS | BOOLEANS and DataType.TEXT in kinds[1:]:
+    """A text can only be compared with texts."""
+    if kinds[0] in NUMBERS | BOOLEANS and DataType.TEXT in kinds[1:] and call.arguments[0] != Time():
         text = text_of(call.arguments[kinds.index(DataType.TEXT)])
         raise ExpressionRefused(f"{text} cannot be cast to [{kinds[0].name}]", code=StatusCode.EXECUTE_STATEMENT_ERROR)
 
 
 def _check_comparable(call: Call, kinds: Sequence[SqlType | None]) -> None:
-    """Only values of one family can be compared: texts, booleans, blobs, or numbers and times. Texts can be dates."""
-    if kinds[0] is LogicalType.DATE:
+    """Only values of one family can be compared: texts, booleans, blobs, dates, or numbers and times."""
+    if LogicalType.DATE in kinds:
         # A date without quotes is a time, which is a much larger number than the one that stores a date.
-        _check(call, kinds, TEXTS | {LogicalType.DATE}, " Write a date in quotes: '2024-01-31'")
+        _check(call, kinds, frozenset({LogicalType.DATE}), " Write a date in quotes: '2024-01-31'")
         return
+    if Time() in call.arguments:
+        _check(call, kinds, _COUNTED, " Write a time without quotes: time > 2024-01-31 08:00:00")
     groups = (TEXTS, BOOLEANS, _COUNTED, frozenset({LogicalType.BLOB}))
     expected = next((group for group in groups if group.intersection(kinds)), None)
     if expected is not None:

@@ -1,20 +1,20 @@
 """FILL: replaces null cells by constants, by previous values, or by interpolation."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from datetime import date
-from typing import Any
+from collections import deque
+from collections.abc import Mapping
 
 import numpy as np
-from numpy.typing import NDArray
 
 from iotdb_cluster.query.context import Guard
+from iotdb_cluster.query.functions.constants import date_number
+from iotdb_cluster.query.functions.numbers import EXACT_IN_DOUBLE, distances, subtract
 from iotdb_cluster.query.functions.partial_aggregates import NUMERIC
 from iotdb_cluster.query.operators.streams import RowStream
-from iotdb_cluster.query.rows import Rows, concat_rows, empty_rows
+from iotdb_cluster.query.rows import Rows, empty_rows
+from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import FillMethod, GapFill
-from iotdb_cluster.timeseries.frames import Column
+from iotdb_cluster.timeseries.frames import Column, Points
 from iotdb_cluster.timeseries.values import CONVERTERS, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType
 
@@ -26,142 +26,146 @@ _FILLED_BY: dict[type, frozenset[DataType]] = {
 }
 """The column types that each kind of constant can fill."""
 
-
-@dataclass(slots=True)
-class _Known:
-    """The last value of a column in previous batches. `time` is None if there was none."""
-
-    time: int | None = None
-    value: Any = None
-
-    def note(self, column: Column, times: Times) -> None:
-        """Keep the last value of a batch, if it has one."""
-        points = column.present(times)
-        if len(points):
-            self.time, self.value = int(points.times[-1]), points.values[-1]
+_ROWS_AT_ONCE = 65_536
+"""Interpolation needs several copies of a column, so larger batches are divided."""
 
 
-class FillGaps:
-    """Fills null cells in a stream of rows, if the method has a value for them. Times may ascend or descend."""
+def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn], guard: Guard) -> RowStream:
+    """Fill the null cells of the columns at some places, if the method has a value. Times may ascend or descend."""
+    if fill.method is not FillMethod.LINEAR:
+        return _Repeated(stream, fill, columns)
+    return _Interpolated(stream, {at: each for at, each in columns.items() if each.data_type in NUMERIC}, guard)
 
-    def __init__(
-        self, stream: RowStream, fill: GapFill, guard: Guard, logical_types: Sequence[LogicalType | None] = ()
-    ) -> None:
+
+class _Repeated:
+    """Fills with a constant, or with the previous value."""
+
+    def __init__(self, stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn]) -> None:
         self.data_types = stream.data_types
-        self._logical_types = logical_types or [None] * len(stream.data_types)
         self._stream = stream
         self._fill = fill
-        self._guard = guard
-        self._known = [_Known() for _ in stream.data_types]
-        self._waiting = empty_rows(stream.data_types)
-        """Rows that wait for a later value to interpolate."""
+        self._columns = columns
+        self._before: dict[int, Points] = {}
+        """The last point of each column in previous batches."""
 
     async def next_rows(self) -> Rows:
-        """The next rows; none at the end."""
-        if self._fill.method is FillMethod.LINEAR:
-            return await self._interpolated()
         rows = await self._stream.next_rows()
-        return Rows(rows.times, tuple([self._filled(rows, place) for place in range(len(rows.columns))]))
+        filled = list(rows.columns)
+        for place, output in self._columns.items() if len(rows) else ():
+            column = rows.columns[place]
+            if self._fill.constant is not None:
+                filled[place] = _fill_constant(column, output, self._fill.constant)
+                continue
+            filled[place] = _fill_previous(column, rows.times, self._before.get(place), self._fill.within)
+            if point := _point_of(column, rows.times, -1):
+                self._before[place] = point
+        return Rows(rows.times, tuple(filled))
 
     def close(self) -> None:
-        """Close the source of the rows."""
+        self._stream.close()
+
+
+class _Interpolated:
+    """Fills linearly. A batch waits while it ends with a gap whose next value has not been read."""
+
+    def __init__(self, stream: RowStream, columns: Mapping[int, OutputColumn], guard: Guard) -> None:
+        self.data_types = stream.data_types
+        self._stream = stream
+        self._columns = columns
+        self._guard = guard
+        self._before: dict[int, Points] = {}
+        """The last point of each column in the batches that were returned."""
+        self._waiting: deque[Rows] = deque()
+        self._waiting_bytes = 0
+        self._firsts: dict[int, deque[Points]] = {place: deque() for place in columns}
+        """The first point of each column in each waiting batch that has one."""
+
+    async def next_rows(self) -> Rows:
+        if not self._waiting and not await self._read():
+            return empty_rows(self.data_types)
+        rows = self._waiting.popleft()
+        filled = list(rows.columns)
+        for place, output in self._columns.items():
+            column, firsts, before = rows.columns[place], self._firsts[place], self._before.get(place)
+            if last := _point_of(column, rows.times, -1):
+                firsts.popleft()
+                self._before[place] = last
+            if column.valid is None or not (before or last):
+                continue
+            while not column.valid[-1] and not firsts and await self._read():
+                pass
+            fill = _fill_dates if output.logical_type is LogicalType.DATE else _fill_linear
+            filled[place] = fill(column, rows.times, before, firsts[0] if firsts else None)
+        self._waiting_bytes -= rows.size_bytes
+        self._guard.track_memory(self, self._waiting_bytes)
+        return Rows(rows.times, tuple(filled))
+
+    def close(self) -> None:
+        self._waiting.clear()
         self._guard.track_memory(self, 0)
         self._stream.close()
 
-    def _filled(self, rows: Rows, place: int) -> Column:
-        column, known = rows.columns[place], self._known[place]
-        if not len(rows):
-            return column
-        if self._fill.constant is not None:
-            return _fill_constant(column, self.data_types[place], self._logical_types[place], self._fill.constant)
-        filled = _fill_previous(column, rows.times, known, self._fill.within)
-        known.note(column, rows.times)
-        return filled
-
-    async def _interpolated(self) -> Rows:
-        """Interpolated rows, up to the first row that needs a value from a later batch."""
-        while True:
-            new = await self._stream.next_rows()
-            rows = concat_rows([self._waiting, new], self.data_types)
-            ready = len(rows)
-            if len(new):
-                # Columns of other types are not interpolated, so they need no later value.
-                numeric = [each for each, kind in zip(rows.columns, self.data_types, strict=True) if kind in NUMERIC]
-                ready = min(map(_end_of_values, numeric), default=ready)
-            if ready or not len(new):
-                break
-            self._waiting = rows
-            self._guard.track_memory(self, rows.size_bytes)
-        columns: list[Column] = []
-        kinds = zip(self.data_types, self._logical_types, strict=True)
-        for column, (data_type, logical_type), known in zip(rows.columns, kinds, self._known, strict=True):
-            if logical_type is LogicalType.DATE:
-                filled = _fill_dates(column, rows.times, known)
-            else:
-                filled = _fill_linear(column, rows.times, known) if data_type in NUMERIC else column
-            columns.append(filled.slice(0, ready))
-            known.note(column.slice(0, ready), rows.times[:ready])
-        self._waiting = rows.slice(ready, len(rows))
-        return Rows(rows.times[:ready], tuple(columns))
+    async def _read(self) -> bool:
+        """Let one more batch wait. Returns False at the end."""
+        rows = await self._stream.next_rows()
+        for begin in range(0, len(rows), _ROWS_AT_ONCE):
+            part = rows.slice(begin, begin + _ROWS_AT_ONCE)
+            self._waiting.append(part)
+            self._waiting_bytes += part.size_bytes
+            for place, firsts in self._firsts.items():
+                if point := _point_of(part.columns[place], part.times, 0):
+                    firsts.append(point)
+        self._guard.track_memory(self, self._waiting_bytes)
+        return len(rows) > 0
 
 
-def _end_of_values(column: Column) -> int:
-    """The number of rows up to and including the last value of a column."""
-    if column.valid is None:
-        return len(column.values)
-    places = np.flatnonzero(column.valid)
-    return int(places[-1]) + 1 if len(places) else 0
+def _point_of(column: Column, times: Times, which: int) -> Points | None:
+    """A copy of the first (0) or last (-1) point of a column, if it has any."""
+    places = range(len(times)) if column.valid is None else np.flatnonzero(column.valid)
+    return Points(times[[places[which]]], column.values[[places[which]]]) if len(places) else None
 
 
-def _fill_previous(column: Column, times: Times, known: _Known, within: int | None) -> Column:
-    """Replace null cells by the previous value, if that is at most `within` older."""
+def _fill_previous(column: Column, times: Times, before: Points | None, within: int | None) -> Column:
+    """Replace null cells by the previous value, if that is at most `within` away."""
     if column.valid is None:
         return column
     latest = np.maximum.accumulate(np.where(column.valid, np.arange(len(times)), -1))
-    is_local = latest >= 0
+    found = latest >= 0
     values, value_times = column.values[latest], times[latest]
-    found = is_local
-    if known.time is not None:
-        values[~is_local], value_times[~is_local] = known.value, known.time
+    if before is not None:
+        values[~found], value_times[~found] = before.values, before.times
         found = np.ones(len(times), np.bool_)
     if within is not None:
-        found = found & (np.abs(times - value_times) <= within)
+        found = found & (distances(times, value_times) <= within)
     return Column(np.where(found, values, column.values), None if found.all() else found)
 
 
-def _fill_linear(column: Column, times: Times, known: _Known) -> Column:
-    """Replace null cells by linear interpolation between the last value before them and the next one behind them."""
-    if column.valid is None:
-        return column
-    points = column.present(times)
-    at, values = points.times, points.values
-    if known.time is not None:
-        at, values = np.concatenate(([known.time], at)), np.concatenate(([known.value], values))
-    if not len(at):
-        return column
-    behind = np.cumsum(column.valid) + (known.time is not None)
-    found = column.valid | ((behind > 0) & (behind < len(at)))
-    low, high = np.maximum(behind - 1, 0), np.minimum(behind, len(at) - 1)
-    # A floating-point number holds the distance of two close times, but not the nanoseconds since 1970.
-    length, part = (_distances(at[low], each) for each in (at[high], times))
-    share = np.divide(part, length, out=np.zeros(len(times)), where=length > 0)
-    first, last = values[low].astype(np.float64), values[high].astype(np.float64)
-    lines = first + (last - first) * share
-    filled = np.where(column.valid, column.values, np.where(found, lines, 0).astype(column.values.dtype))
-    return Column(filled, None if found.all() else found)
+def _fill_linear(column: Column, times: Times, before: Points | None, after: Points | None) -> Column:
+    """Replace null cells by linear interpolation between the last value before them and the next one after them."""
+    assert column.valid is not None, "there are gaps"
+    known = [each for each in (before, column.present(times), after) if each is not None]
+    at, values = np.concatenate([each.times for each in known]), np.concatenate([each.values for each in known])
+    following = np.cumsum(column.valid) + (before is not None)
+    gaps = np.flatnonzero(~column.valid & (following > 0) & (following < len(at)))
+    high = following[gaps]
+    first, last = values[high - 1], values[high]
+    length, part = distances(at[high - 1], at[high]), distances(at[high - 1], times[gaps])
+    filled, valid = column.values.copy(), column.valid.copy()
+    if values.dtype == np.int64 and np.abs(values.astype(np.float64)).max() >= EXACT_IN_DOUBLE:
+        length, first, last = length.astype(object), first.astype(object), last.astype(object)
+        scaled = first * length + (last - first) * part.astype(object)
+        filled[gaps] = np.where(scaled < 0, -(-scaled // length), scaled // length)
+    else:
+        with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid values
+            filled[gaps] = first + subtract(last, first) * (part / length)
+    valid[gaps] = True
+    return Column(filled, None if valid.all() else valid)
 
 
-def _distances(some: Times, others: Times) -> NDArray[np.float64]:
-    """How far times are apart, also if that exceeds 63 bits."""
-    return (np.maximum(some, others) - np.minimum(some, others)).view(np.uint64).astype(np.float64)
-
-
-def _fill_dates(column: Column, times: Times, known: _Known) -> Column:
+def _fill_dates(column: Column, times: Times, before: Points | None, after: Points | None) -> Column:
     """As `_fill_linear`, for dates such as 20240229."""
-    if column.valid is None:
-        return column
-    earlier = _Known(known.time, known.value and int(_days_of(np.array([known.value]))[0]))
-    filled = _fill_linear(Column(_days_of(column.values), column.valid), times, earlier)
+    around = [each and Points(each.times, _days_of(each.values)) for each in (before, after)]
+    filled = _fill_linear(Column(_days_of(column.values), column.valid), times, *around)
     days = filled.values.astype("M8[D]")
     months = days.astype("M8[M]")
     years = months.astype("M8[Y]")
@@ -176,17 +180,17 @@ def _days_of(dates: Values) -> Values:
     return days
 
 
-def _fill_constant(column: Column, data_type: DataType, logical_type: LogicalType | None, constant: Constant) -> Column:
+def _fill_constant(column: Column, output: OutputColumn, constant: Constant) -> Column:
     """Replace null cells by a constant. The column stays as it is if the constant does not fit its type."""
-    is_date = logical_type is LogicalType.DATE
-    if column.valid is None or logical_type is LogicalType.BLOB:
+    data_type, is_date = output.data_type, output.logical_type is LogicalType.DATE
+    if column.valid is None or output.logical_type is LogicalType.BLOB:
         return column
     kind = type(constant.value)
     if kind is not str if is_date else data_type not in _FILLED_BY[kind]:
         return column
     text = constant.value if isinstance(constant.value, str) else constant.text
     try:
-        text = f"{date.fromisoformat(text):%Y%m%d}" if is_date else text
+        text = str(date_number(text)) if is_date else text
         value = text.encode() if data_type is DataType.TEXT else CONVERTERS[data_type](text)
     except ValueError:
         return column

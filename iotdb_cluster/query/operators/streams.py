@@ -1,6 +1,6 @@
-"""Operators that both dialects use: projection, limit, concatenation, pages."""
+"""Streams of batches, and the simple operators: projection, limit, concatenation, pages."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Protocol
 
 from iotdb_cluster.query.predicates import Predicate, holds
@@ -143,6 +143,52 @@ class RowList:
     def close(self) -> None:
         """Free the rows."""
         self._rows = empty_rows(self.data_types)
+
+
+class Computed:
+    """Computes one batch when it is needed."""
+
+    def __init__(self, data_types: DataTypes, compute: Callable[[], Awaitable[Rows]]) -> None:
+        self.data_types = data_types
+        self._compute: Callable[[], Awaitable[Rows]] | None = compute
+
+    async def next_rows(self) -> Rows:
+        """All rows in one batch; none in later calls."""
+        compute, self._compute = self._compute, None
+        return empty_rows(self.data_types) if compute is None else await compute()
+
+    def close(self) -> None:
+        """Return no more rows."""
+        self._compute = None
+
+
+class SharedRows:
+    """Reads a stream once, for several streams that each return some of its columns."""
+
+    def __init__(self, stream: RowStream) -> None:
+        self._stream = stream
+        self._rows: Rows | None = None
+
+    def columns(self, positions: Sequence[int]) -> RowStream:
+        """All rows with the columns at these positions, as one batch."""
+
+        async def selected() -> Rows:
+            if self._rows is None:
+                self._rows = await all_rows(self._stream)
+            return self._rows.select(positions)
+
+        return Computed(tuple([self._stream.data_types[position] for position in positions]), selected)
+
+
+async def all_rows(stream: RowStream) -> Rows:
+    """Read a stream to its end, and close it."""
+    try:
+        parts: list[Rows] = []
+        while len(rows := await stream.next_rows()):
+            parts.append(rows)
+        return concat_rows(parts, stream.data_types)
+    finally:
+        stream.close()
 
 
 class Pages:

@@ -1,24 +1,28 @@
-"""Binds a SELECT of today's SQL to the existing series, and divides it into scopes."""
+"""Binds a SELECT to the existing series, and divides it into scopes. No points are read."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache
+from functools import cache, lru_cache, partial
+from typing import TypeVar
 
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.query.aggregate.select_last import COLUMNS as LAST_COLUMNS
 from iotdb_cluster.query.functions.aggregates import AGGREGATES
+from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.scalars import SPARSE
-from iotdb_cluster.query.functions.sql_types import ExpressionRefused, SqlType, kind_of, stored_as, stored_type
-from iotdb_cluster.query.plan.scopes import (
-    BoundQuery,
-    Kinds,
-    Scope,
+from iotdb_cluster.query.functions.sql_types import ExpressionRefused, SqlType, kind_of, stored_as
+from iotdb_cluster.query.plan.pushdown import without_times
+from iotdb_cluster.query.plan.scope_binder import (
+    MAX_MATCHES,
+    Choices,
     ScopeBinder,
+    check_matches,
     control_of,
     has_aggregate,
     is_full,
     patterns_below,
 )
+from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.query.selection import (
     BOUND_MATCHES,
     BOUND_STATEMENTS,
@@ -28,57 +32,102 @@ from iotdb_cluster.query.selection import (
     OutputColumn,
 )
 from iotdb_cluster.sql.expressions import (
-    NULL,
+    END_OF_GROUP,
     Call,
     Expression,
     MergedSeries,
     Path,
+    PathText,
     Time,
     parts_of,
     paths_in,
     text_of,
 )
-from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.times import CalendarDuration
-from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups
+from iotdb_cluster.sql.tree import Item, Query, SortBy, TimeGroups
 from iotdb_cluster.types.hash_order import lists_in_hash_order
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import TAG, DataType, LogicalType
 
 DEVICE = "Device"
 _NO_TAG = "NULL"
-
-
-def patterns_of(query: Query) -> list[str]:
-    """The patterns of all paths in a query."""
-    expressions = [item.expression for item in query.items]
-    expressions += [each for each in (query.where, query.having, control_of(query.grouping)) if each is not None]
-    expressions += [key.by for key in query.order if not isinstance(key.by, SortBy)]
-    found = [pattern for path in paths_in(*expressions) for pattern in patterns_below(path, query.prefixes)]
-    return list(dict.fromkeys(found))
-
-
 _ONE_NODE = "ALIGN BY DEVICE: the suffix paths can only be measurement or one-level wildcard"
-
-
-def bind(query: Query, catalog: Catalog) -> BoundQuery:
-    """Bind a query. Without any matching series, it has no scope. Raises 401 for an invalid query."""
-    compared = CatalogKey(catalog)
-    bind_again = _bind_known if compared.matches <= BOUND_MATCHES else _bind
-    if not isinstance(query.grouping, TimeGroups):
-        return bind_again(query, compared)
-    # Clients repeat statements with other windows.
-    bound = bind_again(replace(query, grouping=_ANY_WINDOWS), compared)
-    return replace(bound, query=query, scopes=tuple([replace(each, grouping=query.grouping) for each in bound.scopes]))
-
-
 _ANY_WINDOWS = TimeGroups(0, 1, CalendarDuration(0, 1), CalendarDuration(0, 1))
 
+MAX_READS_APART = 20_000
+"""The most series to open at once with DISABLE ALIGN, where each column opens all series of the condition."""
+MAX_CELLS_OF_PARTS = 40 * MAX_MATCHES
+"""The most devices times columns. Each device has a place for each column, also if it lacks the series."""
 
-def _bind(query: Query, compared: CatalogKey) -> BoundQuery:
-    catalog = compared.catalog
-    _check(query)
-    binder = _Binder(query, catalog)
+Part = TypeVar("Part", bound=Hashable)
+"""A device, or the values of some tags."""
+Outputs = list[tuple[str, Expression]]
+"""Selected expressions with the names of their columns."""
+
+
+class Binder:
+    """Binds one query. Raises 401 if it is invalid.
+
+    Clients repeat statements with other times. So the times are set aside, and the rest is cached.
+    """
+
+    def __init__(self, query: Query, rules: Rules) -> None:
+        self._query = query
+        self._times, where = without_times(query.where, rules)
+        grouping = _ANY_WINDOWS if isinstance(query.grouping, TimeGroups) else query.grouping
+        is_same = where is query.where and grouping is query.grouping
+        self._shape = _shape_of(query if is_same else replace(query, where=where, grouping=grouping), rules)
+
+    @property
+    def patterns(self) -> Sequence[str]:
+        """The patterns whose series the catalog must have."""
+        return self._shape.patterns
+
+    def device_patterns(self, catalog: Catalog) -> Sequence[str]:
+        """More such patterns. If paths match below, the devices of a query are only known from the first ones."""
+        query, paths = self._shape.query, [path for path in self._shape.other_paths if not is_full(path)]
+        if not (paths and query.by_device and self._shape.rules.matches_below):
+            return ()
+        devices = _devices_of(query, catalog)
+        check_matches(len(devices) * len(paths))
+        return [series_path(device, path) for path in dict.fromkeys(paths) for device in devices]
+
+    def bind(self, catalog: Catalog) -> BoundQuery:
+        """The query with its series. Without any, it has no scope."""
+        key = CatalogKey(catalog)
+        found = (_bind_known if key.matches <= BOUND_MATCHES else _bind)(self._shape, key)
+        return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self._times)
+
+
+class _Shape:
+    """A checked query without its times."""
+
+    def __init__(self, query: Query, rules: Rules) -> None:
+        _check(query)
+        self.query = query
+        self.rules = rules
+        keys = [key.by for key in query.order if not isinstance(key.by, SortBy)]
+        self.other_paths = _all_paths([query.where, query.having, control_of(query.grouping), *keys])
+        self.paths = _all_paths([item.expression for item in query.items]) + self.other_paths
+        check_matches(len(self.paths) * len(query.prefixes))
+        found = [pattern for path in dict.fromkeys(self.paths) for pattern in patterns_below(path, query.prefixes)]
+        self.patterns = list(dict.fromkeys(found))
+
+
+_shape_of = lru_cache(BOUND_STATEMENTS)(_Shape)
+
+
+def _all_paths(expressions: Iterable[Expression | None]) -> list[str]:
+    """The paths in some expressions, with repeats."""
+    parts = [part for each in expressions if each is not None for part in parts_of(each)]
+    return [part.path for part in parts if isinstance(part, Path) and part != END_OF_GROUP]
+
+
+def _bind(shape: _Shape, key: CatalogKey) -> BoundQuery:
+    query, catalog = shape.query, key.catalog
+    check_matches(sum(len(catalog[each]) for path in shape.paths for each in patterns_below(path, query.prefixes)))
+    binder = _QueryBinder(query, catalog, shape.rules)
     if query.last:
         return binder.last_points()
     if query.by_device:
@@ -91,12 +140,12 @@ _bind_known = lru_cache(BOUND_STATEMENTS)(_bind)
 
 def _check(query: Query) -> None:
     for item in query.items:
-        for path in paths_in(item.expression):
-            if is_full(path):
-                raise ExpressionRefused("Path can not start with root in select clause.")
-        if not any(isinstance(part, Path | Time) for part in parts_of(item.expression)):
+        parts = list(parts_of(item.expression))
+        if any(isinstance(part, Path) and is_full(part.path) for part in parts):
+            raise ExpressionRefused("Path can not start with root in select clause.")
+        if not any(isinstance(part, Path | Time) for part in parts):
             raise ExpressionRefused(f"Constant operand is not allowed: {text_of(item.expression)}")
-        calls = {part.name for part in parts_of(item.expression) if isinstance(part, Call)}
+        calls = {part.name for part in parts if isinstance(part, Call)}
         if "case" in calls and not SPARSE.isdisjoint(calls):
             raise ExpressionRefused(
                 "CASE expression cannot be used with non-mappable UDF", code=StatusCode.EXECUTE_STATEMENT_ERROR
@@ -113,31 +162,47 @@ def _check(query: Query) -> None:
         if (key.by is SortBy.TIMESERIES and not query.last) or (key.by is SortBy.DEVICE and not query.by_device):
             needed = "last" if key.by is SortBy.TIMESERIES else "ALIGN BY DEVICE"
             raise ExpressionRefused(f"Sorting by {key.by} is only supported in {needed} queries.")
-    if query.where is not None and has_aggregate(query.where):
+    if has_aggregate(query.where):
         raise ExpressionRefused("aggregate functions are not supported in WHERE clause")
+    is_aggregated = any(has_aggregate(item.expression) for item in query.items)
+    if not query.aligned and any((is_aggregated, query.by_device, query.last, query.fill, query.fill_at, query.into)):
+        raise ExpressionRefused("DISABLE ALIGN does not go with aggregates, devices, LAST, FILL or INTO")
+    if query.fill_at and (is_aggregated or query.last):
+        raise ExpressionRefused("FILL with types does not go with aggregates or LAST")
 
 
-class _Binder(ScopeBinder):
+def _devices_of(query: Query, catalog: Catalog) -> list[str]:
+    """The devices of the selected series, in the order of FROM."""
+    paths = paths_in(*[item.expression for item in query.items])
+    found = [series for prefix in query.prefixes for path in paths for series in catalog[series_path(prefix, path)]]
+    return list(dict.fromkeys(split_series(series.path)[0] for series in found))
+
+
+class _QueryBinder(ScopeBinder):
     # ---- one row for each time
 
     def by_time(self) -> BoundQuery:
         query = self.query
         choices = self.levels if query.levels else self.series
-        outputs: list[tuple[str, Expression]] = []
-        for item in query.items:
-            if isinstance(item.expression, Time):
-                continue
-            found = self.expanded(item.expression, choices)
-            if item.alias is not None and len(found) > 1:
-                what = "result column" if query.levels else "time series"
-                raise ExpressionRefused(f"alias '{item.alias}' can only be matched with one {what}")
-            outputs += [(item.alias or text_of(each), each) for each in found]
-        outputs = self.cut(outputs)
-        if not outputs:
-            return BoundQuery(query, (), ())
-        scope = self.scope((), list(_by_label(outputs).values()), choices, self.compared)
-        columns = [_column(label, expression, scope.kinds) for label, expression in outputs]
-        return BoundQuery(query, tuple(columns), (scope,))
+        outputs = self._cut([each for item in self._items for each in self._labelled(item, choices)])
+        distinct = _by_label(outputs, self._path_text)
+        if query.aligned:
+            scopes = [self.scope((), list(distinct.values()), choices, self.series)] if outputs else []
+            owners = [(scopes[0], place) for place in range(len(distinct))]
+        else:
+            self._check_reads(len(distinct))
+            scopes = [self.scope((), [each], choices, self.series) for each in distinct.values()]
+            owners = [(scope, 0) for scope in scopes]
+        columns = [self._column(label, place, [scope]) for label, (scope, place) in zip(distinct, owners, strict=True)]
+        return self._bound((), outputs, columns, scopes)
+
+    def _check_reads(self, columns: int) -> None:
+        compared = len({series.path for path in paths_in(self.query.where) for series in self.matches(path)})
+        if columns * compared > MAX_READS_APART:
+            raise ExpressionRefused(
+                f"with DISABLE ALIGN each of {columns} columns reads the {compared} series of the condition for "
+                f"itself, which is more than {MAX_READS_APART} in all: leave out DISABLE ALIGN, or select fewer columns"
+            )
 
     # ---- SELECT LAST
 
@@ -145,80 +210,69 @@ class _Binder(ScopeBinder):
         query = self.query
         if query.by_device:
             raise ExpressionRefused("Last query doesn't support align by device.")
-        if query.series_limit or query.series_offset:
+        if (query.series_limit or query.series_offset) and not self.rules.in_creation_order:
             raise ExpressionRefused("SLIMIT and SOFFSET can not be used in LastQuery.")
         if query.grouping:
             raise ExpressionRefused("GROUP BY does not go with SELECT LAST")
         if any(not isinstance(item.expression, Path) for item in query.items):
             raise ExpressionRefused("Last queries can only be applied on raw time series.")
-        if query.where is not None and paths_in(query.where):
+        if paths_in(query.where):
             raise ExpressionRefused("Only time filters are supported in LAST query")
-        found = [each for item in query.items for each in self.expanded(item.expression, self.series)]
-        paths = list(dict.fromkeys(found))
-        kinds, series = self.kinds_of(paths)
-        scope = Scope((), series, kinds, tuple(paths), query.where, None, (), None, ())
-        return BoundQuery(query, LAST_COLUMNS, (scope,))
+        found = self._cut([("", each) for item in query.items for each in self.expanded(item.expression, self.series)])
+        self.sort_keys = []  # They name the columns of the answer.
+        scope = self.scope((), list(dict.fromkeys(each for _, each in found)), self.series, self.series)
+        if scope.pushed[1] is not None:
+            raise ExpressionRefused("the condition of SELECT LAST can only compare the time with constants")
+        calls = tuple([Call(Function.LAST_VALUE, (each,)) for each in scope.layout.names])
+        return BoundQuery(query, LAST_COLUMNS, LAST_COLUMNS, (replace(scope, aggregates=calls),))
 
     # ---- ALIGN BY DEVICE
 
     def by_device(self) -> BoundQuery:
         query = self.query
-        devices: dict[str, dict[str, KnownSeries]] = {}
-        for path in paths_in(*[item.expression for item in query.items]):
-            if len(nodes_of(path)) != 1:
-                raise ExpressionRefused(_ONE_NODE)
-            for series in self.matches(path):
-                device, measurement = split_series(series.path)
-                devices.setdefault(device, {})[measurement] = series
-        devices = {device: devices[device] for device in sorted(devices)}
-        # The columns come in the order in which the devices are listed.
-        is_descending = any(key.by is SortBy.DEVICE and key.descending for key in query.order)
-        in_order = list(reversed(devices)) if is_descending else list(devices)
+        if any(len(nodes_of(path)) != 1 for path in paths_in(*[item.expression for item in query.items])):
+            raise ExpressionRefused(_ONE_NODE)
+        devices = _devices_of(query, self.catalog)
+        if not self.rules.in_creation_order:
+            devices.sort(reverse=any(key.by is SortBy.DEVICE and key.descending for key in query.order))
 
-        def measurements(path: Path) -> list[Expression]:
-            matched = {series.path: split_series(series.named_as(path.path))[1] for series in self.matches(path.path)}
-            found = [(name, each.path) for device in in_order for name, each in devices[device].items()]
-            return list(dict.fromkeys(Path(name, matched[own]) for name, own in found if own in matched))
+        @cache
+        def of_devices(path: Path) -> Mapping[str, Sequence[Expression]]:
+            found: dict[str, dict[Path, None]] = {} if self.rules.in_creation_order else {each: {} for each in devices}
+            for series in self.matches(path.path):
+                device = split_series(series.path)[0]
+                found.setdefault(device, {})[Path(series.path, self.shown(series, path.path))] = None
+            return {device: list(paths) for device, paths in found.items() if paths}
 
-        outputs: list[tuple[str, Expression]] = []
-        for item in query.items:
-            if isinstance(item.expression, Time) or item.expression == Path("device"):
-                continue
-            is_named = isinstance(item.expression, Call) and item.expression.name == "count_time"
-            found = [item.expression] if is_named else self.expanded(item.expression, measurements)
-            if item.alias is not None and len(found) > 1:
-                raise ExpressionRefused(f"alias '{item.alias}' can only be matched with one time series")
-            outputs += [(item.alias or text_of(each), each) for each in found]
-        outputs = self.cut(outputs)
-        if not outputs:
-            return BoundQuery(query, (), ())
-        distinct = _by_label(outputs, DEVICE)
-        scopes = [self._of_device(device, list(distinct.values())) for device in devices]
-        scopes = [scope for scope in scopes if any(output is not None for output in scope.outputs)]
-        if not scopes:
-            return BoundQuery(query, (), ())
-        for key, *found in zip(self.sort_keys, *[scope.keys for scope in scopes], strict=True):
-            if not any(found):
-                raise ExpressionRefused(f"{text_of(key)} in order by clause doesn't exist.")
-        common = {label: _common_column(label, place, scopes) for place, label in enumerate(distinct)}
-        columns = [common[label] for label, _ in outputs]
-        return BoundQuery(query, (OutputColumn(DEVICE, DataType.TEXT), *columns), tuple(scopes))
+        def names(path: Path) -> list[Expression]:
+            found = [each for paths in of_devices(path).values() for each in paths if isinstance(each, Path)]
+            return list({split_series(each.shown)[1]: each for each in found}.values())
 
-    def _of_device(self, device: str, outputs: Sequence[Expression]) -> Scope:
-        def own(path: Path) -> list[Expression]:
+        @cache
+        def below(path: Path) -> Mapping[str, Sequence[Expression]]:
+            found = {device: self.catalog[series_path(device, path.path)] for device in devices}
+            if self.rules.needs_match and not any(found.values()):
+                pattern = self.rules.path_text(series_path(devices[0], path.path))
+                raise ExpressionRefused(f"{pattern} matches no time series")
+            return {device: [Path(series.path) for series in each] for device, each in found.items()}
+
+        def own(device: str, path: Path) -> Sequence[Expression]:
+            if self.rules.matches_below:
+                return self.series(path) if is_full(path.path) else below(path)[device]
             if len(nodes_of(path.path)) != 1:
                 raise ExpressionRefused(_ONE_NODE)
-            if "*" in path.path:
-                matched = self.matches(path.path)
-                return [Path(series.path) for series in matched if split_series(series.path)[0] == device]
-            own_path = series_path(device, path.path)
-            return [Path(own_path)] if own_path in self.known else []
+            return of_devices(path).get(device, ())
 
-        def compared(path: Path) -> list[Expression]:
-            return own(path) or [NULL]
-
-        found = [self.expanded(each, own) for each in outputs]
-        return self.scope((current_path_text(device),), [each[0] if each else None for each in found], own, compared)
+        items = [item for item in self._items if item.expression != Path("device") or self.matches("device")]
+        outputs, parts = self._divided(items, devices, of_devices, names, DEVICE)
+        scopes = [
+            self.scope((self.rules.path_text(each),), found, partial(own, each), partial(own, each))
+            for each, found in parts.items()
+        ]
+        for key, *found in zip(self.sort_keys, *[scope.keys for scope in scopes], strict=True) if scopes else ():
+            if not any(found):
+                raise ExpressionRefused(f"{text_of(key)} in order by clause doesn't exist.")
+        return self._of_parts((DEVICE,), outputs, scopes)
 
     # ---- GROUP BY TAGS
 
@@ -230,66 +284,139 @@ class _Binder(ScopeBinder):
             raise ExpressionRefused("Having clause is not supported yet in GROUP BY TAGS query")
         if any(key.by is not SortBy.TIME for key in query.order):
             raise ExpressionRefused("GROUP BY TAGS can only be sorted by time")
-        selected: list[tuple[str, Expression]] = []
+        items: list[Item] = []
         for item in query.items:
             call = item.expression
             if not isinstance(call, Call) or call.name not in AGGREGATES:
                 raise ExpressionRefused(f"{text_of(call)} can't be used in group by tag")
-            call = replace(call, written=call.name)
-            selected.append((item.alias or text_of(call), call))
-        distinct = _by_label(selected, *query.tags)
-        groups: dict[tuple[str | None, ...], list[KnownSeries]] = {}
-        for path in paths_in(*[item.expression for item in query.items]):
-            for series in self.matches(path):
+            items.append(Item(replace(call, written=call.written.lower()), item.alias))
+
+        def name_of(series: KnownSeries, path: Path) -> str:
+            """Series of different measurements are never merged."""
+            name = split_series(self.shown(series, path.path))[1]
+            return self.rules.path_text(path.path if nodes_of(path.path)[-1] == name else name)
+
+        @cache
+        def of_tags(path: Path) -> Mapping[tuple[str | None, ...], Sequence[Expression]]:
+            found: dict[tuple[str | None, ...], dict[str, dict[str, None]]] = {}
+            for series in self.matches(path.path, needed=True):
                 props = dict(series.schema.props)
                 values = tuple([props.get(TAG + name) for name in query.tags])
-                groups.setdefault(values, []).append(series)
-        scopes: list[Scope] = []
-        for values in lists_in_hash_order(groups):
-            members = groups[values]
+                found.setdefault(values, {}).setdefault(name_of(series, path), {})[series.path] = None
+            return {
+                values: [MergedSeries(tuple(paths), name) for name, paths in named.items()]
+                for values, named in found.items()
+            }
 
-            def own(path: Path, members: list[KnownSeries] = members) -> list[Expression]:
-                matched = {series.path for series in self.matches(path.path)}
-                paths = [series.path for series in members if series.path in matched]
-                return [MergedSeries(tuple(dict.fromkeys(paths)), text_of(path))] if paths else []
+        def names(path: Path) -> list[Expression]:
+            return list(dict.fromkeys(MergedSeries((), name_of(each, path)) for each in self.matches(path.path)))
 
-            found = [self.expanded(each, own) for each in distinct.values()]
-            outputs = [each[0] if each else None for each in found]
-            scopes.append(self.scope(tuple([value or _NO_TAG for value in values]), outputs, own, self.compared))
-        labels = [OutputColumn(name, DataType.TEXT) for name in query.tags]
-        common = {label: _common_column(label, place, scopes) for place, label in enumerate(distinct)}
-        columns = [common[label] for label, _ in selected]
-        return BoundQuery(query, (*labels, *columns) if scopes else (), tuple(scopes))
+        paths = paths_in(*[item.expression for item in items])
+        groups = lists_in_hash_order(dict.fromkeys(values for path in paths for values in of_tags(Path(path))))
+        outputs, parts = self._divided(items, groups, of_tags, names, *query.tags)
+        scopes = [
+            self.scope(tuple([value or _NO_TAG for value in values]), found, self.series, self.series)
+            for values, found in parts.items()
+        ]
+        return self._of_parts(query.tags, outputs, scopes)
+
+    # ---- devices and tags
+
+    def _divided(
+        self,
+        items: Sequence[Item],
+        parts: Sequence[Part],
+        of_parts: Callable[[Path], Mapping[Part, Sequence[Expression]]],
+        names: Choices,
+        *taken: str,
+    ) -> tuple[Outputs, dict[Part, list[Expression | None]]]:
+        """The columns that all parts share, and for each part that has any of them its own expressions.
+
+        `of_parts` returns the series of a path in each part, and `names` returns their names in the columns.
+        """
+        outputs = [each for item in items for each in self._labelled(item, names)]
+        if not outputs and self.rules.needs_match:
+            raise ExpressionRefused("none of the selected measurements exists in any of the devices")
+        outputs = self._cut(outputs)
+        places = {label: place for place, label in enumerate(_by_label(outputs, self._path_text, *taken))}
+        if len(places) * len(parts) > MAX_CELLS_OF_PARTS:
+            raise ExpressionRefused(f"{len(parts)} devices with {len(places)} columns are too many: select fewer")
+        found: dict[Part, list[Expression | None]] = {part: [None] * len(places) for part in parts}
+        for item in items:
+            paths = paths_in(item.expression)
+            for part in of_parts(Path(paths[0])) if paths else parts:
+                for label, each in self._labelled(item, partial(_of_part, of_parts, part)):
+                    if label in places:
+                        found[part][places[label]] = each
+        return outputs, {part: own for part, own in found.items() if any(own)}
+
+    def _of_parts(self, labels: Sequence[str], outputs: Outputs, scopes: Sequence[Scope]) -> BoundQuery:
+        columns = [self._column(label, place, scopes) for place, label in enumerate(dict(outputs))]
+        return self._bound(labels, outputs, columns, scopes)
+
+    # ---- columns
+
+    @property
+    def _items(self) -> list[Item]:
+        """The selected items but the time, which each row has anyway."""
+        return [item for item in self.query.items if not isinstance(item.expression, Time)]
+
+    def _labelled(self, item: Item, choices: Choices) -> Outputs:
+        found = self.expanded(item.expression, choices)
+        if item.alias is not None and len(found) > 1:
+            what = "result column" if self.query.levels or self.query.tags else "time series"
+            raise ExpressionRefused(f"alias '{item.alias}' can only be matched with one {what}")
+        return [(item.alias or text_of(each, self._path_text), each) for each in found]
+
+    def _path_text(self, path: str) -> str:
+        return self.rules.path_text(split_series(path)[1] if self.query.by_device else path)
+
+    def _cut(self, outputs: Outputs) -> Outputs:
+        """The columns that SLIMIT and SOFFSET leave."""
+        offset, limit = self.query.series_offset, self.query.series_limit
+        if offset >= max(1, len(outputs)) and self.rules.needs_match:
+            raise ExpressionRefused(f"SOFFSET {offset}: there are {len(outputs)} columns")
+        return outputs[offset : None if limit is None else offset + limit]
+
+    def _column(self, label: str, place: int, scopes: Sequence[Scope]) -> OutputColumn:
+        """A column of the answer. Its type must be the same in all scopes."""
+        found: dict[SqlType, Scope] = {}
+        for scope in scopes:
+            output = scope.outputs[place]
+            if output is not None and (kind := kind_of(output, scope.kinds)) is not None:
+                found.setdefault(kind, scope)
+        if len(found) > 1 and self.rules.orders_all_types:
+            found = {stored_as(kind): scope for kind, scope in found.items()}
+        if len(found) > 1:
+            listed = " and ".join(f"{kind.name} in {'.'.join(each.labels)}" for kind, each in list(found.items())[:2])
+            raise ExpressionRefused(
+                "ALIGN BY DEVICE: the data types of the same measurement column should be the same across devices. "
+                f"{label} is {listed}"
+            )
+        only = next(iter(found), DataType.TEXT)
+        return OutputColumn(label, stored_as(only), only if isinstance(only, LogicalType) else None)
+
+    def _bound(
+        self, labels: Sequence[str], outputs: Outputs, distinct: Sequence[OutputColumn], scopes: Sequence[Scope]
+    ) -> BoundQuery:
+        if not scopes:
+            return BoundQuery(self.query, (), (), ())
+        head, named = [OutputColumn(name, DataType.TEXT) for name in labels], {each.label: each for each in distinct}
+        columns = (*head, *[named[label] for label, _ in outputs])
+        return BoundQuery(self.query, columns, (*head, *distinct), tuple(scopes))
 
 
-def _by_label(outputs: Sequence[tuple[str, Expression]], *taken: str) -> dict[str, Expression]:
+def _of_part(
+    of_parts: Callable[[Path], Mapping[Part, Sequence[Expression]]], part: Part, path: Path
+) -> Sequence[Expression]:
+    return of_parts(path).get(part, ())
+
+
+def _by_label(outputs: Outputs, path_text: PathText, *taken: str) -> dict[str, Expression]:
     """The selected expressions without repeats, by the names of their columns. `taken` are names of other columns."""
     found: dict[str, Expression] = {}
     for label, expression in outputs:
         known = found.setdefault(label, expression)
-        if label in taken or (known is not expression and text_of(known) != text_of(expression)):
+        if label in taken or (known is not expression and text_of(known, path_text) != text_of(expression, path_text)):
             raise ExpressionRefused(f"two columns are called {label}: give one another name with AS")
     return found
-
-
-def _column(label: str, expression: Expression, kinds: Kinds) -> OutputColumn:
-    kind = kind_of(expression, kinds)
-    return OutputColumn(label, stored_type(expression, kinds), kind if isinstance(kind, LogicalType) else None)
-
-
-def _common_column(label: str, place: int, scopes: Sequence[Scope]) -> OutputColumn:
-    """A column of the answer. Its type must be the same in all scopes."""
-    found: dict[SqlType, str] = {}
-    for scope in scopes:
-        output = scope.outputs[place]
-        kind = None if output is None else kind_of(output, scope.kinds)
-        if kind is not None:
-            found.setdefault(kind, ".".join(scope.labels))
-    if len(found) > 1:
-        listed = " and ".join(f"{kind.name} in {where}" for kind, where in list(found.items())[:2])
-        raise ExpressionRefused(
-            "ALIGN BY DEVICE: the data types of the same measurement column should be the same across devices. "
-            f"{label} is {listed}"
-        )
-    only = next(iter(found), DataType.TEXT)
-    return OutputColumn(label, stored_as(only), only if isinstance(only, LogicalType) else None)

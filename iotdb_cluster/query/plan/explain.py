@@ -6,14 +6,12 @@ from iotdb_cluster.pending import gather
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.predicates import PointFilters, both, within
+from iotdb_cluster.query.predicates import PointFilters
 from iotdb_cluster.query.remote.calls import ExtentRequest
 from iotdb_cluster.query.scan.local_members import LocalMembers
-from iotdb_cluster.query.selection import KnownSeries, Selection
-from iotdb_cluster.sql.statements import Windows
+from iotdb_cluster.query.selection import Selection
 from iotdb_cluster.timeseries.extent import Extent
 from iotdb_cluster.timeseries.filters import time_bounds
-from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.schema import DataType
 
@@ -39,13 +37,13 @@ class Explainer:
         self._context = context
         self._members = members
 
-    async def answer(self, selections: Sequence[Selection], windows: Windows | None = None) -> Answer:
+    async def answer(self, selections: Sequence[Selection]) -> Answer:
         """A row for each data group with series of these selections, sorted by header."""
         reads: dict[GroupId, set[Read]] = {}
         for selection in selections:
             filters = PointFilters(selection.condition)
             for position, series in enumerate(selection.series):
-                reads.setdefault(series.group, set()).add(_read(windows, series, filters.of(position)))
+                reads.setdefault(series.group, set()).add((series.path, *time_bounds(filters.of(position))))
         groups = sorted(reads)
         rows = await gather([self._row(group, sorted(reads[group])) for group in groups])
         return table_answer(COLUMNS, rows)
@@ -70,12 +68,6 @@ class Explainer:
 
         asked, answer = await self._node.ask_remote_member(self._node.calls.extent, request, context)
         return str(group), _place(asked), count, answer.files, answer.rows_in_files, answer.rows_in_memory
-
-
-def _read(windows: Windows | None, series: KnownSeries, condition: Filter | None) -> Read:
-    """The series and the range of time that its condition and the windows leave."""
-    between = within(windows.start, windows.end) if windows else None
-    return series.path, *time_bounds(both(between, condition))
 
 
 def _place(node: Node) -> str:

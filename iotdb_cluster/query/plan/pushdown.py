@@ -3,98 +3,130 @@
 These are tested where the points are stored. `query/predicates.py` has the translated form.
 """
 
-import struct
 from collections.abc import Mapping
 from math import inf, isnan
 
-from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
-from iotdb_cluster.query.predicates import VALUE_CLASSES, AllOf, AnyOf, Never, Predicate, ValueTest, time_test
+from iotdb_cluster.query.functions.evaluation import needs_all_rows
+from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, Predicate, all_of, time_test, value_test
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
-from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar
-from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.timeseries.values import Value
+from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.types.schema import DataType
 
 _OPERATORS = {
     "=": CompareOp.EQ, "!=": CompareOp.NEQ, "<": CompareOp.LT, "<=": CompareOp.LTEQ, ">": CompareOp.GT,
     ">=": CompareOp.GTEQ,
 }  # fmt: skip
 _MIRRORED = {"=": "=", "!=": "!=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
-_DECIMALS = (DataType.FLOAT, DataType.DOUBLE)
+_OPPOSITE = {"=": "!=", "!=": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63}
+
+Columns = Mapping[str, tuple[int, DataType]]
+"""The position and the type of each series, by its path."""
+
+
+def without_times(condition: Expression | None, rules: Rules) -> tuple[Predicate | None, Expression | None]:
+    """Divide a condition into the terms that only compare the time with constants, and the rest."""
+    if condition is None:
+        return None, None
+    times: list[Predicate | None] = []
+    rest: list[Expression] = []
+    for term in condition.arguments if isinstance(condition, Call) and condition.name == "and" else (condition,):
+        found, is_whole = push_down(term, {}, rules) if _compares_time(term) else (None, False)
+        if is_whole:
+            times.append(found)
+        else:
+            rest.append(term)
+    if not times or needs_all_rows(*rest):
+        return None, condition
+    return all_of(*times), Call("and", tuple(rest)) if len(rest) > 1 else next(iter(rest), None)
+
+
+def _compares_time(term: Expression) -> bool:
+    match term:
+        case Call(name, (Time(), *others)) if name in _OPERATORS or name == "between":
+            return all(isinstance(each, Constant) and type(each.value) is int for each in others)
+    return False
 
 
 def push_down(
-    condition: Expression, places: Mapping[str, int], kinds: Mapping[Expression, SqlType]
+    condition: Expression, columns: Columns, rules: Rules, *, negated: bool = False
 ) -> tuple[Predicate | None, bool]:
     """Translate a condition. Returns a condition that is true wherever the given one is, and whether both are equal.
 
     The first is None if no part can be translated. If they are not equal, the rows must be tested again with the given
-    condition.
+    condition. With `negated`, it is the translation of NOT in front of it.
     """
     match condition:
-        case Constant(False):
-            return Never(), True
-        case Constant(True):
-            return None, True
-        case Path():
-            return push_down(Call("=", (condition, Constant(True, "true"))), places, kinds)
-        case Call("and", terms):
-            found = [push_down(term, places, kinds) for term in terms]
-            known = [bound for bound, _ in found if bound is not None]
-            return _joined(AllOf, known), all(is_whole for _, is_whole in found)
-        case Call("or", terms):
-            found = [push_down(term, places, kinds) for term in terms]
-            known = [bound for bound, is_whole in found if is_whole and bound is not None]
-            return (AnyOf(tuple(known)), True) if len(known) == len(terms) else (None, False)
-        case Call("between", (value, low, high)):
-            both = Call("and", (Call(">=", (value, low)), Call("<=", (value, high))))
-            return push_down(both, places, kinds)
-        case Call("in", (value, *wanted)) if len(wanted) > 1:
-            return push_down(Call("or", tuple([Call("=", (value, each)) for each in wanted])), places, kinds)
-        case Call("in", (value, wanted_one)):
-            return push_down(Call("=", (value, wanted_one)), places, kinds)
-        case Call(name, (Constant() as constant, other)) if name in _MIRRORED and not isinstance(other, Constant):
-            return push_down(Call(_MIRRORED[name], (other, constant)), places, kinds)
         case Call(name, (Time(), Constant(int(time)))) if name in _OPERATORS and not isinstance(time, bool):
-            return time_test(_OPERATORS[name], time), True
-        case Call(name, (Path(path) as column, Constant() as constant)) if name in _OPERATORS:
-            test = _value_test(_OPERATORS[name], places[path], kinds[column], constant)
+            return time_test(_OPERATORS[_OPPOSITE[name] if negated else name], time), True
+        case Call(name, (Path(path), Constant(value))) if name in _OPERATORS:
+            test = _comparison(name, *columns[path], value, rules, negated=negated)
             return test, test is not None
-    return None, False
+        case Constant(bool() | None as value):
+            return (None if value is (not negated) else Never()), True
+        case Call("not", (term,)):
+            return push_down(term, columns, rules, negated=not negated)
+        case Call("not in" | "not between" as name, arguments):
+            return push_down(Call(name.removeprefix("not "), arguments), columns, rules, negated=not negated)
+        case Call("and" | "or" as name, terms):
+            found = [push_down(term, columns, rules, negated=negated) for term in terms]
+            known, is_whole = [each for each, _ in found if each is not None], all(each for _, each in found)
+            if (name == "and") != negated:
+                return all_of(*known), is_whole
+            return (AnyOf(tuple(known)), is_whole) if len(known) == len(terms) else (None, False)
+    simpler = _simpler(condition)
+    return (None, False) if simpler is None else push_down(simpler, columns, rules, negated=negated)
 
 
-def _joined(join: type[AllOf], known: list[Predicate]) -> Predicate | None:
-    return known[0] if len(known) == 1 else join(tuple(known)) if known else None
+def _simpler(condition: Expression) -> Expression | None:
+    """The same condition as comparisons that have their constant on the right."""
+    match condition:
+        case Path():
+            return Call("=", (condition, Constant(True, "true")))
+        case Call("between", (subject, low, high)):
+            return Call("and", (Call(">=", (subject, low)), Call("<=", (subject, high))))
+        case Call("in", (subject, *wanted)):
+            return Call("or", tuple([Call("=", (subject, each)) for each in wanted]))
+        case Call(name, (Constant() as constant, other)) if name in _MIRRORED and not isinstance(other, Constant):
+            return Call(_MIRRORED[name], (other, constant))
+    return None
 
 
-def _value_test(op: CompareOp, place: int, kind: SqlType, constant: Constant) -> Predicate | None:
-    data_type = stored_as(kind)
-    value = _value(data_type, kind, constant.value)
-    if value is None or (data_type is DataType.BOOLEAN and op not in (CompareOp.EQ, CompareOp.NEQ)):
+def _comparison(
+    name: str, position: int, data_type: DataType, constant: object, rules: Rules, *, negated: bool
+) -> Predicate | None:
+    value = _value(data_type, constant)
+    if value is None:
         return None
-    value_class = VALUE_CLASSES[data_type]
-    test = ValueTest(place, data_type, Compare(op, FilterKind.VALUE, Scalar(value_class, value)))
-    if data_type in _DECIMALS and op in (CompareOp.GT, CompareOp.GTEQ):
-        # In filters, NaN is greater than all other values, because it is in the protocol of 2020.
-        is_number = Compare(CompareOp.LTEQ, FilterKind.VALUE, Scalar(value_class, inf))
-        return AllOf((test, ValueTest(place, data_type, is_number)))
-    return test
+    op = _OPERATORS[_OPPOSITE[name] if negated else name]
+    test = value_test(position, data_type, op, value)
+    if not isinstance(value, float) or rules.nan_is_greatest:
+        return test
+    if isnan(value):
+        return None
+    # In filters, NaN is greater than all other values, because it is in the protocol of 2020.
+    passes_nan, wants_nan = op in (CompareOp.GT, CompareOp.GTEQ, CompareOp.NEQ), (name == "!=") != negated
+    if passes_nan == wants_nan:
+        return test
+    if wants_nan:
+        return AnyOf((test, value_test(position, data_type, CompareOp.GT, inf)))
+    return AllOf((test, value_test(position, data_type, CompareOp.LTEQ, inf)))
 
 
-def _value(data_type: DataType, kind: SqlType, value: object) -> bool | int | float | bytes | None:
+def _value(data_type: DataType, value: object) -> Value | None:
     """A constant as a value of the series' type. None if the type cannot represent it exactly."""
     match data_type, value:
         case DataType.BOOLEAN, bool():
             return value
-        case ((DataType.INT32 | DataType.INT64), (int() | float())) if (
-            not isinstance(value, bool) and value == value // 1
-        ):
+        case ((DataType.INT32 | DataType.INT64), (int() | float())) if value == value // 1:
             limit = _LIMITS[data_type]
             return int(value) if -limit <= value < limit else None
-        case DataType.DOUBLE, (int() | float()) if not isinstance(value, bool) and not isnan(value):
-            return float(value)
-        case DataType.FLOAT, (int() | float()) if not isinstance(value, bool) and abs(value) < 1e38:
-            narrow: float = struct.unpack("<f", struct.pack("<f", value))[0]
-            return narrow
-        case DataType.TEXT, str() if kind is not LogicalType.BLOB:
-            return value.encode("utf-8", "surrogateescape")
+        case DataType.DOUBLE, float():
+            return value
+        case DataType.FLOAT, float() if not 1e38 < abs(value) < inf:  # The binder has rounded it.
+            return value
+        case DataType.TEXT, (str() | bytes()):
+            return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
     return None

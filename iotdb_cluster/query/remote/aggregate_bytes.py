@@ -11,9 +11,9 @@ import numpy as np
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.reader import PayloadReader, blob
-from iotdb_cluster.query.functions.partial_aggregates import Grid, PartialAggregates
+from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates
+from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.result_bytes import packed_values
-from iotdb_cluster.sql.statements import Function
 from iotdb_cluster.timeseries.values import Values, native, unpacked_column
 from iotdb_cluster.types.schema import DataType
 

@@ -4,9 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from iotdb_cluster.query.functions.partial_aggregates import Function
+from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.result_bytes import PackedRows
-from iotdb_cluster.sql.statements import Function, Windows
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema

@@ -1,5 +1,6 @@
 """Finds the series that match the patterns of a statement, in all data groups."""
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 
@@ -13,10 +14,11 @@ from iotdb_cluster.query.remote.calls import SeriesRequest
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, only_owned, owner_of, storage_groups_met
 from iotdb_cluster.query.selection import BOUND_MATCHES, BOUND_STATEMENTS, Catalog, CatalogKey, KnownSeries
+from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId, Slot
-from iotdb_cluster.types.node_patterns import NodePattern
+from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
 from iotdb_cluster.types.paths import Pattern, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
 
@@ -91,19 +93,22 @@ class CatalogReader:
 
         return await self._node.reach.until_open(attempt, self._context.deadline)
 
-    async def named(self, patterns: Sequence[str]) -> dict[str, Sequence[KnownSeries]]:
-        """The series that match patterns of today's SQL exactly. Patterns of 2020 also match all series below them.
-
-        They come in the order of Apache IoTDB.
-        """
-        parsed = {pattern: NodePattern.parse(pattern) for pattern in patterns}
-        catalog = await self.find([each.wide for each in parsed.values()])
-        found: dict[str, Sequence[KnownSeries]] = {}
-        for pattern, each in parsed.items():
-            compared = CatalogKey({pattern: catalog[each.wide]})
-            select_again = _exact_known if compared.matches <= BOUND_MATCHES else _exact
-            found[pattern] = select_again(each, compared)
+    async def matching(self, patterns: Sequence[str], rules: Rules) -> Catalog:
+        """The series that match patterns with any wildcards, in the order of the rules."""
+        exact = [each for each in patterns if not rules.matches_below or _NEWER_WILDCARD.search(each)]
+        if not exact:
+            return await self.find(patterns)
+        wide = {pattern: _node_pattern(pattern).wide for pattern in exact}
+        catalog = await self.find([wide.get(pattern, pattern) for pattern in patterns])
+        found = {pattern: catalog[wide.get(pattern, pattern)] for pattern in patterns}
+        for pattern in exact:
+            key = CatalogKey({pattern: found[pattern]})
+            found[pattern] = (_matched_known if key.matches <= BOUND_MATCHES else _matched)(key, rules)
         return found
+
+    async def named(self, patterns: Sequence[str]) -> Catalog:
+        """The series that match patterns exactly, as in the current dialect."""
+        return await self.matching(patterns, CURRENT)
 
     async def _found(self, patterns: tuple[str, ...]) -> Catalog:
         routes = self._routes(patterns)
@@ -206,15 +211,22 @@ def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[Kn
     return sorted(series, key=lambda each: owners[split_series(each.path)[0]])
 
 
-def _exact(parsed: NodePattern, compared: CatalogKey) -> Sequence[KnownSeries]:
-    """The series that a pattern of today's SQL matches exactly, in the order of Apache IoTDB."""
-    ((pattern, found),) = compared.catalog.items()
-    series = [known for known in found if parsed.matches(known.named_as(pattern))]
-    order = tree_order([known.path for known in series]) if len(series) > 1 else range(len(series))
-    return tuple([series[position] for position in order])
+def _matched(key: CatalogKey, rules: Rules) -> Sequence[KnownSeries]:
+    """The series that a pattern matches, among those of its wider form."""
+    ((pattern, found),) = key.catalog.items()
+    wanted = [_node_pattern(pattern)]
+    if rules.matches_below:
+        wanted.append(NodePattern((*wanted[0].nodes, ANY_NODES)))
+    series = [known for known in found if any(each.matches(known.named_as(pattern)) for each in wanted)]
+    if len(series) > 1 and not rules.in_creation_order:
+        return tuple([series[position] for position in tree_order([known.path for known in series])])
+    return tuple(series)
 
 
-_exact_known = lru_cache(8 * BOUND_STATEMENTS)(_exact)
+_matched_known = lru_cache(8 * BOUND_STATEMENTS)(_matched)
+_node_pattern = lru_cache(8 * BOUND_STATEMENTS)(NodePattern.parse)
+_NEWER_WILDCARD = re.compile(r"\*[^.]|[^.]\*")
+"""Finds `**` and `a*`, which stores do not know."""
 
 
 def _parsed(pattern: str) -> Pattern:

@@ -71,8 +71,7 @@ class ReverseScan:
             elif len(rows) > _FACTOR * self._wanted:
                 self._length = max(1, self._length // _FACTOR)
             if len(rows):
-                order = np.arange(len(rows))[::-1]
-                return Rows(rows.times[order], tuple([column.where(order) for column in rows.columns]))
+                return rows.take(np.arange(len(rows))[::-1])
         return empty_rows(self.data_types)
 
     def close(self) -> None:

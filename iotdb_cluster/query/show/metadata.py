@@ -5,12 +5,11 @@ from typing import Any
 
 from iotdb_cluster.errors import MetadataRefused, RequestError
 from iotdb_cluster.query.context import QueryContext
-from iotdb_cluster.query.functions.partial_aggregates import result_type
+from iotdb_cluster.query.functions.partial_aggregates import Function, result_type
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.sql.conditions import TIME
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.sql.statements import Function
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, stored_path
 from iotdb_cluster.types.schema import DataType
 

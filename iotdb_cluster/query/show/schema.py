@@ -17,6 +17,7 @@ from iotdb_cluster.query.show.server import INT32, INT64, TEXT, SchemaQueries
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.expressions import Call, Expression, Path
 from iotdb_cluster.sql.names import current_path_text as path_text
+from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.times import LEAST_TIME
 from iotdb_cluster.sql.tree import Item, Query, SchemaFilter, Show, ShowInfo, ShowTarget, TimeFilter
 from iotdb_cluster.types.dialect import Dialect
@@ -87,7 +88,7 @@ class CurrentSchemaQueries(SchemaQueries):
     def __init__(self, node: NodeParts, context: QueryContext, dialect: Dialect) -> None:
         super().__init__(node, context)
         self._dialect = dialect
-        self._planner = QueryPlanner(node, context)
+        self._planner = QueryPlanner(node, context, CURRENT)
 
     async def answer(self, statement: sql.Statement) -> Answer:
         match statement:

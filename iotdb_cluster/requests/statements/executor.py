@@ -7,13 +7,11 @@ from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.cursors import OpenQueries, OpenQuery
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.plan.explain import Explainer
 from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.show.schema import CurrentSchemaQueries
 from iotdb_cluster.query.show.server import SchemaQueries
-from iotdb_cluster.query.v2020.planner import SelectPlanner
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, Permissions
 from iotdb_cluster.requests.sessions import Session, Sessions
@@ -28,6 +26,8 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.current import parse as parse_current
 from iotdb_cluster.sql.parse import parse
+from iotdb_cluster.sql.rules import CURRENT, V2020, Rules
+from iotdb_cluster.sql.translate import query_of
 from iotdb_cluster.sql.tree import ExplainQuery, InsertRows, Query, Show, ShowInfo, TimeFilter
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.time_zones import zone_of
@@ -122,17 +122,14 @@ class Statements:
 
     async def _answer(self, statement: sql.Statement, context: QueryContext, session: Session) -> Answer:
         permissions = Permissions(self._node, session)
-        if isinstance(statement, sql.Select | sql.Explain):
-            planner = SelectPlanner(self._node, context)
-            bound = await planner.bound(statement.select if isinstance(statement, sql.Explain) else statement)
-            permissions.require(READ_TIMESERIES, (series.path for each in bound.selections for series in each.series))
-            if isinstance(statement, sql.Explain):
-                return await Explainer(self._node, context, planner.members).answer(
-                    bound.selections, bound.select.windows
-                )
-            return planner.answer(bound)
+        if isinstance(statement, sql.Select):
+            statement = query_of(statement, context.precision)
+        elif isinstance(statement, sql.Explain):
+            statement = ExplainQuery(query_of(statement.select, context.precision))
         if isinstance(statement, Query | ExplainQuery):
-            return await self._current_query(statement, context, permissions)
+            return await self._select(
+                statement, context, permissions, V2020 if session.sql is Dialect.V2020 else CURRENT
+            )
         if isinstance(statement, AccountQuery):
             permissions.check_list(statement)
             state = await CatalogReader(self._node, context).level_with_meta()
@@ -147,15 +144,17 @@ class Statements:
             permissions.require(READ_TIMESERIES, statement.patterns)
         return await CurrentSchemaQueries(self._node, context, session.sql).answer(statement)
 
-    async def _current_query(
-        self, statement: Query | ExplainQuery, context: QueryContext, permissions: Permissions
+    async def _select(
+        self, statement: Query | ExplainQuery, context: QueryContext, permissions: Permissions, rules: Rules
     ) -> Answer:
-        planner = QueryPlanner(self._node, context)
+        planner = QueryPlanner(self._node, context, rules)
         query = statement.query if isinstance(statement, ExplainQuery) else statement
-        may_read = None if permissions.is_unlimited else permissions.on_paths(READ_TIMESERIES)
-        bound = await planner.bound(query, may_read)
+        hides = rules.hides_unreadable and not permissions.is_unlimited
+        bound = await planner.bound(query, permissions.on_paths(READ_TIMESERIES) if hides else None)
+        if not rules.hides_unreadable:
+            permissions.require(READ_TIMESERIES, (series.path for each in bound.scopes for series in each.series))
         if isinstance(statement, ExplainQuery):
-            return await Explainer(self._node, context, planner.members).answer(planner.selections(bound))
+            return await planner.explain(bound)
         if query.into:
             return await SelectInto(self._node, self._writes, context).answer(planner, bound, permissions)
         return planner.answer(bound)

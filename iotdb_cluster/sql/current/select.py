@@ -6,7 +6,7 @@ from iotdb_cluster.sql.current.expressions import parse_constant, parse_expressi
 from iotdb_cluster.sql.current.tokens import Tokens, raise_semantic_error
 from iotdb_cluster.sql.expressions import Expression
 from iotdb_cluster.sql.statements import FillMethod, GapFill
-from iotdb_cluster.sql.times import CalendarDuration
+from iotdb_cluster.sql.times import CalendarDuration, window_length
 from iotdb_cluster.sql.tree import (
     REST,
     ConditionGroups,
@@ -225,7 +225,9 @@ def _length(tokens: Tokens, parameter: str) -> CalendarDuration:
         tokens.refuse("a duration such as 1d2h")
     if not re.search("[1-9]", tokens.next.text):
         raise_semantic_error(f"The {parameter} should be a positive integer.")
-    return tokens.calendar_duration()
+    text = tokens.next.text
+    tokens.duration()
+    return window_length(text, tokens.precision, calendar_months=True)
 
 
 # ---- ORDER BY and FILL

@@ -1,0 +1,185 @@
+"""Windows of equal length, and the points that lie in each. `calendar.py` makes them from GROUP BY."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import numpy as np
+
+from iotdb_cluster.query.functions.runs import Positions
+from iotdb_cluster.timeseries.filters import FIRST_TIME, LAST_TIME
+from iotdb_cluster.timeseries.frames import ranges
+from iotdb_cluster.timeseries.values import TIME, Times
+
+BLOCK_WINDOWS = 65_536
+BLOCK_CELLS = 1_048_576
+"""The most windows in memory at once, and the most windows times columns. Longer queries are processed in blocks."""
+
+POINTS_PER_WINDOW = 4
+"""With more points per window than this, a binary search for its bounds is faster than looking at every point."""
+
+
+@dataclass(frozen=True, slots=True)
+class Windows:
+    """Window k begins at `start + k * step` and has the length `unit`. None goes beyond `end`, which is included."""
+
+    start: int
+    end: int
+    unit: int
+    step: int
+
+
+@dataclass(frozen=True, slots=True)
+class Grid:
+    """Consecutive windows of equal length. Without GROUP BY there is one window for all points.
+
+    The methods that divide times need windows that do not overlap.
+    """
+
+    count: int
+    windows: Windows | None = None
+
+    @classmethod
+    def of(cls, windows: Windows | None) -> "Grid":
+        """All windows of a query. None means one window for all points."""
+        if windows is None:
+            return cls(1)
+        if windows.start > windows.end:
+            return cls(0, windows)
+        return cls((windows.end - windows.start) // windows.step + 1, windows)
+
+    def blocks(self, columns: int) -> Iterator["Grid"]:
+        """Divide the windows into blocks that fit in memory with this number of columns."""
+        windows = self.windows
+        most = max(1, min(BLOCK_WINDOWS, BLOCK_CELLS // columns))
+        if windows is None or self.count <= most:
+            yield self
+            return
+        for number in range(0, self.count, most):
+            count = min(most, self.count - number)
+            start = windows.start + number * windows.step
+            end = min(windows.end, start + (count - 1) * windows.step + windows.unit - 1)
+            yield Grid(count, Windows(start, end, windows.unit, windows.step))
+
+    @property
+    def overlaps(self) -> bool:
+        """True if a time can lie in several windows."""
+        return self.windows is not None and self.windows.unit > self.windows.step
+
+    @property
+    def first(self) -> int:
+        """The first time that can lie in a window."""
+        return FIRST_TIME if self.windows is None else self.windows.start
+
+    @property
+    def last(self) -> int:
+        """The last time that can lie in a window."""
+        return LAST_TIME if self.windows is None else self.windows.end
+
+    @property
+    def phase(self) -> tuple[int, int, int] | None:
+        """The first start at or after time 0, the length and the step of the windows.
+
+        Queries with the same phase divide time in the same way, so they can share cached results.
+        """
+        windows = self.windows
+        return None if windows is None else (windows.start % windows.step, windows.unit, windows.step)
+
+    @property
+    def since_phase(self) -> int:
+        """The number of the first window, counted from the window that the phase describes."""
+        return 0 if self.windows is None else self.windows.start // self.windows.step
+
+    def starts(self) -> Times:
+        """The first time of each window; 0 without GROUP BY."""
+        if self.windows is None:
+            return np.zeros(1, TIME)
+        return self.windows.start + np.arange(self.count, dtype=TIME) * self.windows.step
+
+    def lasts(self) -> Times:
+        """The last time of each window."""
+        if self.windows is None:
+            return np.full(1, LAST_TIME, TIME)
+        starts = self.starts()
+        # The difference of two i64 may overflow. Read as u64, the result is correct.
+        left = (np.int64(self.windows.end) - starts).view(np.uint64)
+        return starts + np.minimum(left, np.uint64(self.windows.unit - 1)).view(TIME)
+
+    def window_of(self, first: int, last: int) -> int | None:
+        """The number of the window that contains both times, or None."""
+        windows = self.windows
+        if windows is None:
+            return 0
+        if first < windows.start or last > windows.end:
+            return None
+        number = (first - windows.start) // windows.step
+        return number if last - windows.start - number * windows.step < windows.unit else None
+
+    def runs(self, times: Times) -> tuple[Positions, Positions, Positions]:
+        """Divide ascending times into runs, one for each window that contains some of them.
+
+        Returns three arrays: the numbers of the windows, and where each run begins and ends in `times`. All times must
+        lie between `first` and `last`.
+        """
+        if self.windows is None:
+            return _ONE, _ONE, np.array([len(times)])
+        windows = self.windows
+        low = (int(times[0]) - windows.start) // windows.step
+        high = (int(times[-1]) - windows.start) // windows.step
+        if (high - low + 1) * POINTS_PER_WINDOW <= len(times):
+            numbers = np.arange(low, high + 1)
+            starts = windows.start + numbers * windows.step
+            begins = np.searchsorted(times, starts)
+            last = np.where(starts > LAST_TIME - windows.unit + 1, LAST_TIME, starts + (windows.unit - 1))
+            ends = np.searchsorted(times, last, "right")
+        else:
+            # The difference of two i64 may overflow. Read as u64, the result is correct.
+            since = (times - np.int64(windows.start)).view(np.uint64)
+            of_each = since // np.uint64(windows.step)
+            inside = since - of_each * np.uint64(windows.step) < np.uint64(windows.unit)
+            changes = np.flatnonzero(of_each[1:] != of_each[:-1]) + 1
+            begins = np.concatenate((_ONE, changes))
+            numbers = of_each[begins].astype(np.int64)
+            # If a window is shorter than the step, its points come first, followed by those in the gap.
+            ends = begins + np.add.reduceat(inside.astype(np.int64), begins)
+        filled = ends > begins
+        return (numbers, begins, ends) if filled.all() else (numbers[filled], begins[filled], ends[filled])
+
+    def runs_of_parts(self, times: Times, begins: Positions, ends: Positions) -> tuple[Positions, ...]:
+        """As `runs`, but for several parts of `times`, such as devices. The first array has the part of each run.
+
+        The times of each part ascend, and each part has at least one. All must lie between `first` and `last`.
+        """
+        windows = self.windows
+        every = np.arange(len(begins))
+        if windows is None:
+            return every, np.zeros(len(begins), np.int64), begins, ends
+        counts = ends - begins
+        if len(begins) <= FEW_PARTS:
+            found = [self.runs(times[begin:end]) for begin, end in zip(begins.tolist(), ends.tolist(), strict=True)]
+            numbers, low, high = (np.concatenate(each) for each in zip(*found, strict=True))
+            parts = np.repeat(every, [len(each[0]) for each in found])
+            return parts, numbers, low + begins[parts], high + begins[parts]
+        starts = np.cumsum(counts) - counts
+        rows = ranges(begins, counts)
+        since = (times[rows] - np.int64(windows.start)).view(np.uint64)
+        of_each = since // np.uint64(windows.step)
+        is_new = np.empty(len(rows), np.bool_)
+        np.not_equal(of_each[1:], of_each[:-1], out=is_new[1:])
+        is_new[starts] = True
+        at = np.flatnonzero(is_new)
+        parts = np.searchsorted(starts, at, "right") - 1
+        if windows.unit >= windows.step:
+            lengths = np.diff(at, append=len(rows))
+        else:
+            inside = since - of_each * np.uint64(windows.step) < np.uint64(windows.unit)
+            lengths = np.add.reduceat(inside.astype(np.int64), at)
+        low = rows[at]
+        numbers = of_each[at].astype(np.int64)
+        filled = lengths > 0
+        return parts[filled], numbers[filled], low[filled], (low + lengths)[filled]
+
+
+FEW_PARTS = 16
+"""Up to this number, a loop over the parts is faster than one step for all."""
+
+_ONE = np.zeros(1, np.int64)

@@ -1,0 +1,189 @@
+"""Plans the aggregates of scopes. If possible, points are aggregated where they are stored, and many scopes at once."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import lru_cache, partial
+from itertools import groupby, product, repeat
+
+from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
+from iotdb_cluster.query.aggregate.operators import AggregateRows, CombineAggregates, Input
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.functions.aggregates import arguments_of
+from iotdb_cluster.query.functions.calendar import Calendar
+from iotdb_cluster.query.functions.evaluation import Batch, needs_all_rows
+from iotdb_cluster.query.functions.groups import Groups, kept_rows, row_groups
+from iotdb_cluster.query.functions.sql_types import ARITHMETIC, kind_of, stored_as
+from iotdb_cluster.query.functions.windows import Grid
+from iotdb_cluster.query.operators.evaluate import FilterRows
+from iotdb_cluster.query.operators.sort import Materialize
+from iotdb_cluster.query.operators.streams import Computed, Concat, RowList, RowStream, SharedRows
+from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.query.predicates import Predicate, all_of, time_range
+from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS
+from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.query.scan.row_scan import RowScan
+from iotdb_cluster.query.selection import BOUND_MATCHES, BOUND_STATEMENTS, Selection
+from iotdb_cluster.sql.expressions import Call, Expression, Path, merged_in, parts_of, paths_in, replaced
+from iotdb_cluster.sql.tree import Grouping, TimeGroups
+from iotdb_cluster.types.schema import DataType
+
+_NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
+"""Functions whose result is null if an argument is."""
+
+
+def filtered_rows(
+    scope: Scope, times: Predicate | None, scan: RowScan, context: QueryContext, limit: int | None = None
+) -> RowStream:
+    """The rows of a scope at which its condition is true. The caller needs at most `limit` of them."""
+    pushed, residual = scope.pushed
+    selection = Selection(scope.series, all_of(times, pushed))
+    if not scope.aggregates and scope.scanned is not None:
+        return scan.rows(selection, range(scope.scanned), limit)
+    stream = scan.rows(selection, range(len(scope.series)))
+    if residual is None:
+        return stream
+    return FilterRows(Materialize(stream, context) if needs_all_rows(residual) else stream, scope.layout, residual)
+
+
+class AggregatePlanner:
+    """Plans the aggregates of one query. Each stream has the columns of `Scope.result_layout`."""
+
+    def __init__(self, bound: BoundQuery, context: QueryContext, scan: RowScan, aggregates: AggregateScan) -> None:
+        self._times = bound.times
+        self._grouping = grouping = bound.query.grouping
+        self._context = context
+        self._scan = scan
+        self._aggregates = aggregates
+        self.calendar = (
+            Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
+        )
+        self._shows_last = isinstance(grouping, TimeGroups) and grouping.left_open
+
+    def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
+        """The groups of each scope. With windows, `offset` and `limit` choose among those of all scopes."""
+        count = 1 if self.calendar is None else self.calendar.count
+        end = count * len(scopes) if limit is None else offset + limit
+        chosen = (
+            (scope, range(max(0, offset - at * count), min(count, end - at * count))) for at, scope in enumerate(scopes)
+        )
+        for numbers, run in groupby(chosen, key=lambda each: each[1]):
+            for some in self._together([scope for scope, _ in run], numbers) if numbers else ():
+                if len(some) == 1:
+                    yield some[0], self._groups(some[0], numbers)
+                    continue
+                joined = _joined(some)
+                shared = SharedRows(self._groups(joined, numbers))
+                end_of_group, at = len(joined.aggregates), 0
+                for scope in some:
+                    yield scope, shared.columns([*range(at, at + len(scope.aggregates)), end_of_group])
+                    at += len(scope.aggregates)
+
+    def _together(self, scopes: Sequence[Scope], numbers: range) -> Iterator[tuple[Scope, ...]]:
+        """Divide scopes into runs that are aggregated at once. That takes about as long as for one of them."""
+        has_windows = self._grouping is None or self.calendar is not None
+        most = min(BOUND_MATCHES, MAX_CELLS // (numbers.stop - numbers.start)) if has_windows else 0
+        run: list[Scope] = []
+        size = 0
+        for scope in scopes:
+            can_share = scope.where is None and scope.stored is not None
+            own = max(len(scope.series), len(scope.aggregates)) if can_share else most + 1
+            if run and size + own > most:
+                yield tuple(run)
+                run, size = [], 0
+            run.append(scope)
+            size += own
+        yield tuple(run)
+
+    def _groups(self, scope: Scope, numbers: range) -> RowStream:
+        if self.calendar is None and self._grouping is not None:
+            return Computed(_types_of(scope), partial(self._groups_of_rows, scope, self._grouping))
+        grids = iter([Grid(1)]) if self.calendar is None else self.calendar.grids(numbers)
+        inputs = self._inputs(scope) if scope.stored is None else None
+        if self.calendar is None or self.calendar.is_regular:
+            return self._windows(scope, next(grids), inputs)
+        return Concat(_types_of(scope), map(self._windows, repeat(scope), grids, repeat(inputs)))
+
+    def _windows(self, scope: Scope, grid: Grid, inputs: Sequence[Input] | None) -> RowStream:
+        if scope.stored is not None and not grid.overlaps:
+            condition = all_of(self._times, scope.pushed[0])
+            return CombineAggregates(
+                self._aggregates, scope.stored, condition, grid, scope.rules, shows_last=self._shows_last
+            )
+        blocks = (
+            (Groups.of(block), block.lasts() if self._shows_last else block.starts())
+            for block in grid.blocks(len(scope.aggregates))
+        )
+        inputs = inputs or self._inputs(scope)
+        return AggregateRows(inputs, scope.aggregates, scope.kinds, blocks, scope.rules, self._context)
+
+    async def _groups_of_rows(self, scope: Scope, grouping: Grouping) -> Rows:
+        """Sessions and other groups that follow from the rows. All rows are in memory."""
+        everything = Materialize(filtered_rows(scope, self._times, self._scan, self._context), self._context)
+        try:
+            rows, control, kind = await everything.next_rows(), None, None
+            if scope.control is not None:
+                control, kind = Batch(rows, scope.layout).column(scope.control), kind_of(scope.control, scope.kinds)
+                if (kept := kept_rows(grouping, control)) is not None:
+                    rows, control = rows.where(kept), control.where(kept)
+            groups = row_groups(grouping, rows.times, control, kind)
+            if not groups.count:
+                return empty_rows(_types_of(scope))
+            inputs = [Input(lambda *_: RowList(rows, everything.data_types), scope.layout, _feeds(scope))]
+            blocks = iter([(groups, groups.starts)])
+            stream = AggregateRows(inputs, scope.aggregates, scope.kinds, blocks, scope.rules, self._context)
+            return await stream.next_rows()
+        finally:
+            everything.close()
+
+    def _inputs(self, scope: Scope) -> list[Input]:
+        """The rows to aggregate. If calls do not depend on other series, only a few series are open at a time."""
+        feeds = _feeds(scope)
+        if needs_all_rows(scope.where, *scope.aggregates):
+            shared = SharedRows(
+                Materialize(filtered_rows(scope, self._times, self._scan, self._context), self._context)
+            )
+            return [Input(lambda *_: shared.columns(range(len(scope.series))), scope.layout, feeds)]
+        if scope.where is not None or not all(_ignores_other_rows(arguments) for _, arguments in feeds):
+            return [Input(partial(self._between, scope), scope.layout, feeds)]
+        of_paths: dict[tuple[str, ...], list[tuple[int, Sequence[Expression]]]] = {}
+        for feed in feeds:
+            of_paths.setdefault(tuple(paths_in(*feed[1])), []).append(feed)
+        known = {series.path: series for series in scope.series}
+        inputs: list[Input] = []
+        for paths, own in of_paths.items():
+            part = replace(scope, series=tuple([known[path] for path in paths]))
+            inputs.append(Input(partial(self._between, part), part.layout, own))
+        return inputs
+
+    def _between(self, scope: Scope, first: int, last: int) -> RowStream:
+        return filtered_rows(scope, time_range(first, last, self._times), self._scan, self._context)
+
+
+def _types_of(scope: Scope) -> DataTypes:
+    return (*[stored_as(scope.kinds[call]) for call in scope.aggregates], DataType.INT64)
+
+
+def _feeds(scope: Scope) -> list[tuple[int, Sequence[Expression]]]:
+    """The number and the arguments of each call. A call of merged series comes once for each of them."""
+    feeds: list[tuple[int, Sequence[Expression]]] = []
+    for number, call in enumerate(scope.aggregates):
+        merged = merged_in(call) if call.name != "count_time" else []
+        for chosen in product(*[map(Path, each.paths) for each in merged]):
+            series = dict(zip(merged, chosen, strict=True))
+            feeds.append((number, [replaced(each, series) for each in arguments_of(call)]))
+    return feeds
+
+
+def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
+    """True if rows count only where a series of the arguments has a value. The last argument decides that."""
+    parts = list(parts_of(arguments[-1]))
+    is_strict = all(part.name in _NULL_IF_NULL for part in parts if isinstance(part, Call))
+    return is_strict and any(isinstance(part, Path) for part in parts)
+
+
+@lru_cache(BOUND_STATEMENTS)
+def _joined(scopes: tuple[Scope, ...]) -> Scope:
+    """One scope with the series and the aggregates of several."""
+    series = tuple([each for scope in scopes for each in scope.series])
+    kinds = {name: kind for scope in scopes for name, kind in scope.kinds.items()}
+    return Scope(scopes[0].rules, (), series, kinds, (), tuple([call for each in scopes for call in each.aggregates]))

@@ -1,1 +1,0 @@
-"""Queries in the SQL of 2020: binding, planning, and what only this dialect has."""
