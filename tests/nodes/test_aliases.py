@@ -17,7 +17,7 @@ SCHEMA = (
 )
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def mill(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CurrentSession]:
     with one_node(tmp_path_factory.mktemp("mill")) as node, current_session(node, zoneId="UTC") as session:
         for statement in SCHEMA:

@@ -36,6 +36,8 @@ SHORT_MS = 250
 ROUNDS = 6
 """How often each is done to see whether anything grows."""
 
+LOOKS = 5
+
 GROWTH_BYTES = 100_000
 """Below what one kept request of each round would come to, above what the interpreter itself keeps."""
 
@@ -455,35 +457,29 @@ def test_bad_input(bad_node, name):
     with contextlib.ExitStack() as stack:
         bystander = Bystander(stack, bad_node)
         bystander.goes_on()
-        _, others = bad_node.threads()
 
-        def do(times):
+        def kept_after(times):
+            """The bytes of Python objects in this process, node and test together, and its threads."""
             for _ in range(times):
                 case(bad_node)
             wait_for(lambda: KNOWN_CONNECTIONS == bad_node.threads()[0], "nobody else is connected")
-            assert bad_node.threads()[1] <= others
+            gc.collect()
+            return tracemalloc.get_traced_memory()[0], bad_node.threads()[1]
 
-        do(1)  # what is made for the first time, and once, is no growth
-        with grows_by_less_than(GROWTH_BYTES):
-            do(rounds)
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        size, threads = kept_after(1)  # what is made for the first time, and once, is no growth
+        # Clusters of other tests run in this process, too. Unlike their buffers and threads, a leak grows every time.
+        for _ in range(LOOKS):
+            size_before, threads_before = size, threads
+            size, threads = kept_after(rounds)
+            if size - size_before < GROWTH_BYTES and threads <= threads_before:
+                break
+        else:
+            largest = tracemalloc.take_snapshot().statistics("lineno")[:5]
+            pytest.fail(f"grew by {size - size_before} bytes and {threads - threads_before} threads: {largest}")
         bystander.goes_on()
     assert bad_node.exit_status is None
-
-
-@contextlib.contextmanager
-def grows_by_less_than(size):
-    """Nothing of this process keeps more memory afterwards, node and test together."""
-    tracemalloc.start()
-    try:
-        gc.collect()
-        before, _ = tracemalloc.get_traced_memory()
-        yield
-        gc.collect()
-        after, _ = tracemalloc.get_traced_memory()
-        largest = tracemalloc.take_snapshot().statistics("lineno")[:5] if after - before >= size else []
-    finally:
-        tracemalloc.stop()
-    assert after - before < size, "".join(f"\n{line}" for line in largest)
 
 
 def test_a_call_that_is_refused_leaves_the_connection_usable(bad_node):

@@ -16,7 +16,7 @@ GONE = ["root.gone1", "root.gone2"]
 """Storage groups that will be deleted."""
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def small(tmp_path_factory):
     """A node that keeps 100 MB free, a session of it, and what its disk has left, in MB, for a test to set."""
     free = {"mb": 1_000}
@@ -29,7 +29,7 @@ def small(tmp_path_factory):
         yield node, session, free
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def full(small):
     """The node, after it noticed that too little is left; before, something was written."""
     node, session, free = small

@@ -5,8 +5,6 @@ import re
 import subprocess
 import sys
 import tomllib
-from collections.abc import Iterator
-from contextlib import contextmanager
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
@@ -14,8 +12,8 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.gateway.rig import ROOT, Http
-from tests.project.installing import PROJECT, build_wheel, install
+from tests.gateway.rig import ROOT
+from tests.project.installing import PROJECT, build_wheel, install, local_node
 
 PACKAGE = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
 EXTRAS = sorted(PACKAGE["optional-dependencies"].keys() - {"test", "interop", "peers"})
@@ -57,11 +55,11 @@ class Installation:
 
     def __init__(self, python: Path, home: Path) -> None:
         self.python = python
-        self._command = python.with_name("iotdb-cluster")
+        self.command = python.with_name("iotdb-cluster")
         self._options = {"cwd": home, "stdout": subprocess.PIPE, "text": True}
 
     def run(self, *arguments: str) -> str:
-        return subprocess.run([self._command, *arguments], check=True, **self._options).stdout
+        return subprocess.run([self.command, *arguments], check=True, **self._options).stdout
 
     def script(self, code: str) -> str:
         return subprocess.run([self.python, "-c", code], check=True, **self._options).stdout
@@ -70,15 +68,6 @@ class Installation:
         device, _, name = series.rpartition(".")
         (row,) = json.loads(self.run("sql", "--format", "json", "-e", f"SELECT count({name}) FROM {device}"))
         return row[f"count({series})"]
-
-    @contextmanager
-    def node(self) -> Iterator[dict]:
-        """A running node with its gateway. Commands find it by themselves."""
-        with subprocess.Popen([self._command, "local", "--nodes", "1", "--dir", "c"], **self._options) as process:
-            try:
-                yield json.loads(process.stdout.readline())["nodes"][0]
-            finally:
-                process.terminate()
 
 
 FRAMES = """
@@ -92,7 +81,7 @@ with iotdb_cluster.Session("127.0.0.1:{client_port}") as session:
 @pytest.mark.process
 @pytest.mark.long
 @pytest.mark.parametrize("versions", ["lowest", "newest"])
-def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path, default_ports):
+def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path):
     """First without extras, because Arrow takes other paths where pandas is installed."""
     pins = tmp_path / "pins.txt"
     pins.write_text("".join(f"{each.name}=={lower_bound(each)}\n" for each in REQUIREMENTS if versions == "lowest"))
@@ -101,8 +90,7 @@ def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path, default_ports)
     rows = "".join(f"2024-01-01 00:00:{second:02},{second}.5,t{second}\n" for second in range(60))
     (tmp_path / "in.csv").write_text(f"time,v,t\n{rows}")
 
-    with user.node() as node:
-        http = Http(f"http://127.0.0.1:{node['http_port']}")
+    with local_node(user.command, tmp_path / "cluster") as (printed, http):
         lines = "".join(f"m,host=a v={number}.5,n={number}i {number}\n" for number in range(100))
         assert 204 == http.post("/write", lines, db="lines", precision="ms").status
         user.run("import", "in.csv", "--prefix", "root.file.d")
@@ -111,8 +99,7 @@ def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path, default_ports)
         assert 200 == http.get("/").status
         assert "leader" in user.run("status")
 
-    with user.node() as node:
-        http = Http(f"http://127.0.0.1:{node['http_port']}")
+    with local_node(user.command, tmp_path / "cluster") as (printed, http):
         query = {"sql": "SELECT sum(v) FROM root.lines.m.a WHERE n < 10"}
         assert [[50.0]] == http.post("/rest/v2/query", query).json["values"]
         assert b"50" in http.post("/rest/v2/query", query, headers={**ROOT, "Accept": "text/csv"}).body
@@ -125,5 +112,5 @@ def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path, default_ports)
             assert 60 == user.count("root.file.d.v")
 
         install(tmp_path / "venv", "-c", pins, f"{wheel}[{','.join(EXTRAS)}]")
-        assert "4.0\n" == user.script(FRAMES.format(**node))
+        assert "4.0\n" == user.script(FRAMES.format(**printed["nodes"][0]))
     user.run("demo")

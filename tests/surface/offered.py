@@ -12,7 +12,6 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Iterator
-from contextlib import contextmanager
 from enum import Enum
 from importlib import import_module
 from pathlib import Path
@@ -23,7 +22,7 @@ import typer.main
 import iotdb_cluster
 from iotdb_cluster import errors
 from tests.gateway.rig import ROOT, Http
-from tests.ports import default_ports
+from tests.project.installing import local_node
 
 PROJECT = Path(__file__).resolve().parents[2]
 RELEASED = Path(__file__).with_name("released.txt")
@@ -197,25 +196,13 @@ def thrift_type(spec) -> str:
 # -- a running cluster -------------------------------------------------------------------------------------------------
 
 
-@contextmanager
-def local_cluster(folder: Path) -> Iterator[dict]:
-    """What `iotdb-cluster local` prints. One node, so that no election can change an answer."""
-    command = [COMMAND, "local", "--nodes", "1", "--dir", folder]
-    with default_ports(), subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            yield json.loads(process.stdout.readline())
-        finally:
-            process.terminate()
-
-
 def answers(folder: Path) -> Iterator[str]:
-    with local_cluster(folder) as printed:
+    with local_node(COMMAND, folder / "cluster") as (printed, http):
         node = printed["nodes"][0]
         yield from json_keys("local: ", printed)
         yield from python_results(f"{node['ip']}:{node['client_port']}")
         status = output_of(COMMAND, "status", "--json", "--meta", f"{node['ip']}:{node['meta_port']}")
         yield from json_keys("status --json: ", json.loads(status))
-        http = Http(f"http://{node['ip']}:{node['http_port']}")
         yield from routes(http)
         yield from json_keys("an error of /write: ", http.post("/write", "m", db="lines").json)
         yield from json_keys("an error of /rest: ", http.post("/rest/v2/query", {"sql": "SELECT"}).json)
