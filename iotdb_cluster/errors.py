@@ -66,6 +66,10 @@ class MalformedInput(RequestError):
     """Bytes from a socket, a peer or a file with a wrong layout."""
 
 
+class UnknownVersion(MalformedInput):
+    """Undamaged bytes that a later release wrote."""
+
+
 class PathIllegal(RequestError):
     """A path that no series or storage group can have."""
 
@@ -316,12 +320,26 @@ class Corruption(Fault):
         """The message without file and offset, for callers that print them separately."""
 
 
+class UnreadableEntry(Fault):
+    """A committed log entry that cannot be decoded. Skipping it could lose an acknowledged write."""
+
+    def __init__(self, index: int, kind: int, cause: MalformedInput) -> None:
+        super().__init__(
+            f"the committed log entry {index} of kind {kind} cannot be decoded ({cause.message}). It is never skipped: "
+            "install the newest release that the cluster has run, and keep the node's directory"
+        )
+
+
 class LogDiverged(Fault):
     """A group's log contradicts committed entries: the replica is damaged or an old copy."""
 
 
 class StartRefused(ClusterError):
     """The user must fix something before the node can start: a bad setting, a port in use, a folder of another node."""
+
+
+class ReleaseTooOld(StartRefused):
+    """The node's directory or its cluster has a format of a later release."""
 
 
 class CommandRefused(ClusterError):

@@ -24,7 +24,7 @@ struct Introduction {
   3: required StartId start
   4: required list<StartId> recent_starts  // since the last one that the meta log acknowledged, ascending
   5: required string seed_list
-  6: required i32 format_version
+  6: required i32 format_version  // the format that peers must read; 1 stands for 2, whose nodes accept no other value
   7: required i32 replica_num
   8: required i32 slot_count
   9: required i32 hash_seed
@@ -37,6 +37,8 @@ struct Introduction {
   16: optional i32 client_port  // where clients reach the node
   17: optional string timestamp_precision  // ms, us or ns; absent for ms
   18: optional i64 time_ms  // the time of day at the node, since 1970 UTC
+  19: optional i32 newest_format  // the newest format that the node reads; absent for 2
+  20: optional string release
 }
 
 // The first call on each connection between nodes. A mirrored call does not name its addressee, so an answer counts as a

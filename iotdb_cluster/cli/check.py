@@ -1,13 +1,18 @@
-"""Checks the folder of a node without changing anything."""
+"""Checks the directory of a stopped node, and sets damaged data files aside."""
 
-import fcntl
 from pathlib import Path
 
+from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
+from iotdb_cluster.controllers.group_maker import log_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.check import Finding, check_folder
-from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk
-from iotdb_cluster.storage.identity import IDENTITY_FILE
-from iotdb_cluster.timeseries.check import damage_in
+from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.storage.identity import IDENTITY_FILE, IdentityStore
+from iotdb_cluster.storage.journal_reader import read_journal
+from iotdb_cluster.timeseries.check import damage_in, set_aside
+from iotdb_cluster.timeseries.manifest import SealedFile
+from iotdb_cluster.types.formats import FORMAT_3
+from iotdb_cluster.types.identity import META_GROUP
 
 
 def check_node(folder: Path) -> list[Finding]:
@@ -25,16 +30,27 @@ def check_node(folder: Path) -> list[Finding]:
     findings = check_folder(disk)
     for header in disk.list_folder("data"):
         findings += [Finding(each.path, each.offset, each.what) for each in damage_in(disk, f"data/{header}")]
-    return findings
+    return findings if any(finding.is_damage for finding in findings) else findings + _upgrade_notes(disk)
 
 
-def is_in_use(lock: Path) -> bool:
-    """True while a process holds the lock of a node's folder."""
-    if not lock.exists():
-        return False
-    with lock.open("rb") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-    return False
+def _upgrade_notes(disk: RealDisk) -> list[Finding]:
+    """Say if the next start converts the directory. Raises `StartRefused` if it cannot, as that start would."""
+    manifests, identity = read_manifests(disk), IdentityStore(disk).load()
+    if identity is None or identity.format >= FORMAT_3:
+        return []
+    logs = {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
+    note = Finding("data", 0, "it has format 1. The next start converts it, which cannot be undone", is_damage=False)
+    return [note] if has_format_1(manifests, logs) else []
+
+
+def set_damaged_aside(folder: Path) -> list[SealedFile]:
+    """Let a node start without its damaged data files, if nobody else has their points; raises `CommandRefused`."""
+    disk = RealDisk(folder)
+    try:
+        for group, log in read_journal(disk, "raft").groups.items():
+            membership = log_of(log.recovered()).membership
+            if membership is not None and len(membership.all_voters) > 1 and group != META_GROUP:
+                raise CommandRefused(f"{folder}: other nodes have its points; start the node, and it is repaired")
+        return [file for header in disk.list_folder("data") for file in set_aside(disk, f"data/{header}")]
+    finally:
+        disk.close()

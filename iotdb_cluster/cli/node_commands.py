@@ -8,7 +8,6 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from iotdb_cluster.cli.check import check_node
 from iotdb_cluster.cli.local.background_node import BackgroundNode
 from iotdb_cluster.cli.local.foreground import run_local
 from iotdb_cluster.cli.local.new_configuration import write_configurations
@@ -16,7 +15,7 @@ from iotdb_cluster.cli.local.running_clusters import check_ports
 from iotdb_cluster.cli.local.single_node import CONFIGURED, conf_to_start, single_conf
 from iotdb_cluster.cli.local.stop_node import stop_node
 from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.node.config import files_in
 from iotdb_cluster.settings import new_secret
@@ -124,13 +123,18 @@ def check(
 ) -> None:
     """Look for damage in a data directory.
 
-    Without --set-aside, nothing is changed. The exit status is 1 if there is damage.
+    Without --set-aside, nothing is changed. The exit status is 1 if there is damage, and 2 if this release cannot
+    open the directory.
     """
-    findings = check_node(folder)
-    if without_damaged:
-        # It takes a tenth of a second, which other commands need not wait for.
-        from iotdb_cluster.cli.set_aside import set_damaged_aside
+    # It takes a tenth of a second, which other commands need not wait for.
+    from iotdb_cluster.cli.check import check_node, set_damaged_aside
 
+    try:
+        findings = check_node(folder)
+    except StartRefused as refusal:
+        say(f"{folder}: {refusal}")
+        raise typer.Exit(2) from refusal
+    if without_damaged:
         for file in set_damaged_aside(folder):
             say(f"set aside: {file.folder_path} with {file.rows} rows of {file.storage_group}, now in {folder}/damaged")
         findings = check_node(folder)

@@ -4,6 +4,7 @@ from datetime import datetime, timedelta
 
 from rich import box
 from rich.console import Console
+from rich.markup import escape
 from rich.table import Table
 
 from iotdb_cluster.client.cluster_status import MB, ClusterStatus, GroupStatus, NodeStatus
@@ -17,6 +18,8 @@ STORAGE_GROUPS_SHOWN = 2
 def show_status(status: ClusterStatus, console: Console, asked: Address) -> None:
     """Two tables, nodes and groups, below a line about the cluster and the node that was asked."""
     alive = sum(node.alive for node in status.nodes)
+    for address, reason in status.format_conflicts.items():
+        console.print(f"{address} is refused: {reason}", style="red", markup=False, soft_wrap=True)
     if status.table_version is None:
         _show_unready(status, console)
         return
@@ -29,12 +32,23 @@ def show_status(status: ClusterStatus, console: Console, asked: Address) -> None
         console.print("[red]no majority answers: nothing can be written now[/]")
     else:
         console.print(f"writes are possible: a majority agreed within {status.quorum_ms:g} ms")
+    console.print(_upgrade(status), soft_wrap=True)
     if status.change is not None:
         console.print(f"[yellow]under way[/]: {status.change}")
     console.print(_nodes(status))
     console.print(_groups(status))
     if status.moves:
         console.print(_moves(status))
+
+
+def _upgrade(status: ClusterStatus) -> str:
+    """The format of the cluster, and the nodes for which an upgrade waits."""
+    if status.upgrade_complete:
+        return f"format {status.format}: the upgrade is complete"
+    newest = max(node.newest_format or 0 for node in status.nodes)
+    behind = [address_text((node.ip, node.meta_port)) for node in status.nodes if node.newest_format != newest]
+    waits = f"upgrade or start {', '.join(behind)}" if behind else "it ends when all nodes have caught up"
+    return f"format {status.format}: [yellow]the upgrade is not complete[/]; {escape(waits)}"
 
 
 def _show_unready(status: ClusterStatus, console: Console) -> None:
@@ -56,6 +70,7 @@ def _nodes(status: ClusterStatus) -> Table:
     for name, cells in (("identifier", identifiers), ("ip:meta:data:client", addresses)):
         table.add_column(name, no_wrap=True, min_width=max(map(len, [name, *cells])))
     table.add_column("state")
+    table.add_column("release", no_wrap=True, min_width=len("release"))
     for name in ("table", "slots"):
         table.add_column(name, justify="right", no_wrap=True, min_width=len(name))
     table.add_column("storage groups", min_width=len("storage"))
@@ -64,6 +79,7 @@ def _nodes(status: ClusterStatus) -> Table:
             identifier,
             address,
             _state(node),
+            escape(node.release or "-"),
             "-" if node.table_version is None else str(node.table_version),
             str(node.slots),
             _some(node.storage_groups),

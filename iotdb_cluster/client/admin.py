@@ -24,7 +24,8 @@ AGREE = -1
 def connect_to_node(address: Address, service: str, timeout_ms: int) -> ThriftClient:
     """Connect to a cluster port. Both sides prove that they know the cluster's secret.
 
-    Servers of the original have no `hello`, so only the mirrored calls work there. Raises `NotAuthenticated`.
+    IoTDB 0.10 has no `hello`, and nodes of format 1 have another one. Neither asks for a secret. Raises
+    `NotAuthenticated`.
     """
     client = ThriftClient(address, service, connect_timeout_ms=timeout_ms)
     greeting = Greeting(secret_for(address).encode(), None)
@@ -32,7 +33,7 @@ def connect_to_node(address: Address, service: str, timeout_ms: int) -> ThriftCl
         _, proof = greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
         client.call("prove", (proof,), timeout_ms)
     except RemoteError as error:
-        if error.type != ApplicationError.UNKNOWN_METHOD:
+        if error.type not in (ApplicationError.UNKNOWN_METHOD, ApplicationError.PROTOCOL_ERROR):
             client.close()
             raise
     except ClusterError:

@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
+from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.report import GroupReport, MoveReport, Report, counted, group_name
 
@@ -40,6 +41,9 @@ class NodeStatus:
     """Its part in the meta group: joining, learner, voter or leaving."""
     silent_s: float | None = None
     """Time since it last answered the leader of the meta group; None if that is not known."""
+    release: str | None = None
+    newest_format: int | None = None
+    """The newest format that its release reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +114,12 @@ class ClusterStatus:
     """Before the cluster is founded: the seed nodes that the asked node has not reached, by address, and why not."""
     quorum_ms: float | None = None
     """How long a majority took to agree. None if it did not, so writes are not possible, or if it was not asked."""
+    format: int | None = None
+    """The format that the cluster uses."""
+    upgrade_complete: bool = True
+    """False while a node reads a newer format than the cluster uses, or cannot read the cluster's."""
+    format_conflicts: dict[str, str] = field(default_factory=dict)
+    """Nodes that others refuse because of their format, by address, each with the reason."""
 
     @property
     def can_write(self) -> bool:
@@ -155,6 +165,8 @@ def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
     by_identifier = {report.node.identifier: report for report in reports}
     members = newest.members or (newest.node,)
     silent_ms = next((report.silent_ms for report in reports if report.silent_ms), {})
+    used = max(report.cluster_format or min(FORMAT_2, report.newest_format) for report in reports)
+    conflicts = {address: why for report in reports for address, why in report.format_conflicts.items()}
     return ClusterStatus(
         cluster_name=newest.cluster_name,
         cluster_id=newest.cluster_id,
@@ -170,6 +182,9 @@ def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
         moves=tuple(_move_status(move, reports) for move in newest.moves),
         slots_to_move=newest.slots_to_move,
         waits_for=newest.waits_for,
+        format=None if newest.blind else used,
+        upgrade_complete=not conflicts and (newest.blind or all(each.newest_format == used for each in reports)),
+        format_conflicts=conflicts,
     )
 
 
@@ -212,6 +227,8 @@ def _node_status(node: Node, report: Report | None, newest: Report, silent_ms: i
         storage_groups=tuple(owned),
         state=newest.states.get(node.identifier, "voter"),
         silent_s=None if silent_ms is None else silent_ms / 1000,
+        release=None if report is None else report.version,
+        newest_format=None if report is None else report.newest_format,
     )
 
 

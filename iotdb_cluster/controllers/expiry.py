@@ -21,7 +21,7 @@ from iotdb_cluster.raft.events import Propose
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.timeseries.deletions import LEAST_TIME
-from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.plans import ExpirePlan
 from iotdb_cluster.types.precision import Precision
@@ -116,5 +116,5 @@ class ExpiryController:
             and member.store.expires(path, until := expired_until(time_ns, ttls.get(path), precision))
         ]
         if due:
-            payloads = tuple(Payload(EntryKind.PHYSICAL_PLAN, encode_plan(plan)) for plan in due)
+            payloads = tuple(Payload(member.plan_kind, encode_plan(plan)) for plan in due)
             member.step(Propose(ProposalBatch([Proposal(payloads, tuple(due))]), payloads))

@@ -6,9 +6,9 @@ from dataclasses import dataclass, fields, replace
 from iotdb_cluster.datagroup.held_slots import slots_in
 from iotdb_cluster.datagroup.member import DataGroupMember, NodeHooks
 from iotdb_cluster.datagroup.moves import prepare_installs
-from iotdb_cluster.errors import Corruption
+from iotdb_cluster.errors import Corruption, UnknownVersion
 from iotdb_cluster.metagroup.founding import Founding, founding_of, nodes_named_by
-from iotdb_cluster.metagroup.member import MetaGroupMember, MetaListener, decode_image
+from iotdb_cluster.metagroup.member import MetaGroupMember, MetaImage, MetaListener, decode_image
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.moves import GroupSlots
 from iotdb_cluster.raft.core import Raft
@@ -21,6 +21,7 @@ from iotdb_cluster.storage.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.identity import (
     BEFORE_FIRST,
     META_GROUP,
@@ -62,15 +63,14 @@ class GroupMaker:
     def meta(self, recovered: RecoveredGroup | None, founders: frozenset[NodeId], *, founded: bool) -> MetaGroupMember:
         """The member of the meta group, from its log and snapshot if there are any."""
         file = MetaSnapshotFile(self.context.disk)
-        stored = file.load()
+        image = stored_image(file)
         log, hard_state, state = RaftLog(), HardState(), MetaState()
         if recovered is None:
             hard_state = self.context.runtime.journal.create_group(META_GROUP)
         else:
             hard_state = recovered.hard_state
             log = log_of(recovered)
-        if stored is not None:
-            image = decode_image(stored.data)
+        if image is not None:
             state = image.state
             if image.last.index < log.snapshot.index:
                 raise Corruption(
@@ -170,6 +170,15 @@ class GroupMaker:
             mark=mark,
             now_ms=self.context.clock.now_ms(),
         )
+
+
+def stored_image(file: MetaSnapshotFile) -> MetaImage | None:
+    """The snapshot of the meta group, if there is one. Raises `Corruption` or `ReleaseTooOld`."""
+    stored = file.load()
+    try:
+        return None if stored is None else decode_image(stored.data)
+    except UnknownVersion as error:
+        raise release_too_old(f"{META_SNAPSHOT_FILE} is {error.message}") from error
 
 
 def log_of(recovered: RecoveredGroup) -> RaftLog:

@@ -3,6 +3,7 @@
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.controllers.cluster_format import raise_format
 from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.controllers.first_password import has_first_password
 from iotdb_cluster.controllers.leadership import LeadershipController
@@ -15,6 +16,7 @@ from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.errors import OutcomeUnknown
+from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.roster import Roster
@@ -56,7 +58,9 @@ class ControlLoop:
         moves: MoveSettings | None,
         readers: Readers,
         offered_files: OfferedFiles,
+        introductions: Introductions,
     ) -> None:
+        self._introductions = introductions
         self._context = context
         self._cluster = cluster
         self._groups = groups
@@ -93,6 +97,7 @@ class ControlLoop:
             return
         roster = meta.state.roster
         if self._has_settled_meta_members(meta, roster, now_ms):
+            raise_format(meta, self._introductions, self._caught_up(meta.raft, now_ms))
             self._moves.check_meta_group(meta, roster, now_ms)
         for member in self._groups:
             if self._has_settled_members(member, roster, now_ms):

@@ -10,6 +10,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
+from iotdb_cluster.datagroup.entries import decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.datagroup.planning import PlannedBlock, Planner, Prepared
@@ -25,7 +26,6 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.partition.moves import GroupSlots, MoveRecord, MoveStep, Role
 from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.entries import decode_close_file
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.payloads.snapshots import encode_file_snapshot
@@ -42,8 +42,8 @@ from iotdb_cluster.timeseries.jobs import Job
 from iotdb_cluster.timeseries.manifest import Manifest
 from iotdb_cluster.timeseries.move_content import MoveContent
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.types.entries import Entry, EntryKind
-from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
+from iotdb_cluster.types.entries import PLAN_KINDS, CloseFile, Entry, format_of
+from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import BlockPlan, Plan
 
@@ -67,6 +67,9 @@ class NodeHooks:
     """Called for an install entry whose files are not here yet."""
     is_fence_up: Callable[[], bool]
     """True while writers wait for the move of a slot, in any group."""
+    cluster_format: Callable[[], int]
+    require_format: Callable[[int], None]
+    """Called before entries of this format become durable."""
     sender: SnapshotSender
     receiver: SnapshotReceiver
     readers: Readers
@@ -124,7 +127,7 @@ class DataGroupMember(RaftMember):
             served = [data for position, data in enumerate(plans) if position not in moving]
             served_outcomes = iter(await self.execute(served, deadline) if served else [])
             return [moving[position] if position in moving else next(served_outcomes) for position in range(len(plans))]
-        prepared = self._planner.prepare(plans, self.room.refusal(self.raft))
+        prepared = self._planner.prepare(plans, self.room.refusal(self.raft), self.plan_kind)
         if prepared.may_be_behind():
             # The node that sent the plan may know a newer storage group, and a new leader may not have applied all
             # acknowledged entries. So catch up with both logs, then prepare the plans again.
@@ -132,7 +135,7 @@ class DataGroupMember(RaftMember):
             await self.wait_applied(await self.local_read_index(deadline), deadline)
             if self.moves.refusals(plans):
                 return await self.execute(plans, deadline)  # the storage group has moved away
-            prepared = self._planner.prepare(plans, self.room.refusal(self.raft))
+            prepared = self._planner.prepare(plans, self.room.refusal(self.raft), self.plan_kind)
         applied = await self._propose_prepared(prepared, deadline) if prepared.payloads else []
         outcomes = prepared.outcomes(applied)
         for position, result in enumerate(prepared.results):
@@ -214,29 +217,34 @@ class DataGroupMember(RaftMember):
     def apply_entry(self, entry: Entry) -> Outcome:
         if entry.index <= self.store.covered.index:
             return None  # the log is applied again after a start, but the files contain this entry
+        proposed = cast(Plan | None, self._waiting.plan_of(entry))
+        change = decode_entry(entry) if proposed is None else proposed
         try:
-            if entry.kind == EntryKind.PHYSICAL_PLAN:
-                proposed = self._waiting.plan_of(entry)
-                plan = decode_plan(entry.body) if proposed is None else cast(Plan, proposed)
-                try:
-                    self.slots.check(plan)
-                except RequestError:
-                    self.store.mark_applied(entry.id)
-                    raise
-                before = self.store.applied_points
-                try:
-                    self.store.apply(entry.id, plan)
-                finally:
-                    self.context.metrics.points_applied += self.store.applied_points - before
-            elif entry.kind == EntryKind.MOVE_STEP:
-                self.moves.apply(entry)
-            elif entry.kind == EntryKind.CLOSE_FILE:
-                self.store.close_file(entry.id, decode_close_file(entry.body).storage_group)
-            else:
+            if isinstance(change, GroupStep):
+                self.moves.apply(entry.id, change)
+            elif isinstance(change, CloseFile):
+                self.store.close_file(entry.id, change.storage_group)
+            elif change is None:
                 self.store.mark_applied(entry.id)
+            else:
+                self._apply_plan(entry.id, change)
         except RequestError as outcome:
             return outcome
         return None
+
+    def _apply_plan(self, entry_id: EntryId, plan: Plan) -> None:
+        self.store.mark_applied(entry_id)
+        self.slots.check(plan)
+        before = self.store.applied_points
+        try:
+            self.store.apply(entry_id, plan)
+        finally:
+            self.context.metrics.points_applied += self.store.applied_points - before
+
+    @property
+    def plan_kind(self) -> int:
+        """The kind of entry for new plans. It names the format of the cluster."""
+        return PLAN_KINDS[self._hooks.cluster_format()]
 
     def end_move_if_over(self, move: int) -> None:
         """In a turn, delete the staged files of a move that this replica no longer needs."""
@@ -274,6 +282,7 @@ class DataGroupMember(RaftMember):
     def entries_saved(self, entries: Sequence[Entry]) -> None:
         """The leader's log continues where this one ended, so this member needs no snapshot."""
         self._hooks.receiver.discard_pulled(self)
+        self._hooks.require_format(format_of(entries))
 
     async def receive_snapshot(self, data: bytes) -> None:
         await self._hooks.receiver.receive(self, data)

@@ -19,7 +19,7 @@ from iotdb_cluster.timeseries.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer import Offer
 from iotdb_cluster.types.entries import Entry, EntryKind
-from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.identity import EntryId, LogIndex
 
 log = structlog.get_logger()
 
@@ -86,24 +86,22 @@ class GroupMoveState:
                 return Busy(f"the files of move {step.move} are not here yet")
         return None
 
-    def apply(self, entry: Entry) -> None:
+    def apply(self, entry_id: EntryId, step: GroupStep) -> None:
         store = self._member.store
-        store.mark_applied(entry.id)
-        step = read_step(entry.body)
-        if step.kind is MoveStep.INSTALL:
-            content = MoveContent.decode(step.content)
+        store.mark_applied(entry_id)
         before = self._slots.in_slots(step.slots)
-        self._note_fence(entry.index, step, has_content=bool(before))
+        self._note_fence(entry_id.index, step, has_content=bool(before))
         changed = self._slots.apply(step)
         log.info("move_step", group=self._member.group, step=step.kind.value, move=step.move, slots=len(changed))
         if step.kind is MoveStep.INSTALL and changed:
+            content = MoveContent.decode(step.content)
             moved = [group for group in content.storage_groups if slot_of(group.path) in set(changed)]
-            store.install_move(entry.id, step.move, replace(content, storage_groups=tuple(moved)))
+            store.install_move(entry_id, step.move, replace(content, storage_groups=tuple(moved)))
         if step.kind in DROPPED_AFTER:
             gone = [path for path in before if slot_of(path) in set(changed)]
-            store.release_storage_groups(entry.id, gone)
+            store.release_storage_groups(entry_id, gone)
         if step.kind in (MoveStep.OPEN, MoveStep.DISCARD):
-            store.end_move(entry.id, step.move)
+            store.end_move(entry_id, step.move)
         for offer in self._offers.pop(step.move, ()) if RANK[step.kind] == LAST_RANK else ():
             self._sender.withdraw(offer)
 
@@ -169,9 +167,9 @@ def prepare_installs(store: GroupStore, slots: GroupSlots, entries: Iterable[Ent
             if step.kind is MoveStep.INSTALL and changed:
                 content = MoveContent.decode(step.content)
                 moved = tuple(group for group in content.storage_groups if slot_of(group.path) in changed)
-                store.prepare_move(step.move, MoveContent(content.covered, moved))
+                store.prepare_move(step.move, replace(content, storage_groups=moved))
         except RequestError:
-            continue  # it is refused when it is applied
+            continue  # it may never be committed; applying it reports the error
 
 
 def last_install(entries: Iterable[Entry]) -> LogIndex:

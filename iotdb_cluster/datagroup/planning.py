@@ -84,6 +84,7 @@ class Prepared:
     """
 
     entry_max_bytes: int
+    plan_kind: int
     payloads: list[Payload] = field(default_factory=list)
     plans: list[object | None] = field(default_factory=list)
     results: list[int | RequestError | PlannedBlock] = field(default_factory=list)
@@ -100,7 +101,7 @@ class Prepared:
                 f"{len(body)} bytes are too many for one entry of the log, which frame_max_mb limits to "
                 f"{self.entry_max_bytes}: send fewer rows at once"
             )
-        self.payloads.append(Payload(EntryKind.PHYSICAL_PLAN, body))
+        self.payloads.append(Payload(self.plan_kind, body))
         self.plans.append(plan)
         return len(self.payloads) - 1
 
@@ -143,12 +144,14 @@ class Planner:
     """Returns True only if all series of an insert exist. Faster than reading the schema."""
     entry_max_bytes: int = 1 << 31
 
-    def prepare(self, plans: Iterable[bytes], full: RequestError | None = None) -> Prepared:
+    def prepare(
+        self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = EntryKind.PHYSICAL_PLAN
+    ) -> Prepared:
         """Prepare payloads for `plans`, each after the entries that it needs. A bad plan is refused alone.
 
         `full` is the error for plans that need disk space, or None if there is enough.
         """
-        prepared = Prepared(self.entry_max_bytes)
+        prepared = Prepared(self.entry_max_bytes, plan_kind)
         for data in plans:
             try:
                 if data[:1] == CLOSE_FILE:

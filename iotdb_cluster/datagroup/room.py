@@ -14,7 +14,7 @@ from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.messages import AppendRequest
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.types.entries import EntryKind
+from iotdb_cluster.types.entries import PLAN_FORMATS
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.plans import PlanKind
 
@@ -89,7 +89,7 @@ class DiskRoom:
         if self.spare_bytes() >= 0:
             self._log_change(is_refusing=False)
             return None
-        if not any(e.kind == EntryKind.PHYSICAL_PLAN and e.body[:1] in _INSERTS for e in request.entries):
+        if not any(e.kind in PLAN_FORMATS and e.body[:1] in _INSERTS for e in request.entries):
             return None
         self._log_change(is_refusing=True)
         return DiskNearlyFull(f"{self._free_bytes // MIB} MB are free: this member refuses inserts from its leader")

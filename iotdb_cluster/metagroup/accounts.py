@@ -11,6 +11,7 @@ from enum import IntEnum
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.payloads.reader import PayloadReader
 from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.types.format_1_names import respelled
 from iotdb_cluster.types.paths import is_prefix
 
 NAME_MIN_CHARACTERS = 4
@@ -198,7 +199,9 @@ class Accounts:
     def decode(cls, data: bytes) -> "Accounts":
         """The counterpart of `encode`; raises `MalformedInput`."""
         reader = PayloadReader(data, "accounts")
-        accounts = cls(reader.each(lambda: _read(reader), 16), reader.each(lambda: _read(reader), 16), reader.text())
+        users, roles = reader.each(lambda: _read(reader), 16), reader.each(lambda: _read(reader), 16)
+        # Format 1 ends here.
+        accounts = cls(users, roles, reader.text() if reader.left else "")
         reader.expect_end()
         return accounts
 
@@ -233,13 +236,14 @@ def _regranted(account: Account, change: AccountChange) -> Account:
     unknown = [privilege for privilege in change.privileges if privilege not in ALL_PRIVILEGES]
     if unknown:
         raise AccountRefused(f"no such privilege: {unknown[0][:60]}")
-    grants = tuple((change.other, privilege) for privilege in change.privileges)
+    path = respelled(change.other)
+    grants = tuple((path, privilege) for privilege in change.privileges)
     if change.change in (Change.GRANT_TO_USER, Change.GRANT_TO_ROLE):
         return replace(account, grants=tuple(sorted({*account.grants, *grants})))
-    held = {grant for grant in account.grants if _covers(change.other, grant[0])}
+    held = {grant for grant in account.grants if _covers(path, grant[0])}
     missing = sorted(set(change.privileges) - {privilege for _, privilege in held})
     if missing:
-        raise AccountRefused(f"{account.name} does not have {missing[0]} on {change.other}")
+        raise AccountRefused(f"{account.name} does not have {missing[0]} on {path}")
     gone = {*change.privileges, *[GRANT_OPTIONS.get(privilege) for privilege in change.privileges]}
     return replace(account, grants=tuple([each for each in account.grants if each not in held or each[1] not in gone]))
 
@@ -276,5 +280,5 @@ def _write(writer: Writer, account: Account) -> None:
 
 def _read(reader: PayloadReader) -> Account:
     name, secret = reader.text(), reader.text()
-    grants = reader.each(lambda: (reader.text(), reader.text()), 8)
-    return Account(name, secret, grants, reader.each(reader.text, 4))
+    grants = reader.each(lambda: (respelled(reader.text()), reader.text()), 8)
+    return Account(name, secret, tuple(sorted(set(grants))), reader.each(reader.text, 4))

@@ -9,11 +9,10 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.identity import Identity
-from iotdb_cluster.types.identity import Node, NodeId, Start
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
+from iotdb_cluster.types.identity import Node, NodeId, Start, address_text
 from iotdb_cluster.types.introduction import Introduction
-
-FORMAT_VERSION = 1
-"""The version of the extension calls between nodes, and of the logs that they exchange."""
+from iotdb_cluster.version import VERSION
 
 
 class Introductions:
@@ -37,6 +36,10 @@ class Introductions:
         self._guard = threading.Lock()
         self._last_starts: dict[NodeId, Start] = {}
         self._client_ports: dict[NodeId, int | None] = {}
+        self._newest_formats: dict[NodeId, int] = {}
+        self.newest_format = NEWEST_FORMAT
+        self.format_conflicts: dict[str, str] = {}
+        """By meta address: why a node that this one calls has no format in common with it. Replaced, not changed."""
         self.rpc_port = settings.rpc_port
         """The second port for clients; 0 if it is not served."""
 
@@ -60,7 +63,9 @@ class Introductions:
             slot_count=SLOT_COUNT,
             hash_seed=HASH_SEED,
             cluster_name=settings.cluster_name,
-            format_version=FORMAT_VERSION,
+            required_format=identity.format,
+            newest_format=self.newest_format,
+            release=VERSION,
             client_port=self.client_port,
             time_ms=self._clock.wall_ns() // 1_000_000,
         )
@@ -82,6 +87,10 @@ class Introductions:
 
     def fault_of_answer(self, expected: NodeId | None, peer: Introduction) -> str | None:
         """Why a connection with this answer to `hello` must not be used, or None."""
+        conflict = self._format_conflict(peer)
+        self.note_format_conflict(peer.node.meta_address, conflict)
+        if conflict is not None:
+            return conflict
         if peer.refusal is not None:
             return f"{peer.node} refuses this node: {peer.refusal}"
         if expected is not None and peer.node.identifier != expected:
@@ -90,8 +99,9 @@ class Introductions:
 
     def refusal_of(self, peer: Introduction) -> str | None:
         """Why this peer is not accepted, or None. The start of an accepted peer is remembered."""
-        if peer.format_version != FORMAT_VERSION:
-            return f"format version {peer.format_version} against {FORMAT_VERSION} here: run the same release"
+        conflict = self._format_conflict(peer)
+        if conflict is not None:
+            return conflict
         own, identity = self.own(), self._identity()
         is_founding = identity.cluster_id is None and peer.blind
         for name in (*_EQUAL_EVERYWHERE, *(_EQUAL_AT_FOUNDING if is_founding else ())):
@@ -103,6 +113,24 @@ class Introductions:
         if is_founding and peer.seed_list != self._seed_list:
             return f"seed_nodes are {peer.seed_list} there and {self._seed_list} here: make the lists equal"
         return self._fault_of_starts(peer)
+
+    def _format_conflict(self, peer: Introduction) -> str | None:
+        """Why one of the two nodes cannot read what the other one sends, or None."""
+        own = self.own()
+        for old, new in ((peer, own), (own, peer)):
+            if old.newest_format < new.required_format:
+                return (
+                    f"{old.node} reads formats up to {old.newest_format}, but {new.node} has format "
+                    f"{new.required_format}: install release {new.release} or later at {old.node.ip}"
+                )
+        return None
+
+    def note_format_conflict(self, meta_address: tuple[str, int], conflict: str | None) -> None:
+        """Remember for the node's report whether the node at an address has a conflicting format."""
+        address = address_text(meta_address)
+        with self._guard:
+            others = {each: why for each, why in self.format_conflicts.items() if each != address}
+            self.format_conflicts = others if conflict is None else {**others, address: conflict}
 
     def identified(self, node: Node) -> Node | None:
         """The node of an authenticated caller. None if another node has its identifier: `addNode` will refuse it."""
@@ -128,7 +156,12 @@ class Introductions:
             if state.node(identifier) is not None or not state.is_founded:
                 self._last_starts[identifier] = peer.start
                 self._client_ports[identifier] = peer.client_port
+                self._newest_formats[identifier] = peer.newest_format
         return None
+
+    def newest_format_of(self, node: NodeId) -> int:
+        """The newest format that a node reads, by its last introduction here. Without one, that of all nodes."""
+        return self.newest_format if node == self._me().identifier else self._newest_formats.get(node, FORMAT_2)
 
     def client_port_of(self, node: NodeId) -> int | None:
         """Where clients reach a node; None if it has not introduced itself here yet."""

@@ -10,6 +10,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutcomeUnknown, RequestError, Unsupported
+from iotdb_cluster.metagroup.entries import decode_change
 from iotdb_cluster.metagroup.founding import nodes_named_by
 from iotdb_cluster.metagroup.majorities import checked_change
 from iotdb_cluster.metagroup.state import MetaState
@@ -25,7 +26,7 @@ from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
 from iotdb_cluster.storage.snapshots import MetaSnapshotFile
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.entries import Entry, EntryKind, Payload
+from iotdb_cluster.types.entries import Entry, EntryKind, Payload, format_of
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, LogIndex, Node
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, PlanKind, SetStorageGroupPlan, SetTtlPlan
@@ -72,6 +73,9 @@ class MetaListener(Protocol):
     def remember_address(self, node: Node) -> None:
         """An entry contains the address of a node. The entry may never be committed."""
 
+    def require_format(self, number: int) -> None:
+        """Entries or a snapshot of this format are about to become durable."""
+
     def meta_applied(self) -> None:
         """All committed entries of this step are applied."""
 
@@ -114,6 +118,8 @@ class MetaGroupMember(RaftMember):
         for data in plans:
             try:
                 payload = _payload(data)
+                # A committed entry that cannot be decoded would stop every node.
+                decode_change(payload.kind, payload.body)
                 if payload.kind in (EntryKind.REMOVE_NODE, EntryKind.REPLICAS):
                     judged = self.context.runtime.run_in_turn(partial(self._checked_change, payload))
                     payload = await judged.within(deadline)
@@ -134,6 +140,7 @@ class MetaGroupMember(RaftMember):
         return outcome
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:
+        self._listener.require_format(format_of(entries))
         for entry in entries:
             for node in nodes_named_by(entry):
                 self._listener.remember_address(node)
@@ -187,6 +194,7 @@ class MetaGroupMember(RaftMember):
 
     def _install(self, image: MetaImage, data: bytes, installed: Pending[None]) -> None:
         if image.last.index > self.raft.commit_index:
+            self._listener.require_format(image.state.format)
             self._file.save(image.last, data)
             before, self.state = self.state, image.state
             self.snapshot_installed(image.last)

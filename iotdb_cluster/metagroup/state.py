@@ -1,7 +1,7 @@
 """The state machine of the meta group: an immutable value, and `apply`, which returns the next one.
 
-The state depends on the log alone, so all nodes have the same state at the same index. `apply` never raises. If an
-entry can't be applied, every node gets the same error as its outcome.
+The state depends on the log alone, so all nodes have the same state at the same index. If an entry can't be applied,
+every node gets the same error as its outcome.
 """
 
 from bisect import bisect_left
@@ -10,29 +10,46 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TypeVar
 
-from iotdb_cluster.errors import MalformedInput, MetadataRefused, PathExists, PathIllegal, RequestError, Unsupported
+from iotdb_cluster.errors import (
+    MalformedInput,
+    MetadataRefused,
+    PathExists,
+    PathIllegal,
+    RequestError,
+    UnknownVersion,
+    UnreadableEntry,
+    Unsupported,
+)
 from iotdb_cluster.metagroup.accounts import AccountChange, Accounts
+from iotdb_cluster.metagroup.entries import (
+    FormatChange,
+    GroupMembers,
+    MetaChange,
+    NewMembership,
+    NewTagKeys,
+    NodeAddition,
+    NodeRemoval,
+    NodeStart,
+    ReplicaCount,
+    decode_change,
+)
 from iotdb_cluster.metagroup.founding import Founding, read_precision
-from iotdb_cluster.metagroup.tag_keys import TagKeys, read_path_keys
+from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.partition.moves import Decision, MoveBook
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, read_book, read_meta_step, write_book
-from iotdb_cluster.payloads.nodes import decode_node
-from iotdb_cluster.payloads.plans import decode_plan
-from iotdb_cluster.payloads.reader import PayloadReader, read_all, text
+from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, read_book, write_book
+from iotdb_cluster.payloads.reader import PayloadReader, i32, read_all, text
 from iotdb_cluster.payloads.roster import (
-    read_removal,
-    read_replicas,
-    read_report,
     read_roster,
     read_start,
     write_roster,
     write_start,
 )
 from iotdb_cluster.payloads.writer import Writer
-from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Slot, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, Plan, SetStorageGroupPlan, SetTtlPlan
@@ -46,6 +63,7 @@ ACCOUNTS_SECTION = "accounts"
 TTLS_SECTION = "ttls"
 TAG_KEYS_SECTION = "tag keys"
 PRECISION_SECTION = "timestamp precision"
+FORMAT_SECTION = "format"
 
 Outcome = RequestError | None
 """None if the entry was applied, else the error that every replica reports."""
@@ -68,6 +86,8 @@ class MetaState:
     ttls: tuple[tuple[str, int], ...] = ()
     """Storage groups with a time to live in milliseconds, sorted."""
     tag_keys: TagKeys = field(default_factory=TagKeys)
+    format: int = FORMAT_2
+    """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
     applied: LogIndex = 0
 
     @property
@@ -157,50 +177,60 @@ class MetaState:
     # -- applying ----------------------------------------------------------------------------------------------------
 
     def apply(self, entry: Entry) -> "tuple[MetaState, Outcome]":
-        """The state after `entry`, and its outcome. An entry that can't be applied changes `applied` only."""
+        """The state after `entry`, and its outcome. An entry that can't be applied changes `applied` only.
+
+        Raises `UnreadableEntry` or `ReleaseTooOld` if this node cannot know what the entry does.
+        """
+        try:
+            change = decode_change(entry.kind, entry.body)
+        except MalformedInput as error:
+            raise UnreadableEntry(entry.index, entry.kind, error) from error
         outcome: Outcome = None
         state = self
         try:
-            state = self._after(entry)
+            state = self if change is None else self._after(change, entry.index)
         except RequestError as error:
             outcome = error
         return replace(state, applied=entry.index), outcome
 
-    def _after(self, entry: Entry) -> "MetaState":
-        match entry.kind:
-            case EntryKind.EMPTY_CONTENT:
-                return self
-            case EntryKind.MEMBERSHIP:
-                return self._after_membership(entry)
-        if self.roster is None:
+    def _after(self, change: MetaChange, index: LogIndex) -> "MetaState":
+        if isinstance(change, NewMembership):
+            return self._after_membership(change, index)
+        roster = self.roster
+        if roster is None:
             raise MetadataRefused("this entry came before the founding of the cluster")
-        match entry.kind:
-            case EntryKind.PHYSICAL_PLAN:
-                return self._after_plan(decode_plan(entry.body))
-            case EntryKind.NODE_STARTED:
-                return self._after_start(entry)
-            case EntryKind.ADD_NODE:
-                return replace(self, roster=self.roster.after_adding(decode_node(entry.body)))
-            case EntryKind.REMOVE_NODE:
-                node, is_urgent = read_all(read_removal, "REMOVE_NODE", entry.body)
-                return replace(self, roster=self.roster.after_removing(node, is_urgent=is_urgent, moving=self._moving))
-            case EntryKind.REPLICAS:
-                count = read_all(read_replicas, "REPLICAS", entry.body)
-                return replace(self, roster=self.roster.after_replicas(count, entry.index, moving=self._moving))
-            case EntryKind.ACCOUNT:
-                return replace(self, accounts=self.accounts.after(AccountChange.decode(entry.body)))
-            case EntryKind.TAG_KEYS:
-                return replace(self, tag_keys=self.tag_keys.after(read_all(read_path_keys, "TAG_KEYS", entry.body)))
-            case EntryKind.GROUP_MEMBERS:
-                report = read_all(read_report, "GROUP_MEMBERS", entry.body)
-                return replace(self, roster=self.roster.after_report(*report))
-            case EntryKind.MOVE_STEP:
-                step = read_all(read_meta_step, "MOVE_STEP", entry.body)
-                if isinstance(step, Intent):
-                    return self._after_intent(step, self.roster)
-                return self._after_progress(step, self.roster, entry.index)
+        match change:
+            case NodeStart():
+                return self._after_start(*change)
+            case NodeAddition(node):
+                return replace(self, roster=roster.after_adding(node))
+            case NodeRemoval(node, is_urgent):
+                return replace(self, roster=roster.after_removing(node, is_urgent=is_urgent, moving=self._moving))
+            case ReplicaCount(count):
+                return replace(self, roster=roster.after_replicas(count, index, moving=self._moving))
+            case AccountChange():
+                return replace(self, accounts=self.accounts.after(change))
+            case NewTagKeys(keys):
+                return replace(self, tag_keys=self.tag_keys.after(keys))
+            case GroupMembers():
+                return replace(self, roster=roster.after_report(*change))
+            case Intent():
+                return self._after_intent(change, roster)
+            case Progress():
+                return self._after_progress(change, roster, index)
+            case FormatChange():
+                return self._after_format(change)
             case _:
-                raise Unsupported(f"the meta group has no use for an entry of type {entry.kind}")
+                return self._after_plan(change)
+
+    def _after_format(self, change: FormatChange) -> "MetaState":
+        """Raise the format, unless a node was added after the leader had asked all nodes."""
+        unasked = [node for node in self.nodes if node.identifier not in change.readers]
+        if unasked:
+            raise MetadataRefused(f"{unasked[0]} may not read format {change.format}")
+        if change.format > NEWEST_FORMAT:
+            raise release_too_old(f"the cluster has format {change.format}", change.release)
+        return replace(self, format=max(self.format, change.format))
 
     @property
     def _moving(self) -> str | None:
@@ -236,15 +266,15 @@ class MetaState:
         moves = self.moves.decide(progress.move, Decision.FLIPPED)
         return replace(self, moves=moves, roster=replace(roster, table=table))
 
-    def _after_membership(self, entry: Entry) -> "MetaState":
-        membership, offset = Membership.decode(entry.body)
+    def _after_membership(self, change: NewMembership, index: LogIndex) -> "MetaState":
+        membership, founding = change
         if self.roster is not None:
-            roster = self.roster.after_membership(membership, entry.index)
+            roster = self.roster.after_membership(membership, index)
             starts = tuple(pair for pair in self.starts if pair[0] not in roster.tombstones)
             return replace(self, roster=roster, starts=starts)
-        reader = PayloadReader(entry.body, "founding entry", offset)
-        founding = Founding.read_entry(reader)
-        table = founding.table.at(entry.index)
+        if founding is None:
+            raise MalformedInput("the first membership does not found the cluster")
+        table = founding.table.at(index)
         if membership != Membership(table.identifiers):
             raise MalformedInput("the founding entry's voters are not the nodes of its table")
         founding = replace(founding, table=table)
@@ -287,8 +317,7 @@ class MetaState:
             return PathExists(f"{path} lies above the storage group {below[0]}")
         return None
 
-    def _after_start(self, entry: Entry) -> "MetaState":
-        identifier, start = read_all(read_start, "NODE_STARTED", entry.body)
+    def _after_start(self, identifier: NodeId, start: Start) -> "MetaState":
         starts = dict(self.starts)
         if self.node(identifier) is None:
             raise MetadataRefused(f"node {identifier} is not in the cluster")
@@ -317,6 +346,8 @@ class MetaState:
         writer.each(self.storage_groups, writer.text)
         writer.each(self.starts, lambda pair: write_start(writer, *pair))
         write_book(writer, self.moves)
+        if self.format != FORMAT_2:
+            _write_section(writer, FORMAT_SECTION, i32(self.format))
         if not self.accounts.is_empty:
             _write_section(writer, ACCOUNTS_SECTION, self.accounts.encode())
         if self.ttls:
@@ -333,7 +364,7 @@ class MetaState:
         reader = PayloadReader(data, "meta snapshot")
         version = reader.i32()
         if version != SNAPSHOT_VERSION:
-            raise MalformedInput(f"a meta snapshot of version {version}; this node reads version {SNAPSHOT_VERSION}")
+            raise UnknownVersion(f"a meta snapshot of version {version}")
         applied = reader.i64()
         state = cls(
             applied=applied,
@@ -359,7 +390,12 @@ class MetaState:
             return replace(self, tag_keys=TagKeys.decode(data))
         if name == PRECISION_SECTION and self.founding is not None:
             return replace(self, founding=replace(self.founding, precision=read_all(read_precision, name, data)))
-        raise MalformedInput(f"a meta snapshot with a section {name[:40]!r}, which this version does not know")
+        if name == FORMAT_SECTION:
+            number = read_all(PayloadReader.i32, name, data)
+            if not FORMAT_2 < number <= NEWEST_FORMAT:
+                raise UnknownVersion(f"a meta snapshot of format {number}")
+            return replace(self, format=number)
+        raise UnknownVersion(f"a meta snapshot with the section {name[:40]!r}")
 
 
 def _write_section(writer: Writer, name: str, data: bytes) -> None:

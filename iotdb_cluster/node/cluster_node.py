@@ -11,6 +11,7 @@ import structlog
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.controllers.copies import CopyController
+from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
 from iotdb_cluster.controllers.expiry import ExpiryController
 from iotdb_cluster.controllers.founding import Founder
 from iotdb_cluster.controllers.group_maker import GroupMaker, founding_in_log, nodes_in_log, sweep_folders
@@ -54,6 +55,7 @@ from iotdb_cluster.storage.identity import Identity, IdentityStore, LocalAddress
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.transfer import OfferedFiles
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import FORMAT_3, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.precision import Precision
@@ -114,7 +116,9 @@ class ClusterNode:
         self._repairs = RepairController(self.context, self.groups, self._maker, lambda: self._replicas.post_context())
         self._expiry = ExpiryController(*shared)
         self._replicas: ReplicaController = ReplicaController(*shared, self._maker, self._repairs.is_damaged)
-        self._control = ControlLoop(*shared, self._replicas, self.copies, moves, self.readers, self.offered_files)
+        self._control = ControlLoop(
+            *shared, self._replicas, self.copies, moves, self.readers, self.offered_files, self.introductions
+        )
         self.waits_for: dict[str, str] = {}
         self._end: Pending[None] = Pending()
         self._looks_again = ChangeSignal()
@@ -127,6 +131,8 @@ class ClusterNode:
             meta_catch_up=self.cluster.catch_up,
             install_wanted=self.copies.want_install,
             is_fence_up=lambda: self.cluster.state.moves.is_fence_up,
+            cluster_format=lambda: self.cluster.state.format,
+            require_format=self.require_format,
             sender=SnapshotSender(self.context, self.offered_files),
             receiver=SnapshotReceiver(self.context),
             readers=self.readers,
@@ -155,6 +161,9 @@ class ClusterNode:
     def remember_address(self, node: Node) -> None:
         self._hints[node.identifier] = node
 
+    def require_format(self, number: int) -> None:
+        self._identity.require_format(number)
+
     def report(self) -> Report:
         return node_report(
             self.context,
@@ -162,7 +171,7 @@ class ClusterNode:
             self.groups,
             self.copies,
             self.waits_for,
-            rpc_port=self.introductions.rpc_port,
+            self.introductions,
             is_stopping=self.is_stopping,
         )
 
@@ -189,10 +198,14 @@ class ClusterNode:
         if identity.cluster_id is not None:
             self._check_address(identity.address, address)
         self._identity.check_may_start()
+        manifests = read_manifests(self.context.disk)
         if joins:
             identity = self._identity.join()
         self._become(identity.identifier)
         self._recovered = self.context.runtime.journal.recover()
+        if identity.format < FORMAT_3 and has_format_1(manifests, self._recovered):
+            # Neither of the two earlier releases reads a converted directory whole.
+            self.require_format(FORMAT_3)
         self._open_meta(self._recovered.get(META_GROUP))
         sweep_folders(self.context.disk, self._recovered)
         for group in sorted(self._recovered):
@@ -348,6 +361,8 @@ class ClusterNode:
             self._identity.found(after.cluster_id)
             log.info("cluster_known", cluster_id=after.cluster_id.hex(), nodes=len(after.nodes))
             self._compare_precision(after)
+        if after.format != before.format and is_news:
+            log.info("cluster_format_raised", format=after.format)
         if after.accounts.main_secret and not before.accounts.main_secret:
             self._compare_password(after.accounts.main_secret)
         if before.roster is not None and after.roster is not None and after.tombstones != before.tombstones:
@@ -396,7 +411,8 @@ class ClusterNode:
     async def _was_removed(self) -> bool:
         """Ask the other nodes whether this one was removed; if so, end it.
 
-        Raises `StartRefused` if one of them shows that this folder is an old copy. Then no node accepts this one.
+        Raises `StartRefused` if one of them shows that this folder is an old copy, or that this release is too old.
+        Then no node accepts this one.
         """
         nodes = {node.identifier: node for node in (*self._hints.values(), *self.cluster.state.nodes)}
         for identifier in sorted(nodes.keys() - {self.context.me.identifier}):
@@ -410,6 +426,8 @@ class ClusterNode:
             if peer.removed_at is not None and peer.cluster_id == self.identity.cluster_id:
                 self.removed(peer.removed_at)
                 return True
+            if peer.required_format > NEWEST_FORMAT and peer.cluster_id == self.identity.cluster_id:
+                raise release_too_old(f"the cluster has format {peer.required_format}", peer.release)
             if peer.is_old_copy and peer.cluster_id == self.identity.cluster_id:
                 raise StartRefused(f"{peer.node} refuses this node: {peer.refusal}")
         self._may_be_removed = False

@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from iotdb_cluster.errors import ClusterError, NotAuthenticated, RequestError, Unreachable
+from iotdb_cluster.errors import ClusterError, NotAuthenticated, RemoteError, RequestError, Unreachable
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
-from iotdb_cluster.rpc.handshake import Greeting
+from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1, Greeting
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.wire.codec import Codec
+from iotdb_cluster.wire.codec import ApplicationError, Codec
 
 SERVICES = {Port.META: "MetaExtension", Port.DATA: "DataExtension"}
 """The services of our nodes, which extend the mirrored ones."""
@@ -82,6 +82,10 @@ class Connector:
             raise
         except RequestError as error:
             client.close()
+            if isinstance(error, RemoteError) and error.type == ApplicationError.PROTOCOL_ERROR:
+                if port is Port.META:
+                    self._introductions().note_format_conflict(address, MIXED_WITH_FORMAT_1)
+                raise Unreachable(f"{client.name}: {MIXED_WITH_FORMAT_1}") from error
             raise Unreachable(f"{client.name}: no hello: {error.message}") from error
         except ClusterError:
             client.close()

@@ -11,6 +11,7 @@ from pathlib import Path
 from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.controllers.move_files import CopyProgress
 from iotdb_cluster.datagroup.groups import DataGroups
+from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
@@ -21,7 +22,7 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.types.identity import META_GROUP, NodeId
+from iotdb_cluster.types.identity import META_GROUP, NodeId, address_text
 from iotdb_cluster.types.report import GroupReport, MoveReport, Report, Sample, counted
 from iotdb_cluster.version import VERSION
 
@@ -32,8 +33,8 @@ def node_report(
     groups: DataGroups,
     copies: CopyController,
     waits_for: dict[str, str],
+    introductions: Introductions,
     *,
-    rpc_port: int,
     is_stopping: bool,
 ) -> Report:
     state, journal = cluster.state, context.runtime.journal
@@ -47,10 +48,13 @@ def node_report(
     return Report(
         node=context.me,
         client_port=context.settings.local_client_port,
-        rpc_port=rpc_port,
+        rpc_port=introductions.rpc_port,
         pid=os.getpid(),
         blind=table is None,
         version=VERSION,
+        newest_format=introductions.newest_format,
+        cluster_format=None if table is None else state.format,
+        format_conflicts=_of_members(introductions.format_conflicts, state),
         cluster_name=context.settings.cluster_name,
         cluster_id=None if table is None else state.cluster_id.hex(),
         table_version=None if table is None else table.meta_index,
@@ -137,3 +141,9 @@ def _group_report(member: RaftMember) -> GroupReport:
         members=voters,
         learners=tuple(sorted(membership.learners)) if membership else (),
     )
+
+
+def _of_members(by_address: dict[str, str], state: MetaState) -> dict[str, str]:
+    """Leave out the addresses of nodes that were removed."""
+    members = {address_text(node.meta_address) for node in state.nodes}
+    return {address: text for address, text in by_address.items() if address in members or not members}

@@ -106,15 +106,21 @@ def target_of(data: bytes) -> tuple[PlanKind, str]:
 def stored_plan(data: bytes) -> bytes:
     """The same plan with its paths in stored form. Other clients may quote names, as the original does."""
     plan = decode_plan(data)
+    stored = with_stored_names(plan, stored_path)
+    return data if stored is plan else encode_plan(stored)
+
+
+def with_stored_names(plan: Plan, convert_path: Callable[[str], str]) -> Plan:
+    """Bring the names of a plan into stored form. Returns the same object if they have it already."""
     if isinstance(plan, InsertPlan | TabletPlan):
-        device = None if plan.device is None else stored_path(plan.device)
+        device = None if plan.device is None else convert_path(plan.device)
         measurements = tuple([None if name is None else stored_node(name) for name in plan.measurements])
         is_stored = (device, measurements) == (plan.device, plan.measurements)
-        return data if is_stored else encode_plan(replace(plan, device=device, measurements=measurements))
+        return plan if is_stored else replace(plan, device=device, measurements=measurements)
     if isinstance(plan, BlockPlan | CreateSeriesPlan):
-        return data  # only nodes of this project send it
-    path = stored_path(plan.path)
-    return data if path == plan.path else encode_plan(replace(plan, path=path))
+        return plan  # they never had other names
+    path = convert_path(plan.path)
+    return plan if path == plan.path else replace(plan, path=path)
 
 
 def _read_kind(reader: PayloadReader) -> PlanKind:

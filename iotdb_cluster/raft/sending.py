@@ -8,10 +8,8 @@ from iotdb_cluster.raft.progress import Progress
 from iotdb_cluster.raft.reads import ReadQueue
 from iotdb_cluster.raft.state import GroupState
 from iotdb_cluster.raft.transfer import LeadershipTransfer
-from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.identity import LogIndex, NodeId
-
-_PLAN = int(EntryKind.PHYSICAL_PLAN)
 
 SPARE_MAX_BYTES = 64 * 1024
 """The most that is collected for a spare voter. Larger calls gain nothing from waiting."""
@@ -45,7 +43,7 @@ class Sender:
         """The leader has appended these entries now."""
         state, now_ms = self._state, self._state.now_ms
         for entry in entries:
-            if entry.kind != _PLAN:
+            if entry.kind not in PLAN_FORMATS:
                 self._urgent_index = entry.index
         pause_ms = state.settings.commit_heartbeat_interval_ms
         if self._appended_at_ms is not None and now_ms < self._appended_at_ms + pause_ms:

@@ -46,6 +46,8 @@ class Method(NamedTuple):
     access: Access
     refused: Callable[[RequestError], Any] | None = None
     """Converts an error to the method's answer. None: answer by an exception of the protocol."""
+    if_malformed: str | None = None
+    """The likely cause of a call that cannot be decoded."""
 
 
 OnRefusal = Callable[[str, RequestError], None]
@@ -182,6 +184,9 @@ class Dispatcher:
             return self._exception(NOBODY, ApplicationError.PROTOCOL_ERROR, text, go_on=False)
         if head.kind is MessageKind.CALL and head.method not in self._service.methods:
             return self._unknown_method(head, head.method)
+        method = self._service.methods.get(head.method)
+        if method is not None and method.if_malformed is not None:
+            text = f"{method.if_malformed} ({text})"
         kind = ApplicationError.INTERNAL_ERROR if isinstance(error, str) else ApplicationError.PROTOCOL_ERROR
         return self._exception(head, kind, text)
 

@@ -26,6 +26,12 @@ OTHER_SECRET = (
     "cluster_secret, cluster_secret_file or IOTDB_CLUSTER_SECRET"
 )
 
+MIXED_WITH_FORMAT_1 = (
+    "one of the two nodes runs the first release (format 1), which cannot run beside later ones. Stop all nodes, "
+    "install the same release everywhere, then start them again"
+)
+"""The cause of a `hello` that cannot be decoded."""
+
 
 class Side(Enum):
     """The side that gives a proof."""

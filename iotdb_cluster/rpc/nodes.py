@@ -1,5 +1,6 @@
 """Converts nodes and their introductions to structs of the interface and back."""
 
+from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import Node, NodeId, Start
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.precision import Precision
@@ -27,7 +28,9 @@ def introduction(struct: structs.Introduction) -> Introduction:
         slot_count=struct.slot_count,
         hash_seed=struct.hash_seed,
         cluster_name=struct.cluster_name,
-        format_version=struct.format_version,
+        required_format=max(FORMAT_2, struct.format_version),
+        newest_format=struct.newest_format or FORMAT_2,
+        release=struct.release,
         client_port=struct.client_port,
         time_ms=struct.time_ms,
         refusal=struct.refusal,
@@ -50,7 +53,10 @@ def introduction_struct(own: Introduction) -> structs.Introduction:
         slot_count=own.slot_count,
         hash_seed=own.hash_seed,
         cluster_name=own.cluster_name,
-        format_version=own.format_version,
+        # Nodes of format 2 refuse every number but 1.
+        format_version=1 if own.required_format == FORMAT_2 else own.required_format,
+        newest_format=own.newest_format,
+        release=own.release,
         client_port=own.client_port,
         time_ms=own.time_ms,
         refusal=own.refusal,

@@ -9,6 +9,7 @@ from iotdb_cluster.query.cursors import OpenQueries
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Sessions
 from iotdb_cluster.rpc.dispatch import Access, Method, Service
+from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1
 from iotdb_cluster.services.client_v0 import PROTOCOL_V1, ClientService
 from iotdb_cluster.services.client_v3 import PROTOCOL_V3, CurrentClientService
 from iotdb_cluster.services.convert import status, status_of_error
@@ -39,7 +40,7 @@ def _raft_methods(service: RaftService) -> dict[str, Method]:
         "pullTimeSeriesSchema": Method(service.pull_time_series_schema, MIRRORED),
         "readFile": Method(service.read_file, MIRRORED),
         # the extension
-        "hello": Method(service.hello, ANYONE),
+        "hello": Method(service.hello, ANYONE, if_malformed=MIXED_WITH_FORMAT_1),
         "prove": Method(service.prove, ANYONE),
         "vote": Method(service.vote, NODE),
         "timeoutNow": Method(service.timeout_now, NODE),

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeVar
 
-from iotdb_cluster.errors import Corruption, StartRefused
+from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.storage.journal_reader import Recovered, read_journal, segment_sequences
 from iotdb_cluster.storage.segment import read_segment, segment_name
@@ -26,7 +26,7 @@ class Finding:
 
 
 def check_folder(disk: Disk, folder: str = "raft") -> list[Finding]:
-    """All findings about identity, log and meta snapshot, sorted. The node must not run meanwhile."""
+    """All findings about identity, log and meta snapshot, sorted; raises `ReleaseTooOld`. The node must not run."""
     findings: list[Finding] = []
     found_identity = _attempt(findings, IdentityStore(disk).load)
     found_snapshot = _attempt(findings, MetaSnapshotFile(disk).load)
@@ -55,8 +55,6 @@ def _attempt(findings: list[Finding], read: Callable[[], _T]) -> _T | None:
         return read()
     except Corruption as error:
         findings.append(Finding(error.path, error.offset, error.what))
-    except StartRefused as error:
-        findings.append(Finding("", 0, str(error)))
     return None
 
 
@@ -70,8 +68,6 @@ def _damaged_segments(disk: Disk, folder: str) -> list[Finding]:
             scan = read_segment(path, disk.read(path), sequence)
         except Corruption as error:
             findings.append(Finding(path, error.offset, error.what))
-        except StartRefused as error:
-            findings.append(Finding(path, 0, str(error)))
         else:
             if scan.torn is not None and sequence != sequences[-1]:
                 findings.append(Finding(path, scan.end.length, f"{scan.torn}, although a later segment follows"))

@@ -121,6 +121,18 @@ class RealAppendFile:
             raise StorageFailure(operation, self._path, error) from error
 
 
+def is_in_use(lock: Path) -> bool:
+    """True while a process holds the lock of a node's folder."""
+    if not lock.exists():
+        return False
+    with lock.open("rb") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
+
+
 class RealDisk:
     """Implements `types.disk.Disk` for a folder, locked for this process until `close`.
 
@@ -134,7 +146,10 @@ class RealDisk:
         self._lock: int | None = None
         if not read_only:
             try:
-                root.mkdir(parents=True, exist_ok=True)
+                for level in reversed([root, *root.parents]):
+                    if not level.is_dir():
+                        level.mkdir(exist_ok=True)
+                        self._sync_folder(level.parent)
                 self._lock = self._locked()
                 self._sync_all()
             except OSError as error:

@@ -10,9 +10,10 @@ from typing import Any
 
 from iotdb_cluster.errors import Corruption, Fault, StartRefused
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, NodeId, Start
+from iotdb_cluster.version import VERSION
 
-FORMAT_VERSION = 1
 IDENTITY_FILE = "identity"
 REJOIN_HINT = "'iotdb-cluster check DIR' shows the damage, 'iotdb-cluster rejoin' brings the node back as a new one"
 
@@ -53,6 +54,10 @@ class Identity:
     tombstone: Tombstone | None = None
     joins: bool = False
     """The node asks to be added to an existing cluster and never founds one."""
+    format: int = FORMAT_2
+    """Releases that do not read this format must not open the directory. Nothing in it has a later one."""
+    release: str | None = None
+    """The release that raised the format."""
 
     @property
     def start(self) -> Start:
@@ -70,20 +75,24 @@ class Identity:
 def encode_identity(identity: Identity) -> bytes:
     fields = asdict(identity)
     fields["cluster_id"] = None if identity.cluster_id is None else identity.cluster_id.hex()
-    content = {"format": FORMAT_VERSION, "identity": fields}
+    number, release = fields.pop("format"), fields.pop("release")
+    # Formats 1 and 2 both wrote the number 1, and refuse any other.
+    content: dict[str, Any] = {"format": 1} if number == FORMAT_2 else {"format": number, "release": release}
+    content["identity"] = fields
     content["checksum"] = _checksum(content)
     return (json.dumps(content, indent=2, sort_keys=True) + "\n").encode()
 
 
 def decode_identity(data: bytes, path: str = IDENTITY_FILE) -> Identity:
-    """Raise `Corruption` for damage and `StartRefused` for an unknown format."""
+    """Raise `Corruption` for damage and `ReleaseTooOld` for a later format."""
     try:
         content = json.loads(data)
         if content.pop("checksum") != _checksum(content):
             raise Corruption(path, 0, "the checksum is wrong", REJOIN_HINT)
-        if content["format"] != FORMAT_VERSION:
-            raise StartRefused(f"{path} has format {content['format']}, this program reads format {FORMAT_VERSION}")
-        identity = _from_fields(content["identity"])
+        number, release = max(FORMAT_2, content["format"]), content.get("release")
+        if number > NEWEST_FORMAT:
+            raise release_too_old(f"{path}: the node's directory has format {number}", release)
+        identity = replace(_from_fields(content["identity"]), format=number, release=release)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         offset = error.pos if isinstance(error, json.JSONDecodeError) else 0
         raise Corruption(path, offset, f"this is not an identity: {error}", REJOIN_HINT) from error
@@ -199,6 +208,11 @@ class IdentityStore:
         if current.cluster_id is not None:
             raise Fault(f"this folder belongs to cluster {current.cluster_id.hex()}, not to {cluster_id.hex()}")
         return self._write(replace(current, cluster_id=cluster_id))
+
+    def require_format(self, number: int) -> None:
+        """Keep releases that do not read this format from opening the directory. Call it before it is used."""
+        if number > self.current.format:
+            self._write(replace(self.current, format=number, release=VERSION))
 
     def record_removal(self, tombstone: Tombstone) -> Identity:
         """The node was removed: never start this folder again. The first tombstone stays."""

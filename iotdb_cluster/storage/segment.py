@@ -15,7 +15,8 @@ from functools import cached_property
 
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.errors import Corruption, StartRefused
+from iotdb_cluster.errors import Corruption
+from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.values import value
 
 FORMAT_VERSION = 1
@@ -174,7 +175,7 @@ def _read_header(path: str, data: bytes, sequence: int) -> SegmentHeader:
     if magic != _SEGMENT_MAGIC or checksum != crc32(data[: SEGMENT_HEADER_BYTES - 4]):
         raise Corruption(path, 0, "the segment's header is damaged")
     if version != FORMAT_VERSION:
-        raise StartRefused(f"{path} has log format {version}, this program reads format {FORMAT_VERSION}")
+        raise release_too_old(f"{path} has version {version}")
     if found != sequence:
         raise Corruption(path, 0, f"this is segment {found}, but its name says {sequence}")
     return SegmentHeader(sequence, SegmentEnd(length, chain), needed_from)

@@ -4,9 +4,10 @@ import struct
 import zlib
 from dataclasses import dataclass
 
-from iotdb_cluster.errors import Corruption, StartRefused
+from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.identity import REJOIN_HINT
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.identity import EntryId
 
 FORMAT_VERSION = 1
@@ -51,5 +52,5 @@ class MetaSnapshotFile:
         if length != len(data):
             raise Corruption(self._path, len(content), f"the snapshot has {len(data)} bytes of {length}", REJOIN_HINT)
         if version != FORMAT_VERSION:
-            raise StartRefused(f"{self._path} has format {version}, this program reads format {FORMAT_VERSION}")
+            raise release_too_old(f"{self._path} has version {version}")
         return StoredSnapshot(EntryId(term, index), data)

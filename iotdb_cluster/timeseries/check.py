@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.timeseries.file_health import ASIDE_FOLDER
-from iotdb_cluster.timeseries.manifest import Manifest, SealedFile, load_manifest, save_manifest
+from iotdb_cluster.timeseries.manifest import MANIFEST_VERSION, Manifest, SealedFile, load_manifest, save_manifest
 from iotdb_cluster.timeseries.schema_file import load_schema
 from iotdb_cluster.timeseries.sealed_reader import load_index, verify_file
 from iotdb_cluster.types.disk import Disk
@@ -33,7 +33,8 @@ def _damaged_files(disk: Disk, folder: str, manifest: Manifest) -> Iterator[tupl
     for file in manifest.files:
         try:
             verify_file(disk, f"{folder}/{file.folder_path}", file)
-            load_index(disk, folder, file)
+            if manifest.version == MANIFEST_VERSION:
+                load_index(disk, folder, file)
         except Corruption as error:
             yield file, error
 

@@ -1,22 +1,27 @@
 """The manifest lists the content of a group's folder. It is one file, which is always replaced as a whole.
 
 Layout: one line of JSON with format, version, CRC-32 and length of the rest, then one JSON object.
+
+Version 1 lists the series itself, and has the names and data files of format 1. `migration.py` converts it.
 """
 
 import base64
 import json
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
+from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.timeseries.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.schema_file import SCHEMA_PREFIX, SchemaMark, decoded_series, series_changes
 from iotdb_cluster.timeseries.schema_tree import Series
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.format_1_names import old_split, respelled
+from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
-from iotdb_cluster.types.paths import check_pattern, check_storage_group
+from iotdb_cluster.types.paths import check_pattern, check_storage_group, series_path
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
 
 MANIFEST_FILE = "manifest"
 MANIFEST_FORMAT = "iotdb-cluster manifest"
@@ -85,6 +90,7 @@ class Manifest:
     next_created: int = 1
     ended_moves: tuple[int, ...] = ()
     schema: SchemaMark | None = None
+    version: int = MANIFEST_VERSION
 
     @property
     def files(self) -> tuple[SealedFile, ...]:
@@ -95,7 +101,7 @@ class Manifest:
         body = "".join(self._body()).encode("ascii")
         head = {
             "format": MANIFEST_FORMAT,
-            "version": MANIFEST_VERSION,
+            "version": self.version,
             "crc32": zlib.crc32(body),
             "bytes": len(body),
         }
@@ -103,7 +109,7 @@ class Manifest:
 
     @classmethod
     def decode(cls, data: bytes) -> "Manifest":
-        """Decode the result of `encode`. Raise `MalformedInput` with the offset of the damage."""
+        """Decode the result of `encode`. Raise `UnknownVersion`, or `MalformedInput` with the offset of the damage."""
         line, newline, body = data[: _HEAD_MAX_BYTES + 1].partition(b"\n")
         if not newline:
             raise MalformedInput("offset 0: not a manifest")
@@ -113,12 +119,15 @@ class Manifest:
             stated = (head["format"], head["version"], head["crc32"], head["bytes"])
         except (ValueError, KeyError, TypeError) as error:
             raise MalformedInput("offset 0: not a manifest") from error
-        if stated[:2] != (MANIFEST_FORMAT, MANIFEST_VERSION):
-            raise MalformedInput(f"offset 0: format {stated[0]!r} version {stated[1]!r} is not known here")
+        version = stated[1]
+        if stated[0] != MANIFEST_FORMAT or type(version) is not int or version < 1:
+            raise MalformedInput("offset 0: not a manifest")
+        if version > MANIFEST_VERSION:
+            raise UnknownVersion(f"a manifest of version {version}")
         if stated[2:] != (zlib.crc32(body), len(body)):
             raise MalformedInput(f"offset {len(line) + 1}: the checksum or length is wrong")
         try:
-            return _manifest(json.loads(body))
+            return _manifest(json.loads(body), version)
         except (ValueError, KeyError, TypeError, IndexError, RecursionError, RequestError) as error:
             raise MalformedInput(f"offset {len(line) + 1}: {error}") from error
 
@@ -136,17 +145,19 @@ class Manifest:
             fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
         yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
         for number, group in enumerate(self.storage_groups):
-            yield (",\n" if number else "\n") + json.dumps(_group_json(group))
+            yield (",\n" if number else "\n") + json.dumps(_group_json(group, self.version))
         yield "]}\n"
 
 
 def load_manifest(disk: Disk, folder: str) -> Manifest | None:
-    """The manifest of a group's folder, or None. Raise `Corruption` if it is damaged."""
+    """The manifest of a group's folder, or None. Raise `Corruption` or `ReleaseTooOld`."""
     path = f"{folder}/{MANIFEST_FILE}"
     if not disk.exists(path):
         return None
     try:
         return Manifest.decode(disk.read(path))
+    except UnknownVersion as error:
+        raise release_too_old(f"{path} is {error.message}") from error
     except MalformedInput as error:
         raise Corruption(path, 0, error.message) from error
 
@@ -156,45 +167,71 @@ def save_manifest(disk: Disk, folder: str, manifest: Manifest) -> None:
     disk.write_durably(f"{folder}/{MANIFEST_FILE}", manifest.encode())
 
 
-def _group_json(group: StorageGroupContent) -> dict[str, Any]:
+def _group_json(group: StorageGroupContent, version: int) -> dict[str, Any]:
     files = [
         [f.name, f.version, f.clean, f.rows, f.min_time, f.max_time, f.size, f.digest.hex(), list(f.block_checks)]
         for f in group.files
     ]
     found: dict[str, Any] = {"path": group.path, "files": files}
-    if group.series:
+    if version == 1:
+        found["devices"] = _devices_json(group.series)
+    elif group.series:
         found["series"] = list(series_changes(group.path, group.series))
     if group.expired != NOTHING_DELETED:
         found["expired"] = group.expired
     return found
 
 
-def _manifest(found: dict[str, Any]) -> Manifest:
+def _manifest(found: dict[str, Any], version: int) -> Manifest:
     term, index = found["covered"]
     numbers = [_number(number) for number in found["next"]]
-    groups = tuple(_group(group) for group in found["storage_groups"])
+    groups = tuple(_group(group, version) for group in found["storage_groups"])
     if [group.path for group in groups] != sorted({group.path for group in groups}):
         raise ValueError("storage groups that are not in ascending order")
     return Manifest(
         covered=EntryId(_number(term), _number(index)),
         context=base64.b64decode(found["context"], validate=True),
         storage_groups=groups,
-        deletions=tuple(_deletion(entry) for entry in found["deletions"]),
+        deletions=tuple(_deletion(entry, version) for entry in found["deletions"]),
         next_file=numbers[0],
         next_version=numbers[1],
         next_deletion=numbers[2],
         next_created=numbers[3],
         ended_moves=tuple(_number(move) for move in found.get("ended_moves", ())),
         schema=_schema(found["schema"]) if "schema" in found else None,
+        version=version,
     )
 
 
-def _group(found: dict[str, Any]) -> StorageGroupContent:
+def _group(found: dict[str, Any], version: int) -> StorageGroupContent:
     path = _text(found["path"])
-    check_storage_group(path)
-    series = decoded_series(path, found.get("series", ()))
+    check_storage_group(respelled(path) if version == 1 else path)
+    series = _series_of_devices(found["devices"]) if version == 1 else decoded_series(path, found.get("series", ()))
     files = tuple(_file(path, entry) for entry in found["files"])
     return StorageGroupContent(path, series, files, _number(found.get("expired", NOTHING_DELETED)))
+
+
+def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:
+    """Version 1: for each device, `[name, type, encoding, compression, created]` of each series."""
+    devices: dict[str, list[list[Any]]] = {}
+    for each in series:
+        device, name = old_split(each.schema.path)
+        kinds = each.schema.data_type, each.schema.encoding, each.schema.compression
+        devices.setdefault(device, []).append([name, *map(int, kinds), each.created])
+    return devices
+
+
+def _series_of_devices(devices: Any) -> tuple[Series, ...]:
+    return tuple(
+        Series(
+            TimeseriesSchema(
+                series_path(device, _text(name)), DataType(kind), Encoding(encoding), Compression(packing)
+            ),
+            _number(created),
+        )
+        for device, entries in dict(devices).items()
+        for name, kind, encoding, packing, created in entries
+    )
 
 
 def _schema(entry: list[Any]) -> SchemaMark:
@@ -209,9 +246,9 @@ def _deletion_json(deletion: Deletion) -> list[Any]:
     return entry if deletion.since == LEAST_TIME else [*entry, deletion.since]
 
 
-def _deletion(entry: list[Any]) -> Deletion:
+def _deletion(entry: list[Any], version: int) -> Deletion:
     number, path, until, *since = entry
-    check_pattern(_text(path))
+    check_pattern(respelled(_text(path)) if version == 1 else _text(path))
     return Deletion(_number(number), path, _number(until), *map(_number, since))
 
 

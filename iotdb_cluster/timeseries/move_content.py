@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.timeseries.deletions import Deletion, concerns
-from iotdb_cluster.timeseries.manifest import Manifest, SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent
 from iotdb_cluster.timeseries.schema_tree import Series
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import is_prefix, nodes_of
@@ -28,6 +28,8 @@ class MoveContent:
     covered: EntryId
     storage_groups: tuple[StorageGroupContent, ...] = ()
     deletions: tuple[Deletion, ...] = ()
+    version: int = MANIFEST_VERSION
+    """1 only in a move that format 1 has begun."""
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -46,7 +48,7 @@ class MoveContent:
 
     def encode(self) -> bytes:
         """Encode the content for an install entry. Equal contents give equal bytes."""
-        return Manifest(covered=self.covered, storage_groups=self.storage_groups, deletions=self.deletions).encode()
+        return Manifest(self.covered, b"", self.storage_groups, self.deletions, version=self.version).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> "MoveContent":
@@ -56,7 +58,7 @@ class MoveContent:
             digests = {file.digest for file in group.files}
             if len(digests) < len(group.files):
                 raise MalformedInput(f"{group.path}: two files with one digest")
-        return cls(found.covered, found.storage_groups, found.deletions)
+        return cls(found.covered, found.storage_groups, found.deletions, found.version)
 
 
 def move_content_of(manifest: Manifest, storage_groups: Iterable[str]) -> MoveContent:

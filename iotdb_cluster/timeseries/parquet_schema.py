@@ -18,7 +18,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.errors import MalformedInput, UnknownVersion
 from iotdb_cluster.timeseries.arrow_arrays import ARROW, time_type
 from iotdb_cluster.timeseries.compact_ints import CompactInts
 from iotdb_cluster.timeseries.values import TIME, Times
@@ -32,7 +32,7 @@ FIXED_COLUMNS = ("device", "time")
 COMPRESSION = "lz4"
 
 _KEY = "iotdb_cluster."
-_FORMAT, _COLUMNS, _PARTS, _ORIGIN = (_KEY + name for name in ("format", "columns", "parts", "origin"))
+FORMAT_KEY, COLUMNS_KEY, PARTS_KEY, ORIGIN_KEY = (_KEY + name for name in ("format", "columns", "parts", "origin"))
 
 _DELTA_TYPES = (DataType.INT32, DataType.INT64)
 
@@ -205,10 +205,10 @@ def footer_texts(
 ) -> dict[str, str]:
     """Our data for the footer: format, columns, the parts of each device, and the origin of the file."""
     return {
-        _FORMAT: f"{SEALED_FORMAT} {SEALED_VERSION}",
-        _COLUMNS: json.dumps([[measurement, int(data_type)] for measurement, data_type in signature]),
-        _PARTS: json.dumps({"devices": list(devices), "fills": list(fills), "parts": parts.tolist()}),
-        _ORIGIN: json.dumps(dict(origin), sort_keys=True),
+        FORMAT_KEY: f"{SEALED_FORMAT} {SEALED_VERSION}",
+        COLUMNS_KEY: json.dumps([[measurement, int(data_type)] for measurement, data_type in signature]),
+        PARTS_KEY: json.dumps({"devices": list(devices), "fills": list(fills), "parts": parts.tolist()}),
+        ORIGIN_KEY: json.dumps(dict(origin), sort_keys=True),
     }
 
 
@@ -216,12 +216,13 @@ def read_index(metadata: Any) -> FileIndex:
     """Read the index from the footer of a file. Raise `MalformedInput` if it is not a sealed file."""
     texts = metadata.metadata or {}
     try:
-        stated = texts[_FORMAT.encode()].decode()
+        stated = texts[FORMAT_KEY.encode()].decode()
         if stated != f"{SEALED_FORMAT} {SEALED_VERSION}":
-            raise MalformedInput(f"format {stated!r} is not known here")
-        columns = json.loads(texts[_COLUMNS.encode()])
+            is_later = int(stated.removeprefix(SEALED_FORMAT)) > SEALED_VERSION
+            raise (UnknownVersion if is_later else MalformedInput)(f"a data file of the format {stated!r}")
+        columns = json.loads(texts[COLUMNS_KEY.encode()])
         # The numbers are last. numpy reads them five times as fast as `json`.
-        names, _, table = texts[_PARTS.encode()].rpartition(b', "parts": ')
+        names, _, table = texts[PARTS_KEY.encode()].rpartition(b', "parts": ')
         placed = json.loads(names + b"}")
         parts = np.fromstring(table.translate(None, b"[]}"), dtype=TIME, sep=",").reshape(-1, 6)
         row_groups = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]

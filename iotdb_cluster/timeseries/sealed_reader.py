@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, StorageFailure
+from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, StorageFailure, UnknownVersion
 from iotdb_cluster.timeseries.arrow_arrays import column_from_arrow
 from iotdb_cluster.timeseries.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.timeseries.frames import Column, Points
@@ -21,6 +21,7 @@ from iotdb_cluster.timeseries.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet_schema import FIXED_COLUMNS, FileIndex, Fill, Part, read_index
 from iotdb_cluster.timeseries.values import NUMBERS, Times
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.schema import DataType
 
 WAY_OUT = (
@@ -83,6 +84,8 @@ def load_index(disk: Disk, folder: str, file: SealedFile) -> FileIndex:
             raise MalformedInput(f"its parts are not the {file.rows} rows of the manifest")
     except FileNotFoundError as error:
         raise Corruption(path, 0, "the file is missing", WAY_OUT) from error
+    except UnknownVersion as error:
+        raise release_too_old(f"{path} is {error.message}") from error
     except (pa.ArrowException, MalformedInput) as error:
         raise Corruption(path, max(0, file.size - 8), str(error), WAY_OUT) from error
     return index

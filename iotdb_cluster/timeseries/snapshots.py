@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.timeseries.deletions import concerns
 from iotdb_cluster.timeseries.jobs import Job, StoreFolder, file_name
-from iotdb_cluster.timeseries.manifest import Manifest, SealedFile, StorageGroupContent, save_manifest
+from iotdb_cluster.timeseries.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent, save_manifest
 from iotdb_cluster.timeseries.parquet_schema import FileIndex
 from iotdb_cluster.timeseries.schema_file import load_schema, whole_schema, write_schema
 from iotdb_cluster.timeseries.schema_tree import SchemaTree
@@ -81,6 +81,8 @@ class StoreSnapshot:
 def decode_snapshot(data: bytes) -> Manifest:
     """Decode the result of `StoreSnapshot.encode`. Raise `MalformedInput` if it is damaged."""
     manifest = Manifest.decode(data)
+    if manifest.version != MANIFEST_VERSION:
+        raise MalformedInput(f"a snapshot of version {manifest.version}, which its sender should have converted")
     if manifest.schema is not None:
         raise MalformedInput("a snapshot refers to a schema file, which it does not contain")
     return manifest

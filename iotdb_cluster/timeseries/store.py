@@ -10,8 +10,9 @@ from iotdb_cluster.timeseries.compaction import CompactionJob, CompactionTask, c
 from iotdb_cluster.timeseries.deletions import DeletionList
 from iotdb_cluster.timeseries.jobs import GroupToSeal, Job, SealJob, SealTask, StoreFolder
 from iotdb_cluster.timeseries.leftovers import STAGED_FOLDER, remove_leftovers
-from iotdb_cluster.timeseries.manifest import Manifest, load_manifest
+from iotdb_cluster.timeseries.manifest import MANIFEST_VERSION, Manifest, load_manifest
 from iotdb_cluster.timeseries.memtable import MemoryTable
+from iotdb_cluster.timeseries.migration import migrate
 from iotdb_cluster.timeseries.move_content import MoveContent, move_content_of
 from iotdb_cluster.timeseries.move_staging import MoveStaging
 from iotdb_cluster.timeseries.opened_files import OpenedFiles
@@ -71,11 +72,11 @@ class GroupStore(StoreReads):
         self._seals_until_rewrite = 0
         """After a file was not rewritten, because it took too long, so many seals come before the next attempt."""
         self._unneeded: set[str] = set()
-        self._moves = StoreMoves(disk, folder)
+        self._moves = StoreMoves(self._place)
 
     @classmethod
     def open(cls, disk: Disk, folder: str, settings: StoreSettings, submit: Submit) -> "GroupStore":
-        """Open the store in a folder. It is empty if the folder does not exist.
+        """Open the store in a folder. It is empty if the folder does not exist. An older format is converted.
 
         `submit` runs small tasks in the background, such as the removal of files. Raise `Corruption` with file and
         offset if the manifest, the schema or the footer of a file is damaged. `check_files` reads the rest.
@@ -84,6 +85,8 @@ class GroupStore(StoreReads):
         pa.set_cpu_count(1)
         manifest = load_manifest(disk, folder) or Manifest()
         remove_leftovers(disk, folder, manifest)
+        if manifest.version != MANIFEST_VERSION:
+            manifest = migrate(StoreFolder(disk, folder, settings), manifest)
         store = cls(disk, folder, settings, submit, manifest)
         store._load(manifest)
         return store

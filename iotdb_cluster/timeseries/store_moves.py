@@ -7,16 +7,18 @@ removed only after a manifest covers its end, because a replay may need them unt
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from threading import Lock
 
 from iotdb_cluster.timeseries.content import Content
-from iotdb_cluster.timeseries.manifest import Manifest
+from iotdb_cluster.timeseries.jobs import StoreFolder
+from iotdb_cluster.timeseries.manifest import MANIFEST_VERSION, Manifest
+from iotdb_cluster.timeseries.migration import converted_move
 from iotdb_cluster.timeseries.move_content import MoveContent, TranslatedMove, check_narrow, translated
 from iotdb_cluster.timeseries.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.timeseries.parquet_schema import FileIndex
 from iotdb_cluster.timeseries.sealed_reader import load_index, verify_file
 from iotdb_cluster.timeseries.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.storage_group import Indexed
-from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import LogIndex
 
 
@@ -31,9 +33,12 @@ class MoveOffer:
 class StoreMoves:
     """The moves of one store. Only `staging` and `prepare` may run outside of the runtime's thread."""
 
-    def __init__(self, disk: Disk, folder: str) -> None:
-        self._disk = disk
-        self._folder = folder
+    def __init__(self, place: StoreFolder) -> None:
+        self._place = place
+        self._disk = place.disk
+        self._folder = place.folder
+        self._converted: dict[MoveContent, MoveContent] = {}
+        self._conversion_lock = Lock()
         self._indexes: dict[int, Mapping[str, FileIndex]] = {}
         """For each prepared move the indexes of its files, by their paths in the folder."""
         self._installed: dict[str, tuple[Indexed, LogIndex]] = {}
@@ -56,7 +61,16 @@ class StoreMoves:
     def prepare(self, move: int, content: MoveContent) -> None:
         """Read the indexes of all files in advance, so that the install is fast. The files must be complete."""
         check_narrow(content)
-        self._indexes[move] = self._indexes_of(move, content)
+        self._indexes[move] = self._indexes_of(move, self._current(move, content))
+
+    def _current(self, move: int, content: MoveContent) -> MoveContent:
+        """The content in the current format. A move of format 1 is converted once."""
+        if content.version == MANIFEST_VERSION:
+            return content
+        with self._conversion_lock:
+            if content not in self._converted:
+                self._converted[content] = converted_move(self._place, move, content)
+            return self._converted[content]
 
     def translated(
         self, move: int, content: MoveContent, here: Content
@@ -65,6 +79,7 @@ class StoreMoves:
 
         Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry.
         """
+        content = self._current(move, content)
         result = translated(content, move, here.next_deletion, here.schema.next_created)
         files = [file for group in result.storage_groups for file in group.files]
         known = self._indexes.get(move, {})

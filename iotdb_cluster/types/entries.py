@@ -1,7 +1,9 @@
 """Log entries: a position, a kind, and a body that only the state machine reads."""
 
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
 from iotdb_cluster.types.values import value
 
@@ -28,6 +30,20 @@ class EntryKind(IntEnum):
     """Meta log: the tag keys of the devices below a path."""
     REPLICAS = 23
     """Meta log. Body: i32. How many members each data group should have."""
+    FORMAT = 24
+    """Meta log: all nodes can read a newer format, so the cluster uses it from here on."""
+    PLAN_3 = 67
+    """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
+
+
+PLAN_FORMATS: Mapping[int, int] = {EntryKind.PHYSICAL_PLAN: FORMAT_2, EntryKind.PLAN_3: FORMAT_3}
+"""The format whose rules apply to each kind of plan. Format 1 wrote PHYSICAL_PLAN, too."""
+
+PLAN_KINDS: Mapping[int, int] = {number: kind for kind, number in PLAN_FORMATS.items()}
+"""The kind of the plans that a cluster of each format writes."""
+
+FIRST_FORMATS: Mapping[int, int] = {**PLAN_FORMATS, EntryKind.FORMAT: FORMAT_3}
+"""The first format with each kind of entry. Format 2 has all other kinds."""
 
 
 @value
@@ -42,6 +58,11 @@ class Entry:
     @property
     def id(self) -> EntryId:
         return EntryId(self.term, self.index)
+
+
+def format_of(entries: Iterable[Entry]) -> int:
+    """The oldest format that has the kinds of all these entries."""
+    return max([FIRST_FORMATS.get(entry.kind, FORMAT_2) for entry in entries], default=FORMAT_2)
 
 
 @value

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import Node, Start
 
 
@@ -21,7 +22,11 @@ class Introduction:
     slot_count: int
     hash_seed: int
     cluster_name: str
-    format_version: int
+    required_format: int
+    """The format that the node's directory has, so its peers must read it."""
+    newest_format: int = FORMAT_2
+    """The newest format that the node reads."""
+    release: str | None = None
     client_port: int | None = None
     """The port of the node for clients."""
     time_ms: int | None = None

@@ -169,7 +169,10 @@ class Pattern:
 
     def matches(self, path: str) -> bool:
         """True if the pattern matches a series or a path above it."""
-        nodes = nodes_of(path)
+        return self.matches_nodes(nodes_of(path))
+
+    def matches_nodes(self, nodes: tuple[str, ...]) -> bool:
+        """Like `matches`, for the nodes of a series."""
         return len(self.nodes) <= len(nodes) and self._agrees(nodes)
 
     def may_match_below(self, nodes: tuple[str, ...]) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.types.formats import FORMAT_1, FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 
 NO_ANSWER_YET = "no answer yet"
@@ -114,6 +115,12 @@ class Report:
     """The second port for clients; 0 if the node does not serve it."""
     quorum_ms: int | None = None
     """How long a majority of the meta group took to confirm its leader; None if not measured or not confirmed."""
+    newest_format: int = FORMAT_2
+    """The newest format that the node reads."""
+    cluster_format: int | None = None
+    """The format that the cluster uses; None while blind, and from releases that do not record it."""
+    format_conflicts: dict[str, str] = field(default_factory=dict)
+    """Nodes that have no format in common with this one, by address, each with the reason."""
 
     @property
     def meta(self) -> GroupReport | None:
@@ -132,6 +139,7 @@ class Report:
                 **_known(cls, raw)
                 | {
                     "node": _node(raw["node"]),
+                    "newest_format": raw.get("newest_format", FORMAT_2 if "timestamp_precision" in raw else FORMAT_1),
                     "members": tuple(_node(member) for member in raw["members"]),
                     "groups": tuple(
                         GroupReport(**_known(GroupReport, group) | _nodes_of(group, "members", "learners"))

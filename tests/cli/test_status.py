@@ -7,7 +7,7 @@ import pytest
 from rich.console import Console
 from typer.testing import CliRunner
 
-from iotdb_cluster.cli import main
+from iotdb_cluster.cli import cluster_commands, main
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of
 from iotdb_cluster.client.cluster_status import ask_cluster, merge_reports
@@ -201,8 +201,10 @@ def test_it_says_whether_writes_are_possible_now(quorum_ms, text):
     ids=["ready", "no majority", "no leader", "a group is gone", "not founded"],
 )
 def test_its_exit_status_is_0_only_if_the_cluster_can_write(monkeypatch, asked, quorum_ms, exit_status):
-    monkeypatch.setattr(main, "ask_report", lambda address, timeout_ms: asked if address[1] == 9001 else None)
-    monkeypatch.setattr(main, "ask_quorum", lambda address: quorum_ms)
+    monkeypatch.setattr(
+        cluster_commands, "ask_report", lambda address, timeout_ms: asked if address[1] == 9001 else None
+    )
+    monkeypatch.setattr(cluster_commands, "ask_quorum", lambda address: quorum_ms)
     for options in ([], ["--json"]):
         done = CliRunner().invoke(main.app, ["status", "--meta", "127.0.0.1:9001", *options])
         assert (exit_status, True) == (done.exit_code, "weather" in done.stdout), done

@@ -16,6 +16,7 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import drive
+from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan, Plan
 
@@ -24,6 +25,8 @@ MOVED, HERE = "root.moved", "root.here"
 
 class LateLeader(DataGroupMember):
     """A member that has not applied `steps` before it is made level with its log; it has no series."""
+
+    plan_kind = EntryKind.PLAN_3
 
     def __init__(self, *steps: MoveStep) -> None:
         self.group = GroupId(7)

@@ -13,6 +13,7 @@ from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import drive
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
 from iotdb_cluster.timeseries.schema_tree import device_kinds
+from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.timeseries.timeseries_model import block
 
@@ -22,6 +23,8 @@ BLOCK = encode_plan(block("root.g", [("root.g.d", 1, {S: 1}), ("root.g.e", 1, {S
 
 class Member(DataGroupMember):
     """Each proposal has the next of these outcomes, or raises it."""
+
+    plan_kind = EntryKind.PLAN_3
 
     def __init__(self, *outcomes: Outcome) -> None:
         self._outcomes = list(outcomes)

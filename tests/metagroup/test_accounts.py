@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.errors import UnknownVersion, UnreadableEntry
 from iotdb_cluster.metagroup.accounts import AccountChange, AccountRefused, Accounts, Change
 from iotdb_cluster.metagroup.passwords import hashed, matches_secret
 from iotdb_cluster.metagroup.state import MetaState
@@ -89,16 +89,15 @@ def test_accounts_are_in_the_snapshot_of_the_meta_group() -> None:
 def test_a_snapshot_with_what_this_version_does_not_know_is_refused() -> None:
     story = Story(1)
     more = b"\x00\x00\x00\x01x\x00\x00\x00\x00"
-    with pytest.raises(MalformedInput, match="does not know"):
+    with pytest.raises(UnknownVersion, match="the section 'x'"):
         MetaState.from_snapshot(story.state.to_snapshot() + more)
 
 
 @pytest.mark.parametrize("body", [b"", b"\x00\x00\x00\x63", ANNA.encode() + b"x"])
-def test_an_entry_that_cannot_be_read_changes_nothing(body: bytes) -> None:
+def test_an_entry_that_cannot_be_read_is_not_skipped(body: bytes) -> None:
     story = Story(1)
-    after_it, outcome = story.state.apply(Entry(1, story.state.applied + 1, EntryKind.ACCOUNT, body))
-    assert outcome is not None
-    assert Accounts() == after_it.accounts
+    with pytest.raises(UnreadableEntry):
+        story.state.apply(Entry(1, story.state.applied + 1, EntryKind.ACCOUNT, body))
 
 
 def test_a_password_is_known_by_its_hash_alone() -> None:

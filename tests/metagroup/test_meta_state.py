@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.errors import MalformedInput, StatusCode
+from iotdb_cluster.errors import MalformedInput, StatusCode, UnreadableEntry
+from iotdb_cluster.metagroup.entries import decode_change
 from iotdb_cluster.metagroup.founding import Founding
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import encode_path_keys
@@ -177,7 +178,8 @@ def test_the_precision_of_times_begins_with_the_founding_and_travels_with_the_sn
 def test_an_unknown_precision_of_times_is_refused() -> None:
     payload = founding(1, 2, 3).payload()
     for rest in (text("fs"), text("ns") + b"\0"):
-        assert 200 != Story().enter(replace(payload, body=payload.body + rest))
+        with pytest.raises(UnreadableEntry):
+            Story().enter(replace(payload, body=payload.body + rest))
 
 
 def test_while_slots_move_the_number_of_replicas_stays() -> None:
@@ -226,21 +228,31 @@ def test_a_removed_node_can_never_be_added_again() -> None:
 
 
 @pytest.mark.parametrize(
+    "payload",
+    [
+        Payload(99, b"whatever"),
+        Payload(EntryKind.CLOSE_FILE, b""),
+        Payload(EntryKind.PHYSICAL_PLAN, b""),
+        Payload(EntryKind.PHYSICAL_PLAN, b"\x03\x7f\xff\xff\xffroot.a"),
+        Payload(EntryKind.PHYSICAL_PLAN, b"\x03\x00\x00\x00\x02\xff\xff"),
+        Payload(EntryKind.PHYSICAL_PLAN, b"\x03\x00\x00\x00\x06root.abc"),
+        Payload(EntryKind.ADD_NODE, b"\x00"),
+        Payload(EntryKind.REPLICAS, b"\x00\x01"),
+        Payload(EntryKind.NODE_STARTED, bytes(19)),
+        Payload(EntryKind.MEMBERSHIP, b"\x00"),
+    ],
+)
+def test_an_entry_that_cannot_be_decoded_is_not_skipped(payload: Payload) -> None:
+    with pytest.raises(UnreadableEntry):
+        Story(1, 2, 3).enter(payload)
+
+
+@pytest.mark.parametrize(
     ("payload", "code"),
     [
-        (Payload(99, b"whatever"), 703),
-        (Payload(EntryKind.CLOSE_FILE, b""), 703),
-        (Payload(EntryKind.PHYSICAL_PLAN, b""), 400),
         (Payload(EntryKind.PHYSICAL_PLAN, encode_plan(InsertPlan(1, "root.a.d", (), ()))), 703),
-        (Payload(EntryKind.PHYSICAL_PLAN, b"\x03\x7f\xff\xff\xffroot.a"), 400),
-        (Payload(EntryKind.PHYSICAL_PLAN, b"\x03\x00\x00\x00\x02\xff\xff"), 400),
-        (Payload(EntryKind.PHYSICAL_PLAN, b"\x03\x00\x00\x00\x06root.abc"), 400),
-        (Payload(EntryKind.ADD_NODE, b"\x00"), 400),
-        (Payload(EntryKind.REPLICAS, b"\x00\x01"), 400),
         (replicas_payload(0), 303),
         (replicas_payload(4), 303),
-        (Payload(EntryKind.NODE_STARTED, bytes(19)), 400),
-        (Payload(EntryKind.MEMBERSHIP, b"\x00"), 400),
     ],
 )
 def test_an_entry_that_cannot_be_applied_has_an_outcome_and_changes_nothing(payload: Payload, code: int) -> None:
@@ -251,7 +263,13 @@ def test_an_entry_that_cannot_be_applied_has_an_outcome_and_changes_nothing(payl
 
 
 @given(st.integers(0, 30), st.binary(max_size=60))
-def test_no_entry_raises(kind: int, body: bytes) -> None:
+def test_an_entry_that_the_leader_can_decode_stops_no_node(kind: int, body: bytes) -> None:
+    try:
+        decode_change(kind, body)
+    except MalformedInput:
+        with pytest.raises(UnreadableEntry):
+            MetaState().apply(Entry(1, 9, kind, body))
+        return
     for state in (MetaState(), Story(1, 2, 3).state):
         after, outcome = state.apply(Entry(1, 9, kind, body))
         assert 9 == after.applied

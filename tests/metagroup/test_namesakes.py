@@ -19,7 +19,7 @@ def introductions_of(node: Node, start: Start, *, cluster: bytes | None, known: 
         node=members.get, start_of=known.get, tombstones=frozenset(), nodes=tuple(members.values()), applied=9,
         is_founded=cluster is not None,
     )  # fmt: skip
-    identity: Any = SimpleNamespace(cluster_id=cluster, start=start, recent_starts=())
+    identity: Any = SimpleNamespace(cluster_id=cluster, start=start, recent_starts=(), format=2)
     return Introductions(lambda: node, Settings(), [], lambda: identity, lambda: state, HandClock())
 
 

@@ -52,7 +52,7 @@ def introduction_of(identifier: int) -> Introduction:
         slot_count=10_000,
         hash_seed=2333,
         cluster_name="",
-        format_version=1,
+        required_format=2,
     )
 
 

@@ -7,6 +7,7 @@ import pytest
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.tables import decode_table
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.nodes.rig import CLUSTER, IDL, IP, code, logged_in, node_of, refused, stock, stranger, struct_of, wait_for
 
 AGREE, NOT_IN_CLUSTER, IDENTIFIER_TAKEN, TOO_SMALL = -1, -3, -5, -9
@@ -81,6 +82,7 @@ def introduction(node, **other):
         "recent_starts": [],
         "seed_list": own.seed_list,
         "format_version": 1,
+        "newest_format": NEWEST_FORMAT,
         "replica_num": node.settings.replica_num,
         "slot_count": SLOT_COUNT,
         "hash_seed": 2333,
@@ -109,7 +111,7 @@ def test_hello_says_who_answers_and_who_belongs_to_the_cluster(node, service):
 @pytest.mark.parametrize(
     ("other", "cause"),
     [
-        ({"format_version": 2}, "format version 2"),
+        ({"format_version": 99, "newest_format": 99, "release": "7.1.0"}, "install release 7.1.0 or later"),
         ({"slot_count": 5}, "slot_count is 5"),
         ({"hash_seed": 1}, "hash_seed is 1"),
         ({"cluster_name": "other"}, "cluster_name is 'other'"),

@@ -1,7 +1,6 @@
 """The identity of a folder: what is counted, what is refused, and what damage looks like."""
 
 import json
-import zlib
 from random import Random
 
 import pytest
@@ -124,16 +123,6 @@ def test_every_flipped_bit_and_every_cut_is_refused_with_file_and_way_out() -> N
     for wrong in damaged:
         with pytest.raises(Corruption, match="identity, offset .*rejoin"):
             decode_identity(wrong)
-
-
-def test_an_identity_of_another_format_says_so(disk: SimDisk) -> None:
-    content = json.loads(encode_identity(full()))
-    del content["checksum"]
-    content["format"] = 2
-    content["checksum"] = f"{zlib.crc32(json.dumps(content, sort_keys=True).encode()):08x}"
-    disk.put("identity", json.dumps(content).encode())
-    with pytest.raises(StartRefused, match="format 2"):
-        IdentityStore(disk).load()
 
 
 def test_a_crash_at_any_step_leaves_the_old_identity_or_the_new() -> None:

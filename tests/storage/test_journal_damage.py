@@ -1,17 +1,14 @@
 """Damage: behind the last durable mark it is a torn tail, anywhere else it is refused with file and offset."""
 
-import zlib
 from random import Random
 
 import pytest
 
-from iotdb_cluster.errors import Corruption, StartRefused
+from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.storage.segment import (
     BATCH_HEADER_BYTES,
     SEGMENT_HEADER_BYTES,
-    SegmentEnd,
-    SegmentHeader,
     segment_name,
 )
 from iotdb_cluster.types.identity import EntryId, GroupId
@@ -206,16 +203,6 @@ def test_a_segment_that_is_missing_or_in_the_place_of_another_is_refused() -> No
         recover(first_missing)
     with pytest.raises(Corruption, match="its name says"):
         recover_with(f"raft/{segment_name(3)}", world.disk.read(f"raft/{segment_name(2)}"), world.disk)
-
-
-def test_a_segment_of_another_format_says_so() -> None:
-    world = new_world()
-    header = SegmentHeader(1, SegmentEnd(), 1)
-    data = bytearray(header.encode())
-    data[11] = 2
-    data[-4:] = zlib.crc32(data[:-4]).to_bytes(4, "big")
-    with pytest.raises(StartRefused, match="log format 2"):
-        recover_with(FIRST, bytes(data), world.disk)
 
 
 def test_random_flips_in_a_long_log_never_show_wrong_data() -> None:

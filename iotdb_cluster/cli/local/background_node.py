@@ -13,7 +13,6 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from iotdb_cluster.cli.check import is_in_use
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.cluster_secrets import remember_secret
@@ -22,7 +21,7 @@ from iotdb_cluster.client.node_changes import JoinWatch, NodeEnded, Removal, Rem
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, StartRefused
 from iotdb_cluster.node.config import load
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk
+from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import Report
@@ -207,7 +206,7 @@ class BackgroundNode:
             return None
         try:
             identity = IdentityStore(RealDisk(self.folder, read_only=True)).load()
-        except (Corruption, StartRefused):
+        except Corruption:
             return None
         return None if identity is None else identity.identifier
 

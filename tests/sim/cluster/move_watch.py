@@ -5,11 +5,10 @@ from collections.abc import Callable, Iterable, Iterator
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.partition.moves import DROPPED_AFTER, SERVING_AFTER, Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.moves import GroupStep, read_step
+from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.timeseries.manifest import Manifest, load_manifest
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.identity import GroupId, LogIndex, Slot
+from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Slot
 from tests.timeseries.content_hash import content_hash
 
 DECISION_BEFORE = {
@@ -42,10 +41,10 @@ class MoveWatch:
         self._slots.setdefault(member.group, member.slots.states)
         apply_step = member.moves.apply
 
-        def watched(entry: Entry) -> None:
+        def watched(entry_id: EntryId, step: GroupStep) -> None:
             before = member.slots.states
-            apply_step(entry)
-            self._look_at(member, entry.index, before, read_step(entry.body))
+            apply_step(entry_id, step)
+            self._look_at(member, entry_id.index, before, step)
 
         vars(member.moves)["apply"] = watched
 

@@ -19,6 +19,7 @@ from iotdb_cluster.services.methods import client_service, data_service, meta_se
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.settings import JournalSettings
 from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.wire.codec import Codec
 from tests.sim.cluster.calls import Caller, Endpoint
 from tests.sim.cluster.knobs import Knobs
@@ -124,6 +125,7 @@ class Process:
             ),
             moves=owner.moves,
         )
+        self.node.introductions.newest_format = owner.newest_format
         parts = self.node.parts()
         clients = Clients(parts.node, parts.writes, self.node)
         client = client_service(ClientService(clients, self.node))
@@ -161,6 +163,8 @@ class SimNode:
         self.is_dark = False
         self.is_paused = False
         self.starts = 0
+        self.old_starts = 0
+        """So many starts are those of the release before this one."""
         self.stops_by_fault = 0
         self.has_other_disk = False
         self.may_be_refused = False
@@ -190,6 +194,10 @@ class SimNode:
     @property
     def is_alive(self) -> bool:
         return self.process is not None
+
+    @property
+    def newest_format(self) -> int:
+        return NEWEST_FORMAT - (self.starts <= self.old_starts)
 
     @property
     def tasks(self) -> frozenset[Task]:
@@ -283,6 +291,8 @@ class SimNode:
         self._in_turn = True
         due_ms = self.node.turn()
         self._in_turn = False
+        if self.node.identity.format > self.newest_format:
+            self.hardware.fault(f"32: {self.place} was given format {self.node.identity.format}, which it cannot read")
         if len(self.node.readers) > self.settings.read_open_max_count:
             self.hardware.fault(f"31: {len(self.node.readers)} readers are open on {self.place}")
         self._busy_until_us = self.hardware.scheduler.now_us + self.clock.ahead_us + TURN_US

@@ -10,7 +10,7 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.moves import GroupStep, read_step
 from iotdb_cluster.payloads.plans import decode_plan
-from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 from iotdb_cluster.types.paths import Pattern
 from iotdb_cluster.types.plans import BlockPlan, DeletePlan, InsertPlan, Plan, TabletPlan
@@ -128,7 +128,7 @@ class Witness:
         return self.slots[group].state_of(slot_of(self.space.storage_group_of(series))).is_serving
 
     def _take(self, group: GroupId, entry: Entry) -> None:
-        if entry.kind != EntryKind.PHYSICAL_PLAN:
+        if entry.kind not in PLAN_FORMATS:
             return
         try:
             plan = decode_plan(entry.body)

@@ -91,6 +91,8 @@ class Result:
 class World:
     """Everything of one seed. `run` goes through all phases and raises `Violated`."""
 
+    subnet = "10.0.0"
+
     def __init__(
         self, seed: str, show: Callable[[str], None] | None = None, adjust: Callable[[Knobs], Knobs] | None = None
     ) -> None:
@@ -105,7 +107,7 @@ class World:
         )
         self.watch = Watch(self.violated, lambda what: self.trace.note("group", what))
         self._violations: list[str] = []
-        self.hosts = tuple(f"10.0.0.{number}" for number in range(1, self.knobs.nodes + 1))
+        self.hosts = tuple(f"{self.subnet}.{number}" for number in range(1, self.knobs.nodes + 1))
         codec = shared_codec()
         self.hardware = Hardware(
             self.scheduler, self.network, self.trace, codec, self.watch, self.knobs, seed, self.violated, self.at
@@ -306,6 +308,7 @@ class World:
     def begin(self) -> None:
         """The first boot; sometimes not undisturbed."""
         self.trace.note("world", "begins", self.knobs)
+        self._choose_releases(Random(f"{self.seed}/releases"))
         for node in self.nodes:
             self.scheduler.after(self._pace.randint(0, self.short_ms) * MS, node.start)
         if self._pace.random() < 0.3:
@@ -314,6 +317,12 @@ class World:
                 self._pace.randint(0, 3 * self.short_ms) * MS, lambda: self._disturb(victim, self._pace.randint(1, 20))
             )
         self.run_until(self._objection_to_founding, 400 * self.short_ms, "the cluster is not founded")
+
+    def _choose_releases(self, random: Random) -> None:
+        """In a third of the clusters, nodes begin with the release before this one, and are upgraded at some start."""
+        if random.random() < 1 / 3:
+            for node in self.nodes:
+                node.old_starts = random.choice([0, 1, 1, 1, 2])
 
     def _disturb(self, victim: SimNode, steps: int) -> None:
         victim.crash_at_step(steps)
@@ -550,6 +559,9 @@ class World:
             objection = self._objection_to_group(group, by_group[group])
             if objection is not None:
                 return f"group {'meta' if group == META_GROUP else group}: {objection}"
+        common = min(node.newest_format for node in self.nodes)
+        if self.nodes[0].node.cluster.state.format != common:
+            return f"all nodes read format {common}, but the cluster does not use it"
         states = {node.node.cluster.state.to_snapshot() for node in self.nodes}
         return None if len(states) == 1 else "the meta states differ"
 

@@ -14,6 +14,7 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.sealing import Sealer
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import OutcomeUnknown
+from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.raft import effects as fx
 from iotdb_cluster.raft.events import Compact
@@ -294,3 +295,16 @@ def snapshot_is_answered_before_it_is_installed(original: Any) -> Any:
         return None
 
     return receive
+
+
+# ---- formats ----
+
+
+@bug(Introductions, "newest_format_of", budget=40)
+def format_is_raised_before_all_nodes_read_it(original: Any) -> Any:
+    """The leader takes its own release for that of every node."""
+
+    def newest_format_of(self: Introductions, node: Any) -> int:
+        return self.newest_format
+
+    return newest_format_of

@@ -1,0 +1,126 @@
+"""Decodes the entries of the meta log, of every format."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.metagroup.accounts import AccountChange
+from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
+from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step
+from iotdb_cluster.payloads.nodes import decode_node
+from iotdb_cluster.payloads.plans import decode_plan
+from iotdb_cluster.payloads.reader import PayloadReader, read_all
+from iotdb_cluster.payloads.roster import read_nodes, read_removal, read_replicas, read_report, read_start, write_nodes
+from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
+from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.plans import Plan
+
+
+class NewMembership(NamedTuple):
+    """Only the first one has a `founding`."""
+
+    membership: Membership
+    founding: Founding | None
+
+
+class NodeStart(NamedTuple):
+    identifier: NodeId
+    start: Start
+
+
+class NodeAddition(NamedTuple):
+    node: Node
+
+
+class NodeRemoval(NamedTuple):
+    node: Node
+    is_urgent: bool
+
+
+class ReplicaCount(NamedTuple):
+    replicas: int
+
+
+class GroupMembers(NamedTuple):
+    header: NodeId
+    at_index: LogIndex
+    voters: frozenset[NodeId]
+
+
+class NewTagKeys(NamedTuple):
+    keys: PathKeys
+
+
+@dataclass(frozen=True, slots=True)
+class FormatChange:
+    """The body of a FORMAT entry: `i32 format | str release | nodes`.
+
+    `readers` are the nodes that have said that they read the format. `release` is the one of the proposing node.
+    """
+
+    format: int
+    release: str
+    readers: frozenset[NodeId]
+
+    def payload(self) -> Payload:
+        writer = Writer()
+        writer.i32(self.format)
+        writer.text(self.release)
+        write_nodes(writer, self.readers)
+        return Payload(EntryKind.FORMAT, writer.bytes())
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "FormatChange":
+        return cls(reader.i32(), reader.text(), read_nodes(reader))
+
+
+MetaChange = (
+    NewMembership
+    | NodeStart
+    | NodeAddition
+    | NodeRemoval
+    | ReplicaCount
+    | GroupMembers
+    | NewTagKeys
+    | FormatChange
+    | AccountChange
+    | Intent
+    | Progress
+    | Plan
+)
+
+
+def decode_change(kind: int, body: bytes) -> MetaChange | None:
+    """What an entry does to the state; None if it only concerns Raft. Raises `MalformedInput`."""
+    match kind:
+        case EntryKind.EMPTY_CONTENT:
+            return None
+        case EntryKind.MEMBERSHIP:
+            membership, offset = Membership.decode(body)
+            reader = PayloadReader(body, "founding entry", offset)
+            return NewMembership(membership, Founding.read_entry(reader) if reader.left else None)
+        case EntryKind.PHYSICAL_PLAN:
+            return decode_plan(body)
+        case EntryKind.NODE_STARTED:
+            return NodeStart(*read_all(read_start, "NODE_STARTED", body))
+        case EntryKind.ADD_NODE:
+            return NodeAddition(decode_node(body))
+        case EntryKind.REMOVE_NODE:
+            return NodeRemoval(*read_all(read_removal, "REMOVE_NODE", body))
+        case EntryKind.REPLICAS:
+            return ReplicaCount(read_all(read_replicas, "REPLICAS", body))
+        case EntryKind.ACCOUNT:
+            return AccountChange.decode(body)
+        case EntryKind.TAG_KEYS:
+            return NewTagKeys(read_all(read_path_keys, "TAG_KEYS", body))
+        case EntryKind.GROUP_MEMBERS:
+            return GroupMembers(*read_all(read_report, "GROUP_MEMBERS", body))
+        case EntryKind.MOVE_STEP:
+            return read_all(read_meta_step, "MOVE_STEP", body)
+        case EntryKind.FORMAT:
+            return read_all(FormatChange.read, "FORMAT", body)
+        case _:
+            raise MalformedInput(f"the meta group has no entry of kind {kind}")

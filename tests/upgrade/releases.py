@@ -1,0 +1,126 @@
+"""Nodes of earlier releases as processes, from the project's history."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tarfile
+from contextlib import ExitStack
+from dataclasses import dataclass
+from io import BytesIO
+from pathlib import Path
+
+from iotdb_cluster.client.admin import ask_report
+from tests.process.conftest import wait_for
+
+PROJECT = Path(__file__).resolve().parents[2]
+
+COMMITS = {1: "5556627", 2: "e449702"}
+"""The release that wrote each format. A new format adds its first commit, then runs `make_fixtures`."""
+
+FORMER_DEPENDENCIES = {1: ["lark==1.3.1"], 2: ["lark==1.3.1"]}
+
+
+@dataclass(frozen=True)
+class Release:
+    """The source tree of a release."""
+
+    tree: Path
+    format: int
+
+    @classmethod
+    def unpacked(cls, number, directory):
+        tree = directory / f"format-{number}"
+        archive = subprocess.run(["git", "archive", COMMITS[number]], cwd=PROJECT, capture_output=True, check=True)
+        with tarfile.open(fileobj=BytesIO(archive.stdout)) as files:
+            files.extractall(tree)
+        # Without its own metadata, it would report the version of the installed release.
+        version = (tree / "pyproject.toml").read_text().partition('\nversion = "')[2].partition('"')[0]
+        (tree / f"iotdb_cluster-{version}.dist-info").mkdir()
+        (tree / f"iotdb_cluster-{version}.dist-info/METADATA").write_text(f"Name: iotdb-cluster\nVersion: {version}\n")
+        for package in FORMER_DEPENDENCIES.get(number, ()):
+            pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+            subprocess.run([*pip, "--target", tree, package], check=True)
+        return cls(tree, number)
+
+    def python(self, *arguments, **more):
+        environment = {**os.environ, "PYTHONPATH": str(self.tree), "TZ": "UTC"}
+        return subprocess.Popen([sys.executable, *map(str, arguments)], cwd=self.tree, env=environment, **more)
+
+
+def free_ports(host, count):
+    with ExitStack() as stack:
+        return [stack.enter_context(socket.create_server((host, 0))).getsockname()[1] for _ in range(count)]
+
+
+class Machine:
+    """The directory and the address of a node, on which any release can run."""
+
+    def __init__(self, directory, host, ports=None):
+        self.directory = directory
+        self.data = directory / "node"
+        self.host = host
+        self.meta_port, self.data_port, self.client_port = ports or free_ports(host, 3)
+        self.process = None
+        directory.mkdir(parents=True)
+
+    @property
+    def address(self):
+        return f"{self.host}:{self.client_port}"
+
+    def start(self, release, seeds, *, joins=False, **settings):
+        settings |= {
+            "local_ip": self.host,
+            "local_meta_port": self.meta_port,
+            "local_data_port": self.data_port,
+            "local_client_port": self.client_port,
+            "seed_nodes": ",".join(f"{seed.host}:{seed.meta_port}:{seed.data_port}" for seed in seeds),
+            "replica_num": min(3, len(seeds)),
+            "data_dir": str(self.data),
+            "disk_reserve_mb": 16,
+            "ttl_check_interval_ms": 1_000,
+        }
+        if release.format > 1:
+            settings |= {"rpc_port": 0, "http_port": 0}
+        (self.directory / "iotdb-cluster.yaml").write_text(json.dumps(settings))
+        with (self.directory / "output.txt").open("a") as output:
+            mode = "-a" if joins else "-s"
+            self.process = release.python(
+                "-m", "iotdb_cluster", mode, "-c", self.directory, stdout=output, stderr=output
+            )
+
+    def stop(self, number=signal.SIGTERM):
+        if self.process is not None:
+            self.process.send_signal(number)
+            self.process.wait(60)
+
+    def report(self):
+        return ask_report((self.host, self.meta_port))
+
+    def log(self):
+        files = (self.directory / "output.txt", self.data / "log/node.log")
+        return "".join(path.read_text() for path in files if path.exists())
+
+
+def wait_until_settled(machines):
+    """Wait until these are the members, nothing changes, and each replica has applied its log."""
+
+    def is_settled():
+        reports = [machine.report() for machine in machines]
+        if any(each is None or each.blind or each.change or len(each.members) != len(machines) for each in reports):
+            return False
+        groups = [group for each in reports for group in each.groups]
+        is_led = all(group.leader is not None and group.last_applied == group.last_index for group in groups)
+        return is_led and len(groups) == len(machines) * (1 + min(3, len(machines)))
+
+    wait_for(is_settled, "the cluster has settled", 180)
+
+
+def kill_all(machines):
+    for machine in machines:
+        if machine.process is not None:
+            machine.process.kill()
+    for machine in machines:
+        machine.stop(signal.SIGKILL)

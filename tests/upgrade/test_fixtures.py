@@ -1,0 +1,32 @@
+"""Directories that earlier releases wrote open whole."""
+
+import pytest
+
+from iotdb_cluster.types.formats import NEWEST_FORMAT
+from tests.upgrade.make_fixtures import SCENARIOS
+from tests.upgrade.opened import Opened
+from tests.upgrade.releases import COMMITS
+
+
+def flush(scene):
+    for node in scene.nodes:
+        for member in node.node.groups:
+            node.now(member.seal_soon)
+    scene.run_ms(3_000)
+    assert all(member.store.covered == member.applied for node in scene.nodes for member in node.node.groups)
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.parametrize("number", COMMITS)
+def test_a_directory_opens_whole_and_stays_so(number, scenario):
+    scene = Opened(f"format{number}-{scenario}")
+    scene.start_all()
+    for node in scene.nodes:
+        assert scene.expected == scene.content(node)
+        assert NEWEST_FORMAT == node.node.cluster.state.format
+        assert [] == [path for path in node.disk.files() if path.startswith("damaged/")]
+    flush(scene)
+    for node in scene.nodes:
+        node.crash(power_loss=True)
+    scene.start_all()
+    assert scene.expected == scene.content(scene.nodes[-1])

@@ -1,0 +1,122 @@
+"""Upgrades of real processes, from the earlier releases themselves."""
+
+import json
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from iotdb_cluster import Session
+from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.version import VERSION
+from tests.process.clusters import GROUPS, Writer, all_written
+from tests.process.conftest import wait_for
+from tests.upgrade.content import as_printed_now, content_at
+from tests.upgrade.make_fixtures import flush, stopped_cluster, write
+from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled
+
+pytestmark = [pytest.mark.process, pytest.mark.long]
+
+THIS = Release(PROJECT, NEWEST_FORMAT)
+
+
+def command(*arguments):
+    words = [sys.executable, "-m", "iotdb_cluster.cli.main", *map(str, arguments)]
+    return subprocess.run(words, capture_output=True, text=True, check=False, timeout=120)
+
+
+def status(machine, *flags):
+    return command("status", "--meta", f"{machine.host}:{machine.meta_port}", *flags).stdout
+
+
+def upgrade_of(machine):
+    found = json.loads(status(machine, "--json"))
+    return found["format"], found["upgrade_complete"], sorted(node["release"] for node in found["nodes"])
+
+
+def restart(machine, release, machines):
+    machine.stop()
+    machine.start(release, machines, log_keep_entries=200)
+    wait_for(lambda: (report := machine.report()) is not None and not report.blind, "it is back", 120)
+
+
+@pytest.fixture
+def machines(tmp_path):
+    found = [Machine(tmp_path / f"n{number}", "127.0.0.1") for number in (1, 2, 3)]
+    yield found
+    kill_all(found)
+
+
+def test_a_rolling_upgrade_from_format_2_while_clients_write(machines, tmp_path):
+    old = Release.unpacked(2, tmp_path)
+    for machine in machines:
+        machine.start(old, machines, log_keep_entries=200)
+    wait_until_settled(machines)
+    write(old, machines[0], 1, "files")
+    flush(old, machines)
+    cluster = SimpleNamespace(nodes=[SimpleNamespace(ip=each.host, client_port=each.client_port) for each in machines])
+    writers = [Writer(cluster, group) for group in GROUPS[:3]]
+    first, second, third = machines
+    try:
+        # The first node also goes back once, which is possible until the upgrade is complete.
+        steps = [(first, THIS), (first, old), (first, THIS), (second, THIS)]
+        for turn, (machine, release) in enumerate(steps, 2):
+            restart(machine, release, machines)
+            wait_for(all_written(writers, 100), "writes go on", 120)
+            if turn in (2, 5):
+                write(old, machine, 2 if turn == 2 else 3, "files")
+        assert (2, False, ["0.1.0", VERSION, VERSION]) == upgrade_of(first)
+        assert f"the upgrade is not complete; upgrade or start 127.0.0.1:{third.meta_port}" in status(first)
+        before = without_writers(content_at(third, 2))
+        assert before == without_writers(content_at(first, 2))
+        restart(third, THIS, machines)
+        wait_for(lambda: (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first), "the upgrade is complete", 120)
+        wait_for(all_written(writers, 100), "writes go on", 120)
+    finally:
+        for writer in writers:
+            writer.stop()
+    for machine in machines:
+        assert before == without_writers(content_at(machine, 2))
+        with Session(machine.address) as session:
+            for writer in writers:
+                found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
+                assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
+
+    third.stop()
+    third.start(old, machines)
+    assert 2 == third.process.wait(120)
+    assert f"identity has format {NEWEST_FORMAT}" in third.log()
+    newcomer = Machine(tmp_path / "n4", "127.0.0.1")
+    machines.append(newcomer)
+    newcomer.start(old, [first, second], joins=True)
+    assert 2 == newcomer.process.wait(120)
+    assert f"install release {VERSION} or later" in newcomer.log()
+
+
+def without_writers(found):
+    return {path: points for path, points in found["points"].items() if not path.startswith("root.s0")} | {
+        key: value for key, value in found.items() if not key.isupper() and key != "points"
+    }
+
+
+def test_from_format_1_a_mixed_cluster_says_so_and_then_opens_whole(tmp_path):
+    old = Release.unpacked(1, tmp_path)
+    with stopped_cluster(old, "three-files-killed", tmp_path) as (machines, before):
+        first, *others = machines
+        assert "it has format 1. The next start converts it" in command("check", first.data).stdout
+        first.start(THIS, machines)
+        for machine in others:
+            machine.start(old, machines)
+        advice = "Stop all nodes, install the same release everywhere"
+        wait_for(lambda: all(advice in machine.log() for machine in machines), "each node says so", 120)
+        assert advice in status(first)
+        assert "migration_done" in first.log()
+        for machine in others:
+            machine.stop()
+        for machine in others:
+            machine.start(THIS, machines)
+        wait_until_settled(machines)
+        for machine in machines:
+            assert as_printed_now(before, 1) == content_at(machine, 1)
+        wait_for(lambda: (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first), "the upgrade is complete", 120)

@@ -1,0 +1,93 @@
+"""What a fixture contains: `python workload.py FORMAT ROUND ADDRESS KEPT`. It runs with the release's own client.
+
+Each round writes new points, overwrites some of the round before it, and deletes some.
+"""
+
+import sys
+
+from iotdb_cluster import Session
+
+YEAR_2100 = 4_102_444_800_000
+TEN_YEARS_MS = 315_360_000_000
+ODD_NAMES = ['"with.dot"', "'single'", '"two words"', "`tick`", "odd`name", "a-b", "Größe"]
+
+
+def every_format(session, turn):
+    first = 100 * turn
+    times = list(range(first - 10, first + 40))
+    for database in range(8):
+        for device in ("a", "b", "deep.c"):
+            columns = [[time * 3 + turn for time in times], [time / 4 + turn for time in times]]
+            session.insert_tablet(f"root.db{database}.{device}", ["n", "x"], ["INT64", "DOUBLE"], times, columns)
+    kinds = ["BOOLEAN", "INT32", "FLOAT", "TEXT"]
+    columns = [[True, False], [-(2**31), turn], [0.1, float("inf")], ["", f"größer {turn}"]]
+    session.insert_tablet("root.db0.kinds", ["b", "i", "f", "t"], kinds, [-first, 2**62], columns)
+    session.insert_row("root.db0.kinds", first, ["i"], [7])
+    session.insert_row("root.db0.a", 5 + first, ["n"], [-1])
+    session.insert_row("root.db1.sparse", first, [f"only{turn}"], [turn])
+
+    for device in ("usual", "`dev`", "zoo", "`x.y`"):
+        session.insert_row(f"root.names.{device}", first, ["s", *ODD_NAMES], [turn + at / 8 for at in range(8)])
+        session.insert_row(f"root.names.{device}", first + 1, ["s"], [2.5])
+    session.insert_tablet("root.names.usual", ['"with.dot"'], ["DOUBLE"], [first + 2, first + 3], [[0.5, 1.5]])
+    session.insert_row("root.names.other", first, ["single"], ["of another type"])
+
+    # Other series in each round, so that no deletion hides an earlier one. Few points, so that no compaction ends it.
+    session.delete_data(f"root.names.zoo.{ODD_NAMES[turn - 1]}", 150)
+    session.delete_data(f"root.names.`dev`.{ODD_NAMES[turn % 3]}", 150)
+    session.delete_data(f"root.db{turn}.*.x", 93)
+    session.delete_data(f"root.db{turn + 4}.b", 92)
+    session.delete_data("root.db2.a.n", first + 5)
+    session.insert_row("root.db2.a", first, ["n"], [99])
+    if turn > 1:
+        session.execute("DELETE TIMESERIES root.db4.again.v")
+        session.execute("DELETE STORAGE GROUP root.dropped")
+    session.insert_row("root.db4.again", first, ["v"], [[1, "text", 0.5][turn % 3]])
+    session.insert_row("root.dropped.d", first, [f"v{turn}"], [turn])
+
+    session.insert_row("root.expiring.d", YEAR_2100 + turn, ["v"], [turn])
+    if turn == 1:
+        session.insert_row("root.expiring.d", 5, ["v"], [5])
+        session.execute(f"SET TTL TO root.expiring {TEN_YEARS_MS}")
+        session.execute("CREATE TIMESERIES root.db5.empty.v WITH DATATYPE=INT32, ENCODING=RLE")
+        session.execute("CREATE ROLE readers")
+        session.execute("GRANT ROLE readers PRIVILEGES 'READ_TIMESERIES' ON root.db0")
+    user = f"user{turn}"
+    session.execute(f"CREATE USER {user} 'secret{turn}'")
+    session.execute(f"GRANT readers TO {user}")
+    session.execute(f"GRANT USER {user} PRIVILEGES 'READ_TIMESERIES','INSERT_TIMESERIES' ON root.db{turn}")
+    session.execute(f"REVOKE USER {user} PRIVILEGES 'INSERT_TIMESERIES' ON root.db{turn}")
+    session.execute(f"GRANT USER {user} PRIVILEGES 'READ_TIMESERIES' ON root.names.usual.\"with.dot\"")
+
+
+def twins_of_format_1(session, turn):
+    """Two series whose names differ only in quotes. One is deleted before a flush, as the upgrade demands."""
+    if turn == 1:
+        session.insert_tablet("root.twins.d", ["v", "w"], ["INT64"] * 2, list(range(20)), [list(range(20))] * 2)
+        session.insert_row("root.twins.d", 3, ['"v"', '"w"'], [-1, "text"])
+    if turn == 2:
+        session.execute('DELETE TIMESERIES root.twins.d."v"')
+        session.execute('DELETE TIMESERIES root.twins.d."w"')
+
+
+def from_format_2(session, turn):
+    first = 100 * turn
+    session.tag_keys(f"root.db6.line{turn}", ["hall", "site"])
+    session.insert_rows([(f"root.db6.line{turn}.h{hall}.ulm", first, ["v"], [hall / 2]) for hall in range(5)])
+    session.execute(f"DELETE FROM root.db7.a.n WHERE time >= {first} AND time < {first + 9}")
+    session.execute(f"CREATE TIMESERIES root.db7.t.v{turn}(w{turn}) DOUBLE TAGS(unit=bar) ATTRIBUTES(maker=acme)")
+    session.execute(f"ALTER TIMESERIES root.db7.t.v{turn} ADD TAGS hall=north")
+    session.execute(f"CREATE ALIGNED TIMESERIES root.db7.new{turn}(d DATE, b BLOB)")
+    session.execute(f"INSERT INTO root.db7.new{turn}(time, d, b) VALUES (1, '2024-01-31', X'6100')")
+    session.execute(f"GRANT WRITE_DATA ON root.db7.** TO USER user{turn}")
+
+
+if __name__ == "__main__":
+    number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
+    with Session(address) as session:
+        every_format(session, turn)
+        if number == 1 and kept != "log":
+            twins_of_format_1(session, turn)
+    if number >= 2:
+        with Session(address, todays_sql=True) as session:
+            from_format_2(session, turn)
