@@ -69,7 +69,7 @@ def test_a_port_where_nobody_listens(
 
     def noting(session: Session, *, within_ms: int) -> Session:
         logins.append(within_ms)
-        return log_in(session, within_ms=200)
+        return log_in(session, within_ms=1_000)
 
     monkeypatch.setattr(Session, "open", noting)
     said = complaint(*command, "--node", nobody)

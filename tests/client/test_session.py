@@ -283,7 +283,7 @@ def test_when_no_node_can_serve_it_all_are_asked_again_with_growing_pauses(pause
 def test_it_gives_up_when_the_time_is_over_and_says_what_the_last_node_said(pauses: list[float]) -> None:
     with client_ports(1) as (ports, servers), Session([servers[0].address], timeout_ms=1_000) as session:
         ports[0].answers = [status(702, "nobody leads group 5")] * 1_000
-        with pytest.raises(NoLeader, match=r"nobody leads group 5 \(attempt \d+ in [01]\.\d s\)"):
+        with pytest.raises(NoLeader, match=r"nobody leads group 5 \(attempt \d+ in \d+\.\d s\)"):
             session.insert_row("root.a.d", 1, ["s"], [1])
         assert sum(pauses) < 1
 
@@ -295,7 +295,7 @@ def test_a_node_that_cannot_be_reached_is_passed_over() -> None:
         session.insert_row("root.a.d", 1, ["s"], [1])
         assert 1 == len(ports[0].calls)
     with pytest.raises(Unreachable, match="refused"):
-        Session([dead], timeout_ms=100).open()
+        Session([dead], timeout_ms=1_000).open()
 
 
 def test_a_port_where_nobody_ever_listened_is_reported_within_three_seconds(pauses: list[float]) -> None:

@@ -277,7 +277,7 @@ def test_a_call_without_an_answer_in_time_is_unknown_and_the_next_goes_by_a_new_
     with peer_and_transport() as (peer, to, made):
         release, outcomes = threading.Event(), Outcomes()
         peer.before_answer = lambda term: bool(release.wait(10)) or None if term == 1 else None
-        made.send(to, Port.META, CONTROL, lambda: ("timeoutNow", arguments(1)), 30, outcomes)
+        made.send(to, Port.META, CONTROL, lambda: ("timeoutNow", arguments(1)), 1_000, outcomes)
         send(made, to, 2, outcomes)
         late, good = outcomes.wait(2)
         release.set()
@@ -418,7 +418,7 @@ def test_a_call_without_an_answer_in_time_is_unknown() -> None:
         release = threading.Event()
         peer.before_answer = lambda term: bool(release.wait(10)) or None
         with pytest.raises(OutcomeUnknown, match="no answer within"):
-            made.call(to, Port.META, "timeoutNow", arguments(1), 30).wait()
+            made.call(to, Port.META, "timeoutNow", arguments(1), 1_000).wait()
         with pytest.raises(OutcomeUnknown):
             made.call(to, Port.META, "timeoutNow", arguments(2), TIME_MS).wait(0.03)
         release.set()

@@ -44,30 +44,12 @@ def cluster_of(tmp_path) -> Iterator[Callable[..., LocalCluster]]:
         cluster.stop()
 
 
-@pytest.fixture(scope="module")
-def grown(tmp_path_factory):
-    """A cluster that begins with three nodes and keeps what the tests add."""
-    cluster = LocalCluster.open(tmp_path_factory.mktemp("cluster"), node_count=3, ask=ask_report)
-    try:
-        cluster.start()
-        cluster.wait_until_ready()
-        # Commands in processes of their own find its secret there.
-        note_cluster(cluster.folder)
-        yield cluster
-    finally:
-        for node in cluster.nodes:
-            cluster.kill(node)
-        cluster.stop()
-
-
 @pytest.fixture
-def cluster(grown):
-    """All of its nodes run, and nothing changes."""
-    for node in grown.nodes:
-        if not node.is_running:
-            grown.start_node(node)
-    wait_for(lambda: has_settled(grown, len(grown.nodes)), "nothing changes")
-    return grown
+def cluster(cluster_of):
+    """Three nodes, among which nothing changes."""
+    started = cluster_of(3)
+    wait_for(lambda: has_settled(started, 3), "nothing changes")
+    return started
 
 
 @pytest.fixture

@@ -186,7 +186,7 @@ def test_what_is_deleted_while_its_slot_moves_is_gone_on_every_replica_and_nothi
                     points[f"{group}.shared.v"] = later_than(until, points[f"{group}.shared.v"])
                 return has_settled(cluster, 4)
 
-            wait_for(has_settled_meanwhile, "every slot is where it belongs", 90)
+            wait_for(has_settled_meanwhile, "every slot is where it belongs")
             wait_for(changer.has_gone_on(3), "changes behind the moves")
         finally:
             changer.stop()

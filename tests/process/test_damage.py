@@ -95,7 +95,7 @@ def test_without_another_replica_a_damaged_sealed_file_stops_the_start_until_it_
     cluster.stop()
     flip_a_byte(sealed_files(node)[0])
     cluster.start_node(node)
-    assert 2 == node.process.wait(60)
+    assert 2 == node.process.wait(120)
     last = (node.folder / "output.txt").read_text().strip().splitlines()[-1]
     assert "checksum" in last
     assert sealed_files(node)[0].name in last

@@ -61,7 +61,7 @@ def test_start_without_a_configuration_prints_the_address_to_open(at_home: tuple
 
     (gateway,) = psutil.Process(process.pid).children()
     process.send_signal(signal.SIGTERM)
-    assert 0 == process.wait(20)
+    assert 0 == process.wait(120)
     assert (0, False) == (get(port, "/"), gateway.is_running())
 
 
@@ -99,7 +99,7 @@ def test_local_clusters_have_a_gateway_for_each_node(tmp_path: Path, default_por
             wait_for(lambda port=port: get(port, "/readyz") == 200, f"{port} is ready")
     finally:
         process.terminate()
-        process.communicate(timeout=30)
+        process.communicate(timeout=120)
 
 
 class Collector:

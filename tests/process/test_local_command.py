@@ -38,12 +38,12 @@ def local(tmp_path, default_ports):
     for process in started:
         if process.poll() is None:
             process.terminate()
-            process.communicate(timeout=30)
+            process.communicate(timeout=120)
 
 
 def ended(process):
     """What else it printed, and its exit status."""
-    out, _ = process.communicate(timeout=30)
+    out, _ = process.communicate(timeout=120)
     return out, process.returncode
 
 

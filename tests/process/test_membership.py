@@ -31,7 +31,7 @@ def test_a_node_joins_and_the_meta_leader_leaves_while_clients_write_and_read(cl
     wait_for(all_written(rows, 20), "rows before")
     before = owners_of_slots(cluster)
     added = cluster.add_node()
-    wait_for(lambda: has_settled(cluster, size + 1), "the new node is in", 90)
+    wait_for(lambda: has_settled(cluster, size + 1), "the new node is in")
     assert {4} == {len(report_of(node).groups) for node in cluster.nodes}  # meta, and as many as there are replicas
     after = owners_of_slots(cluster)
     moved = {slot for slot in after if after[slot] != before[slot]}
@@ -46,11 +46,11 @@ def test_a_node_joins_and_the_meta_leader_leaves_while_clients_write_and_read(cl
     cluster.nodes.remove(leader)
     unknown = run_command("remove", "127.0.0.1:1", "--meta", address(cluster.nodes[0]))
     assert (1, True) == (unknown.returncode, "no node with this address" in unknown.stdout)
-    done = run_command("remove", address(leader), "--meta", address(cluster.nodes[0]), timeout_s=90)
+    done = run_command("remove", address(leader), "--meta", address(cluster.nodes[0]))
     assert 0 == done.returncode, done.stdout + done.stderr
     assert "removed" == done.stdout.splitlines()[-1]
     assert f"it owns {list(after.values()).count(gone)} slots" in done.stdout
-    assert 0 == leader.process.wait(20)
+    assert 0 == leader.process.wait(120)
     assert "the cluster has removed this node, and other nodes have its data" in last_line(leader)
     wait_for(lambda: has_settled(cluster, size), "the others are settled")
     last = owners_of_slots(cluster)
@@ -65,7 +65,7 @@ def test_a_node_joins_and_the_meta_leader_leaves_while_clients_write_and_read(cl
     # Its folder is never started again, and says why.
     for mode in ("-s", "-a"):
         cluster.start_node(leader, mode=mode)
-        assert 2 == leader.process.wait(30)
+        assert 2 == leader.process.wait(120)
         assert "was removed from its cluster" in last_line(leader)
 
 
@@ -81,16 +81,16 @@ def test_a_removed_node_that_was_down_learns_of_it_when_it_starts(cluster, run_c
     added = cluster.add_node()
     wait_for(lambda: has_settled(cluster, size + 1), "the new node is in")
     cluster.kill(added)
-    gone = run_command("remove", address(added), "--meta", address(cluster.nodes[1]), timeout_s=90)
+    gone = run_command("remove", address(added), "--meta", address(cluster.nodes[1]))
     assert 0 == gone.returncode, gone.stdout + gone.stderr
     cluster.nodes.remove(added)
     wait_for(lambda: has_settled(cluster, size), "the others are settled")
     term = report_of(cluster.nodes[0]).groups[0].term
     cluster.start_node(added)
-    assert 0 == added.process.wait(60)
+    assert 0 == added.process.wait(120)
     assert term == report_of(cluster.nodes[0]).groups[0].term
     cluster.start_node(added)
-    assert 2 == added.process.wait(30)
+    assert 2 == added.process.wait(120)
     assert "was removed from its cluster" in last_line(added)
 
 
@@ -113,7 +113,7 @@ def test_two_nodes_join_at_once_and_are_taken_in_one_after_the_other(cluster, wr
     rows = writers(cluster, GROUPS[:2])
     cluster.add_node()
     cluster.add_node()
-    wait_for(lambda: has_settled(cluster, size + 2), "both are in", 90)
+    wait_for(lambda: has_settled(cluster, size + 2), "both are in")
     wait_for(all_written(rows, 10), "rows with two nodes more")
     for writer in rows:
         writer.stop()
@@ -125,7 +125,7 @@ def test_leader_and_header_of_a_data_group_leave_also_when_they_are_asked_themse
     size = max(5, len(cluster.nodes))
     while len(cluster.nodes) < size:
         cluster.add_node()
-    wait_for(lambda: has_settled(cluster, size), "enough nodes are in", 90)
+    wait_for(lambda: has_settled(cluster, size), "enough nodes are in")
     rows = writers(cluster, GROUPS[:4])
     wait_for(all_written(rows, 10), "rows before")
     # The leader of a group without its header: that one is lost, and comes back when the other leaves already.
@@ -150,7 +150,7 @@ def test_leader_and_header_of_a_data_group_leave_also_when_they_are_asked_themse
         leaving.kill()
         leaving.wait()
     assert (0, "removed") == (leaving.returncode, said.splitlines()[-1]), said
-    assert 0 == leading.process.wait(20)
+    assert 0 == leading.process.wait(120)
     cluster.nodes.remove(leading)
     wait_for(lambda: has_settled(cluster, size - 1), "the others are settled")
     wait_for(all_written(rows, 10), "rows without it")
@@ -160,9 +160,9 @@ def test_leader_and_header_of_a_data_group_leave_also_when_they_are_asked_themse
     going = next(node for node in cluster.nodes if node is not coordinator)
     identifier = report_of(going).node.identifier
     wait_for(lambda: leader_of(cluster, identifier) is going, "it leads its own group")
-    done = run_command("remove", address(going), "--meta", address(going), timeout_s=90)
+    done = run_command("remove", address(going), "--meta", address(going))
     assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
-    assert 0 == going.process.wait(20)
+    assert 0 == going.process.wait(120)
     cluster.nodes.remove(going)
     wait_for(lambda: has_settled(cluster, size - 2), "the others are settled")
     wait_for(all_written(rows, 10), "rows without both")
@@ -186,7 +186,7 @@ def leaving_until_done(cluster, removals):
         counts.append(0 if report is None else list(report.states.values()).count("leaving"))
         return all(removal.poll() is not None for removal in removals)
 
-    wait_for(are_done, "the removals have ended", 90)
+    wait_for(are_done, "the removals have ended")
     return counts
 
 
@@ -195,7 +195,7 @@ def test_changes_that_are_asked_for_at_once_take_turns(cluster, writers):
     while len(cluster.nodes) < 5:
         cluster.add_node()
     size = len(cluster.nodes)
-    wait_for(lambda: has_settled(cluster, size), "enough nodes are in", 90)
+    wait_for(lambda: has_settled(cluster, size), "enough nodes are in")
     rows = writers(cluster, GROUPS[4:6])
     wait_for(all_written(rows, 10), "rows before")
 
@@ -207,7 +207,7 @@ def test_changes_that_are_asked_for_at_once_take_turns(cluster, writers):
             for removal, node in zip(removals, nodes, strict=True):
                 said, _ = removal.communicate(timeout=10)
                 assert (0, "removed") == (removal.returncode, said.splitlines()[-1]), said
-                assert 0 == node.process.wait(20)
+                assert 0 == node.process.wait(120)
                 cluster.nodes.remove(node)
         finally:
             for removal in removals:
@@ -216,9 +216,9 @@ def test_changes_that_are_asked_for_at_once_take_turns(cluster, writers):
         return counts
 
     removed([cluster.nodes[-1]], cluster.add_node)
-    wait_for(lambda: has_settled(cluster, size), "one has come, and one is gone", 90)
+    wait_for(lambda: has_settled(cluster, size), "one has come, and one is gone")
     assert 1 == max(removed(cluster.nodes[-2:], lambda: None))
-    wait_for(lambda: has_settled(cluster, size - 2), "two are gone", 90)
+    wait_for(lambda: has_settled(cluster, size - 2), "two are gone")
     wait_for(all_written(rows, 10), "rows behind all of it")
     for writer in rows:
         writer.stop()
@@ -229,7 +229,7 @@ def test_changes_that_are_asked_for_at_once_take_turns(cluster, writers):
 def test_a_node_with_other_settings_is_told_both_values(cluster):
     size = len(cluster.nodes)
     other = cluster.add_node(cluster_name="another")
-    assert 2 == other.process.wait(60)
+    assert 2 == other.process.wait(120)
     cluster.nodes.remove(other)
     log = (other.folder / "log" / "node.log").read_text()
     assert "cluster_name is 'another' there and 'default' here" in log

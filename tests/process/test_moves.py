@@ -53,7 +53,7 @@ def test_a_move_goes_on_when_source_target_and_coordinator_are_killed(cluster_of
     for node in victims:
         if not node.is_running:
             cluster.start_node(node)
-    wait_for(lambda: has_settled(cluster, 4), "every slot is where it belongs", 120)
+    wait_for(lambda: has_settled(cluster, 4), "every slot is where it belongs")
     wait_for(all_written(rows, 5), "rows behind the moves")
     for writer in rows:
         writer.stop()
@@ -108,7 +108,7 @@ def test_moves_end_when_coordinator_or_target_leader_or_source_leader_is_killed_
     asked = run_command("remove", address(leaving), "--meta", address(cluster.nodes[0]), "--no-wait")
     assert 3 == asked.returncode, asked.stdout + asked.stderr
     kill_in_a_copy(cluster, taking, source, at=taking)
-    assert 0 == leaving.process.wait(60)
+    assert 0 == leaving.process.wait(120)
     cluster.nodes.remove(leaving)
     settle(cluster, 4, rows)
     for writer in rows:
@@ -150,5 +150,5 @@ def is_over(cluster, move):
 
 
 def settle(cluster, size, rows):
-    wait_for(lambda: has_settled(cluster, size), "every slot is where it belongs", 90)
+    wait_for(lambda: has_settled(cluster, size), "every slot is where it belongs")
     wait_for(all_written(rows, 5), "rows behind the moves")

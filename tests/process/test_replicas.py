@@ -16,7 +16,7 @@ def test_one_node_becomes_three_and_the_first_one_may_be_lost(cluster_of, writer
     wait_for(all_written(early, 20), "rows on one node")
     cluster.add_node(replica_num=3)  # the setting of a node that joins does not matter
     cluster.add_node()
-    wait_for(lambda: has_settled(cluster, 3), "both are in", 90)
+    wait_for(lambda: has_settled(cluster, 3), "both are in")
     assert "1\n" == run_command("replicas", "--meta", address(first)).stdout
     refused = run_command("replicas", "4", "--meta", address(first))
     assert (1, "") == (refused.returncode, refused.stdout)

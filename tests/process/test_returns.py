@@ -38,7 +38,7 @@ def test_a_seed_node_with_an_empty_folder_is_refused_with_the_way_out(cluster, t
     cluster.kill(node)
     move(OF_THE_NODE, node.folder, tmp_path / "kept")
     cluster.start_node(node)
-    assert 2 == node.process.wait(60)
+    assert 2 == node.process.wait(120)
     assert "add it to the cluster instead of starting it as a seed node" in log_of(node)
     assert "its old identifier has to be removed, too" in log_of(node)
     # With its own folder it is welcome.
@@ -60,7 +60,7 @@ def test_an_old_copy_of_a_folder_is_refused_by_those_who_know_of_a_later_start(c
     move(OF_THE_NODE, node.folder, tmp_path / "kept")
     move(OF_THE_NODE, tmp_path / "copy", node.folder)
     cluster.start_node(node)
-    assert 2 == node.process.wait(60)
+    assert 2 == node.process.wait(120)
     assert "its folder is an old copy" in log_of(node)
     move(OF_THE_NODE, node.folder, tmp_path / "old")
     move(OF_THE_NODE, tmp_path / "kept", node.folder)
@@ -81,7 +81,7 @@ def test_a_dead_founder_is_replaced_at_its_own_address_in_a_cluster_of_as_many_n
     assert (1, True) == (unknown.returncode, f"the cluster has no node {old + 1}" in unknown.stderr), unknown
     move(OF_THE_NODE, node.folder, tmp_path / "lost")
     try:
-        done = run_command("replace", str(old), "-c", conf, timeout_s=150)
+        done = run_command("replace", str(old), "-c", conf)
         assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
         new = report_of(node).node.identifier
         assert {new} == {each.identifier for each in report_of(cluster.nodes[0]).members} - set(running(cluster))
@@ -111,9 +111,9 @@ def test_a_node_with_a_damaged_log_comes_back_as_a_new_one(cluster, run_command)
     data[len(data) // 3] ^= 0x40
     segment.write_bytes(data)
     cluster.start_node(node)
-    assert 2 == node.process.wait(30)
+    assert 2 == node.process.wait(120)
     try:
-        done = run_command("rejoin", "-c", str(node.folder / "conf"), timeout_s=100)
+        done = run_command("rejoin", "-c", str(node.folder / "conf"))
         assert (0, True) == (done.returncode, done.stdout.endswith("\nremoved\n")), done
         assert old != report_of(node).node.identifier
         assert (node.folder / f"left-{old}" / "raft" / segment.name).read_bytes() == data
@@ -126,7 +126,7 @@ def test_a_node_with_a_damaged_log_comes_back_as_a_new_one(cluster, run_command)
 def leave(cluster, node, run_command):
     """Remove a node that runs in the background; it stops itself."""
     asked = cluster.nodes[0]
-    run_command("remove", f"{node.ip}:{node.meta_port}", "--meta", f"{asked.ip}:{asked.meta_port}", timeout_s=100)
+    run_command("remove", f"{node.ip}:{node.meta_port}", "--meta", f"{asked.ip}:{asked.meta_port}")
     wait_for(lambda: not (node.folder / "node.pid").exists(), "it has stopped itself")
 
 

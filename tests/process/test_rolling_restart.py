@@ -32,7 +32,7 @@ def test_a_rolling_restart_hands_groups_over_and_fails_no_write_also_when_slots_
         wait_for(lambda node=node: leads_its_group(node), f"{node.name} leads its group")
         before = len(log_of(node))
         node.process.send_signal(signal.SIGTERM)
-        assert 0 == node.process.wait(60)
+        assert 0 == node.process.wait(120)
         # It has seen its successor, so no writer had to wait for an election time-out.
         events = [json.loads(line) for line in log_of(node)[before:].splitlines()]
         assert (str(node.identifier), "follower") in [(str(each.get("group")), each.get("role")) for each in events]

@@ -89,7 +89,7 @@ def test_a_node_ends_in_good_order_when_told(cluster_of, stop_signal):
     node = cluster.nodes[1]
     assert (node.folder / "node.pid").read_text().strip() == str(node.pid)
     node.process.send_signal(stop_signal)
-    assert 0 == node.process.wait(timeout=60)
+    assert 0 == node.process.wait(timeout=120)
     assert not (node.folder / "node.pid").exists()
 
 

@@ -56,7 +56,7 @@ def test_who_wants_to_come_in_while_another_leaves_is_told_to_ask_again_and_gets
     wait_for(lambda: "answers -10" in log_of(added), "it is told to ask again")
     assert 0 == leaving.process.wait(90)
     cluster.nodes.remove(leaving)
-    wait_for(lambda: has_settled(cluster, 4), "the new one is in, the other is gone", 90)
+    wait_for(lambda: has_settled(cluster, 4), "the new one is in, the other is gone")
 
 
 def is_leaving(node):

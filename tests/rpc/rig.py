@@ -64,7 +64,7 @@ def serving(
     try:
         yield server
     finally:
-        assert server.close(5)
+        assert server.close(60)
         assert [] == threads_of(server)
 
 

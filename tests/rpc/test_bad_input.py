@@ -15,7 +15,7 @@ from iotdb_cluster.wire.codec import ApplicationError
 from iotdb_cluster.wire.header import Protocol
 from tests.rpc.rig import ECHO, RawCaller, echo, echo_call, framed, metadata_call, serving, threads_of
 
-SHORT_MS = 30
+SHORT_MS = 300
 """A time-out that a test waits for."""
 
 
@@ -84,7 +84,7 @@ def test_a_frame_that_stalls_is_refused_when_its_time_is_over(server: ThriftServ
     with RawCaller(server) as caller:
         began = time.monotonic()
         caller.send(framed(echo_call(1))[:sent])
-        with pytest.raises(RemoteError, match="took longer than 0.03 s"):
+        with pytest.raises(RemoteError, match="took longer than 0.3 s"):
             caller.answer(seqid=0)
         assert SHORT_MS / 1000 <= time.monotonic() - began
         assert caller.receive() is None

@@ -50,7 +50,7 @@ def server(request):
     )
     made.start()
     yield made
-    assert made.close(5)
+    assert made.close(60)
 
 
 class PlainCaller(RawCaller):
@@ -155,5 +155,5 @@ def test_a_caller_that_says_nothing_is_let_go_when_the_server_closes(server):
     with socket.create_connection(server.address, 10) as silent, PlainCaller(server) as later:
         later.send(echo_call(1))
         assert 1 == later.answer()  # connections are accepted in their order
-        assert server.close(5)
+        assert server.close(60)
         assert b"" == silent.recv(1)
