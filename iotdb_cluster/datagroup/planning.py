@@ -42,7 +42,7 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
 )
-from iotdb_cluster.types.schema import DataType, TimeseriesSchema, default_measurement
+from iotdb_cluster.types.schema import DataType, Measurement, default_measurement
 from iotdb_cluster.types.values import value
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
@@ -134,7 +134,7 @@ _DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan
 class Planner:
     """Prepares plans of one data group according to its applied schema."""
 
-    device_schema: Callable[[str], Mapping[str, TimeseriesSchema]]
+    device_schema: Callable[[str], Mapping[str, Measurement]]
     holds_storage_group: Callable[[str], bool]
     matches: Callable[[str], bool]
     storage_group_of: Callable[[str], str | None]

@@ -1,6 +1,6 @@
 """The schema of a data group: storage groups, devices and series. It decides what may be created."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 from weakref import WeakValueDictionary, ref
@@ -49,10 +49,15 @@ class Template:
         "__weakref__", "_derived", "_latest", "_parent", "aliases", "measurements", "row_shapes", "tablet_shapes"
     )  # fmt: skip
 
-    def __init__(self, measurements: Mapping[str, Measurement], parent: "Template | None" = None) -> None:
+    def __init__(
+        self,
+        measurements: Mapping[str, Measurement],
+        parent: "Template | None" = None,
+        aliases: Mapping[str, str] | None = None,
+    ) -> None:
         self.measurements = measurements
         """In the order of their creation."""
-        self.aliases = {value: name for name, each in measurements.items() for key, value in each.props if key == ALIAS}
+        self.aliases = _aliases(measurements.values()) if aliases is None else aliases
         """The names of series by their aliases."""
         self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
         self.tablet_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
@@ -71,7 +76,9 @@ class Template:
         found = self._derived.get(measurements)
         if found is None:
             together = {**self.measurements, **{each.name: each for each in measurements}}
-            found = Template(together, self if len(self.measurements) < len(together) <= _MOST_SHARED else None)
+            are_new = len(together) == len(self.measurements) + len(measurements)
+            parent = self if len(self.measurements) < len(together) <= _MOST_SHARED else None
+            found = Template(together, parent, {**self.aliases, **_aliases(measurements)} if are_new else None)
             self._derived[measurements] = found
         self._latest = measurements, ref(found)
         return found
@@ -83,6 +90,10 @@ class Template:
             left = {each: measurement for each, measurement in self.measurements.items() if each != name}
             found = self._derived[name] = Template(left)
         return found
+
+
+def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
+    return {value: each.name for each in measurements for key, value in each.props if key == ALIAS}
 
 
 NO_MEASUREMENTS = Template({})
@@ -134,12 +145,13 @@ class Device:
 
     def series_named(self, wanted: str, *, or_alias: bool) -> Sequence[Series]:
         """The series with this name, or with this alias if there is none. All for a wildcard."""
-        series = self.all_series()
         if wanted == WILDCARD:
-            return tuple(series.values())
-        if or_alias and wanted not in series:
+            return tuple(self.all_series().values())
+        # CREATE TIMESERIES asks for a missing name after each change. That must not build all series again.
+        names = self.template.measurements
+        if or_alias and wanted not in names:
             wanted = self.template.aliases.get(wanted, wanted)
-        return (series[wanted],) if wanted in series else ()
+        return (self.all_series()[wanted],) if wanted in names else ()
 
     def matching(self, pattern: Pattern) -> list[str]:
         """The measurements that match, sorted."""

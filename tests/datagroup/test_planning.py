@@ -26,14 +26,14 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     TabletPlan,
 )
-from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.schema import DataType, Measurement
 
 DEVICE = "root.sg.d"
 KNOWN = {"b": DataType.BOOLEAN, "i": DataType.INT32}
 
 
 def planner(*, auto_create=True, holds=True, storage_group="root.sg"):
-    schema = {name: TimeseriesSchema(f"{DEVICE}.{name}", data_type) for name, data_type in KNOWN.items()}
+    schema = {name: Measurement(name, data_type) for name, data_type in KNOWN.items()}
     return Planner(
         device_schema=lambda device: schema if device == DEVICE else {},
         holds_storage_group=lambda path: holds,

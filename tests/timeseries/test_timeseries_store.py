@@ -38,11 +38,29 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, TimeseriesSchema
+from tests.counting import calls_in
 from tests.timeseries.content_hash import content_hash
 from tests.timeseries.timeseries_disk import MemoryDisk
 from tests.timeseries.timeseries_model import create, read_all, tablet
 
 I, D, T = DataType.INT32, DataType.DOUBLE, DataType.TEXT  # noqa: E741
+
+
+def test_a_new_series_takes_as_many_calls_beside_a_thousand_others_as_beside_ten(bench: Any) -> None:
+    def calls_beside(count: int) -> int:
+        device = f"root.sg.d{count}"
+        bench.write(CreateSeriesPlan("root.sg", (device,), tuple(Measurement(f"s{n}", I) for n in range(count))))
+        bench.write(create(f"{device}.single", I))
+
+        def create_one() -> None:
+            assert [] == bench.store.series(f"{device}.new", by_alias=True)
+            assert "new" not in bench.store.device_schema(device)
+            bench.write(create(f"{device}.new", I))
+
+        return calls_in(create_one)
+
+    bench.write(SetStorageGroupPlan("root.sg"))
+    assert calls_beside(1_000) < 2 * calls_beside(10)
 
 
 def test_series_are_listed_by_path_or_in_the_order_of_creation_also_after_a_restart(bench: Any) -> None:
@@ -56,7 +74,7 @@ def test_series_are_listed_by_path_or_in_the_order_of_creation_also_after_a_rest
         assert created == [s.path for s in bench.store.series("root.sg", in_creation_order=True)]
         assert ["root.sg.d.a"] == [schema.path for schema in bench.store.series("root.*.*.a")]
         assert [] == bench.store.series("root.nothing")
-        assert ["a", "z"] == list(bench.store.device_schema("root.sg.d"))
+        assert ["a", "z"] == sorted(bench.store.device_schema("root.sg.d"))
         assert {} == bench.store.device_schema("root.sg")
         assert bench.store.find("root.sg.d") is None
         bench.seal()
