@@ -22,7 +22,8 @@ from bench.small_selects import PROCESSES, selects_per_s
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.sql.parse import parse
+from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.rules import V2020
 
 BASE_MS = 1_600_000_000_000
 STEP_MS = 1_000
@@ -159,7 +160,7 @@ def _parse_ms() -> float:
     for number in range(500):
         text = TYPICAL.replace("5.5", f"{number}.5")
         begin = time.perf_counter()
-        parse(text, zone=UTC, now=0)
+        parse(text, V2020, zone=UTC, now=0)
         times.append(time.perf_counter() - begin)
     return statistics.median(times) * 1000
 

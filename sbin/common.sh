@@ -22,7 +22,7 @@ check_python() {
     fail "$PYTHON: is not Python 3.11 or later; IOTDB_PYTHON names another"
   "$PYTHON" -c 'import sys
 from importlib.util import find_spec
-sys.exit(not all(map(find_spec, ("numpy", "pyarrow", "structlog", "thriftpy2", "yaml", "lark", "zlib_ng"))))' ||
+sys.exit(not all(map(find_spec, ("numpy", "pyarrow", "structlog", "thriftpy2", "yaml", "zlib_ng"))))' ||
     fail "$PYTHON: lacks what a node needs: run '$PYTHON -m pip install $HOME_DIR', or name another by IOTDB_PYTHON"
 }
 

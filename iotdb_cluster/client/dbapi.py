@@ -1,6 +1,5 @@
 """PEP 249 over a session. There are no transactions: a statement is durable when it returns."""
 
-import re
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Self
@@ -21,11 +20,11 @@ from iotdb_cluster.client.dbapi_errors import (
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.literals import with_parameters
 from iotdb_cluster.client.result import TIME, Result
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.session import Session, first_words
+from iotdb_cluster.sql.rules import RULES
+from iotdb_cluster.sql.tokens import pieces
 
 BATCH_STATEMENTS = 1_000
-
-_INSERT = re.compile(r"\s*INSERT\b", re.IGNORECASE)
 
 
 class TypeObject(frozenset[str]):
@@ -115,10 +114,10 @@ class Cursor:
         """Run a statement. Each `?` in it is replaced by the literal for a parameter."""
         self._reset()
         with translated():
-            sql = with_parameters(operation, parameters)
+            sql = with_parameters(operation, parameters, RULES[self._session.dialect])
             result = self._session.execute(sql)
         if result is None:
-            self.rowcount = 1 if _INSERT.match(operation) else -1
+            self.rowcount = self._rows_of(operation)
             return self
         self._result, self._rows = result, iter(result)
         columns = [(label, kind.name, True) for label, kind in zip(result.columns, result.types, strict=True)]
@@ -135,10 +134,12 @@ class Cursor:
         self._reset()
         statements: list[str] = []
         with translated():
-            statements = [with_parameters(operation, parameters) for parameters in seq_of_parameters]
+            statements = [
+                with_parameters(operation, parameters, RULES[self._session.dialect]) for parameters in seq_of_parameters
+            ]
             for first in range(0, len(statements), BATCH_STATEMENTS):
                 self._session.execute_batch(statements[first : first + BATCH_STATEMENTS])
-        self.rowcount = len(statements) if _INSERT.match(operation) else -1
+        self.rowcount = max(-1, len(statements) * self._rows_of(operation))
         return self
 
     def fetchone(self) -> tuple[Any, ...] | None:
@@ -177,6 +178,13 @@ class Cursor:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _rows_of(self, operation: str) -> int:
+        """The number of rows in an INSERT; -1 for other statements."""
+        if first_words(operation)[0] != "INSERT":
+            return -1
+        tokens = [operation[start:end] for _, start, end in pieces(operation, RULES[self._session.dialect])]
+        return 1 + sum(three == (")", ",", "(") for three in zip(tokens, tokens[1:], tokens[2:], strict=False))
 
     def _open_rows(self) -> Iterator[tuple[Any, ...]]:
         self._check_open()

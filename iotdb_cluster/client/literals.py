@@ -5,25 +5,24 @@ import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from functools import lru_cache
+from itertools import pairwise
 
 import numpy as np
 
 from iotdb_cluster.client.values import text_of
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.sql.rules import V2020, Rules
+from iotdb_cluster.sql.tokens import pieces
 
-# The same strings as in `sql/scanner.py`: a backslash escapes the next character, unless the text would have no end.
-_QUOTED_OR_MARK = re.compile(
-    r"""("[^"\\]*+(?:\\.[^"\\]*+)*+" | '[^'\\]*+(?:\\.[^'\\]*+)*+' | "[^"]*+" | '[^']*+' | `[^`]*+`) | \?""",
-    re.VERBOSE | re.DOTALL,
-)
 _OPEN_END = re.compile(r"(?<!\\)(?:\\\\)*\\\Z", re.DOTALL)
 
 
-def literal_of(value: object) -> str:
+def literal_of(value: object, rules: Rules = V2020) -> str:
     """The SQL literal for a value; raises `ValueRefused` if there is none.
 
-    SQL cannot escape quotes. So a text with both kinds of quotes, or with a backslash at its end, is refused; tablets
-    can contain it. Those without a zone are in the session's zone.
+    The dialect of 2020 cannot escape quotes. So it refuses a string with both kinds of quotes, or with a backslash at
+    its end; tablets can contain it. Times without a zone are in the session's zone.
     """
     if isinstance(value, np.datetime64) and not np.isnat(value):
         return str(np.datetime_as_string(value, unit="ns"))
@@ -38,13 +37,15 @@ def literal_of(value: object) -> str:
         case date():
             return value.isoformat()
         case str():
-            return quoted(value)
+            return quoted(value) if rules.has_2020_syntax else "'" + value.replace("'", "''") + "'"
         case Decimal():
             return literal_of(float(value))
         case float() if not math.isfinite(value):
             raise ValueRefused(f"SQL has no literal for {value}: use insert_tablet")
         case bool() | int() | float():
             return text_of(value)
+        case None if not rules.has_2020_syntax:
+            return "null"
         case None:
             raise ValueRefused("SQL has no literal for None: leave its column out")
     raise ValueRefused(f"{value!r} is a {type(value).__name__}: bool, int, float, str or datetime are needed")
@@ -60,21 +61,25 @@ def quoted(text: str) -> str:
     raise ValueRefused(f"{text!r} contains both kinds of quotes: use insert_tablet")
 
 
-def with_parameters(statement: str, parameters: Sequence[object]) -> str:
-    """Replace each `?` outside of quotes by a literal; raises `ValueRefused` if there are more or fewer values."""
+def with_parameters(statement: str, parameters: Sequence[object], rules: Rules = V2020) -> str:
+    """Replace each `?` outside of quotes and comments by a literal.
+
+    Raises `ValueRefused` if there are more or fewer values.
+    """
     if isinstance(parameters, Mapping | str | bytes):
         raise ValueRefused(f"parameters are a {type(parameters).__name__}: a list is needed, a value for each ?")
-    values = list(map(literal_of, parameters))
-    used = 0
+    parts = _around_marks(statement, rules)
+    if len(parts) - 1 != len(parameters):
+        raise ValueRefused(
+            f"the statement has {len(parts) - 1} question marks, and there are {len(parameters)} parameters"
+        )
+    return (
+        "".join([part + literal_of(value, rules) for part, value in zip(parts, parameters, strict=False)]) + parts[-1]
+    )
 
-    def replace_mark(found: re.Match[str]) -> str:
-        nonlocal used
-        if found[1] is not None:
-            return found[1]
-        used += 1
-        return values[used - 1] if used <= len(values) else "?"
 
-    filled = _QUOTED_OR_MARK.sub(replace_mark, statement)
-    if used != len(values):
-        raise ValueRefused(f"the statement has {used} question marks, and there are {len(values)} parameters")
-    return filled
+@lru_cache(1)
+def _around_marks(statement: str, rules: Rules) -> list[str]:
+    """The parts of a statement between its question marks. Cached for `executemany`."""
+    marks = [start for _, start, end in pieces(statement, rules) if statement[start:end] == "?"]
+    return [statement[before + 1 : after] for before, after in pairwise([-1, *marks, len(statement)])]

@@ -41,7 +41,7 @@ READING = frozenset({"SELECT", "SHOW", "COUNT", "LIST", "EXPLAIN"})
 _MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
 """A query with this word may be a SELECT INTO. No other query changes anything."""
 
-_SETS_TIME_ZONE = re.compile(r"\s*SET\s+TIME_ZONE\b", re.IGNORECASE)
+_FIRST_WORDS = re.compile(r"(?:\s++|--[^\n]*+|/\*.*?\*/)*(\w*)\s*(\w*)", re.DOTALL)
 
 Time = int | datetime
 """A number since 1970 UTC in the unit of the cluster, usually milliseconds, or a datetime. Without a zone it is in the
@@ -335,12 +335,12 @@ class Session:
         A statement that may have had an effect is never retried, not even with `repeatable`: `INSERT ... VALUES(now(),
         ...)` would write a second row.
         """
-        words = sql.split(None, 1)
-        if words and words[0].upper() in READING:
+        words = first_words(sql)
+        if words[0] in READING:
             return self.query(sql, fetch_size=fetch_size)
         started = self._sql.execute(sql, fetch_size)
         if started.answer.columns is None:
-            if _SETS_TIME_ZONE.match(sql):
+            if words == ("SET", "TIME_ZONE"):
                 self._account.time_zone = self.get_time_zone()
             return None
         return Result(sql, fetch_size, lambda: started, self._zone, repeatable=False)
@@ -422,6 +422,13 @@ class Session:
             return answer
 
         return self._logins.failover_for(device).run(attempt, repeatable=self._repeatable)
+
+
+def first_words(sql: str) -> tuple[str, str]:
+    """The first two words of a statement after any comments, in capitals. A missing word is empty."""
+    found = _FIRST_WORDS.match(sql)
+    assert found is not None, "all its parts are optional"
+    return found[1].upper(), found[2].upper()
 
 
 def _dialect_of(name: str | None, todays_sql: bool = False) -> SqlDialect:

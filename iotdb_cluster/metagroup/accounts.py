@@ -240,7 +240,7 @@ def _regranted(account: Account, change: AccountChange) -> Account:
     grants = tuple((path, privilege) for privilege in change.privileges)
     if change.change in (Change.GRANT_TO_USER, Change.GRANT_TO_ROLE):
         return replace(account, grants=tuple(sorted({*account.grants, *grants})))
-    held = {grant for grant in account.grants if _covers(path, grant[0])}
+    held = {grant for grant in account.grants if covers(path, grant[0])}
     missing = sorted(set(change.privileges) - {privilege for _, privilege in held})
     if missing:
         raise AccountRefused(f"{account.name} does not have {missing[0]} on {path}")
@@ -253,7 +253,7 @@ def _below(pattern: str) -> str:
     return pattern.removesuffix(".**")
 
 
-def _covers(revoked: str, granted: str) -> bool:
+def covers(revoked: str, granted: str) -> bool:
     """True if REVOKE ON `revoked` ends a grant on `granted`: `root.a.**` stands for all grants below `root.a`."""
     return revoked == granted or (revoked.endswith(".**") and is_prefix(_below(revoked), granted))
 

@@ -13,7 +13,7 @@ from iotdb_cluster.query.result_bytes import packed_values
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.row_blocks import RowBlocks, RowColumn, layout_of
 from iotdb_cluster.sql.expressions import Constant
-from iotdb_cluster.sql.tree import InsertRows
+from iotdb_cluster.sql.statements import InsertRows
 from iotdb_cluster.timeseries.values import TIME, array_of
 from iotdb_cluster.types.paths import check_device, series_path, split_series
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, DataType, LogicalType

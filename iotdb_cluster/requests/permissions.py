@@ -20,8 +20,7 @@ from iotdb_cluster.sql.account_statements import (
     ListUsersOfRole,
 )
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.sql.tree import AlterTimeseries, InsertRows
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.paths import ROOT, is_prefix, series_path
 
 SET_STORAGE_GROUP = "SET_STORAGE_GROUP"
@@ -49,7 +48,7 @@ class Permissions:
     def __init__(self, node: NodeParts, session: Session) -> None:
         self._node = node
         self._user = session.user
-        self._is_current = session.sql is not Dialect.V2020
+        self._is_current = session.rules is CURRENT
 
     @property
     def is_unlimited(self) -> bool:
@@ -88,7 +87,7 @@ class Permissions:
     def check(self, statement: sql.Statement) -> None:
         """Raise `NotPermitted` if the user may not run this statement."""
         match statement:
-            case sql.Insert(device, measurements=names) | InsertRows(device, names):
+            case sql.InsertRows(device, names):
                 self.require(INSERT_TIMESERIES, (series_path(device, name) for name in names))
             case sql.DeleteData(patterns):
                 accounts = self._node.cluster.state.accounts
@@ -100,11 +99,11 @@ class Permissions:
                 self.require(SET_STORAGE_GROUP, [path])
             case sql.DeleteStorageGroups(storage_groups):
                 self.require(SET_STORAGE_GROUP, storage_groups)
-            case AlterTimeseries(path):
+            case sql.AlterTimeseries(path):
                 self.require(CREATE_TIMESERIES, [path])
             case sql.CreateTimeseries(schema):
                 self.require(CREATE_TIMESERIES, [schema.path])
-            case sql.Flush() | sql.Merge():
+            case sql.Flush() | sql.Maintenance():
                 self.require_all()
             case _ if isinstance(statement, account_sql.AccountChange):
                 self._check_account(statement)

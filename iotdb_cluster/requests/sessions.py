@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
+from iotdb_cluster.sql.rules import CURRENT, V2020, Rules
 from iotdb_cluster.types.dialect import Dialect
 
 SESSIONS_MAX_COUNT = 100_000
@@ -46,12 +47,24 @@ class Session:
     dialect: Dialect = Dialect.V2020
     """Sessions of 2020 end after a long idle time. Those of later clients live as long as their connection."""
     sql: Dialect = Dialect.V2020
-    """The dialect of its statements."""
+    """The dialect of its statements and their answers."""
     last_used_ms: int = field(default=0)
     follows_redirects: bool = True
     """False if the client must not be redirected to the leaders of its devices."""
     consistency: str | None = None
     """The read consistency; None for the setting `read_consistency`."""
+    has_chosen_sql: bool = False
+    """The client has asked for a dialect at its login, as our own client does."""
+
+    @property
+    def rules(self) -> Rules:
+        """The meaning of its statements."""
+        return V2020 if self.sql is Dialect.V2020 else CURRENT
+
+    @property
+    def is_strict(self) -> bool:
+        """True for a plain client of 2020. It gets the refusals of 2020 for all later clauses."""
+        return self.sql is Dialect.V2020 and not self.has_chosen_sql
 
 
 class Sessions:

@@ -74,7 +74,9 @@ class ClientService:
 
     async def open_session(self, request: structs.TSOpenSessionReq, connection: Caller) -> structs.TSOpenSessionResp:
         session = await self._clients.log_in(connection, request.username, request.password)
-        if (request.configuration or {}).get(SQL) == SqlDialect.CURRENT.on_wire:
+        chosen = (request.configuration or {}).get(SQL)
+        session.has_chosen_sql = chosen is not None
+        if chosen == SqlDialect.CURRENT.on_wire:
             session.sql = Dialect.V1
         precision = self._node.precision
         return structs.TSOpenSessionResp(

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
+from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.clients import Clients
@@ -45,15 +46,15 @@ GORILLA = 8
 LOGICAL_TYPES = frozenset(LogicalType)
 
 AGGREGATIONS = (
-    sql.Function.COUNT,
-    sql.Function.AVG,
-    sql.Function.SUM,
-    sql.Function.FIRST_VALUE,
-    sql.Function.LAST_VALUE,
-    sql.Function.MAX_TIME,
-    sql.Function.MIN_TIME,
-    sql.Function.MAX_VALUE,
-    sql.Function.MIN_VALUE,
+    Function.COUNT,
+    Function.AVG,
+    Function.SUM,
+    Function.FIRST_VALUE,
+    Function.LAST_VALUE,
+    Function.MAX_TIME,
+    Function.MIN_TIME,
+    Function.MAX_VALUE,
+    Function.MIN_VALUE,
 )
 """By their ordinals in `executeAggregationQuery`."""
 
@@ -251,7 +252,7 @@ class CurrentClientService:
         patterns = _stored(wanted.paths)
         context = self._statements.new_context(session)
         found = await CatalogReader(self._clients.node, context).named(patterns)
-        functions: Sequence[sql.Function | None] = wanted.functions or [None] * len(patterns)
+        functions: Sequence[Function | None] = wanted.functions or [None] * len(patterns)
         items: list[Item] = []
         for pattern, function in zip(patterns, functions, strict=True):
             for series in found[pattern]:
@@ -367,7 +368,7 @@ class _SeriesQuery:
 
     paths: Sequence[str]
     where: Expression | None = None
-    functions: Sequence[sql.Function] = ()
+    functions: Sequence[Function] = ()
     windows: TimeGroups | None = None
     last: bool = False
 
@@ -401,7 +402,7 @@ def _between(start: int | None, end: int | None) -> Expression | None:
     return Call("and", tuple(bounds)) if len(bounds) > 1 else next(iter(bounds), None)
 
 
-def _function(number: int) -> sql.Function:
+def _function(number: int) -> Function:
     if not 0 <= number < len(AGGREGATIONS):
         raise Unsupported(f"aggregation {number} is not supported; there are 0 to {len(AGGREGATIONS) - 1}")
     return AGGREGATIONS[number]

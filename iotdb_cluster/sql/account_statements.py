@@ -67,12 +67,16 @@ class GrantPrivileges(Statement):
 
 @dataclass(frozen=True, slots=True)
 class RevokePrivileges(Statement):
-    """REVOKE USER or ROLE ... PRIVILEGES ON; names of privileges as written, in capitals."""
+    """REVOKE USER or ROLE ... PRIVILEGES ON; names of privileges as written, in capitals.
+
+    `only_held` is for ALL, READ and WRITE: the grantee need not have each of the privileges.
+    """
 
     grantee: Grantee
     name: str
     privileges: tuple[str, ...]
     path: str
+    only_held: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,14 +93,6 @@ class RevokeRole(Statement):
 
     role: str
     user: str
-
-
-@dataclass(frozen=True, slots=True)
-class SetWatermark(Statement):
-    """GRANT or REVOKE WATERMARK_EMBEDDING."""
-
-    users: tuple[str, ...]
-    is_granted: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,6 @@
 
 import re
 
-from iotdb_cluster.sql.keywords import NOT_ALONE
 from iotdb_cluster.types.node_patterns import WILDCARDS
 from iotdb_cluster.types.paths import name_of, nodes_of
 
@@ -14,6 +13,9 @@ _SCRIPTS = (
 LETTER = rf"A-Za-z_{_SCRIPTS}"
 WORD = rf"{LETTER}0-9\u00b7\u0300-\u036f\u203f\u2040"
 """Character classes for regular expressions: the first character of a name, and the others."""
+
+NOT_ALONE = frozenset({"AND", "FROM", "NOT", "OR", "ROOT", "SELECT", "TIME", "WHERE"})
+"""In 2020, a measurement with such a name needs backticks, because the word alone means something else."""
 
 _PLAIN = re.compile(rf"[{LETTER}][{WORD}]*+|[0-9]++")
 _CURRENT_PLAIN = re.compile(rf"(?![0-9]+(?:[eE][0-9]+)?\Z)[{WORD}]++")

@@ -1,4 +1,4 @@
-"""The error that the parsers raise. Its position becomes line and column of the message to the client."""
+"""The error that the parser raises. Its position becomes line and column of the message to the client."""
 
 from typing import Protocol
 
@@ -8,13 +8,13 @@ SHOWN_CHARACTERS = 40
 
 
 class HasPosition(Protocol):
-    """Any token, of lark or of `current.tokens`."""
+    """A token."""
 
     @property
-    def start_pos(self) -> int | None: ...
+    def start_pos(self) -> int: ...
 
     @property
-    def end_pos(self) -> int | None: ...
+    def end_pos(self) -> int: ...
 
 
 class ParseError(Exception):
@@ -52,7 +52,6 @@ class ParseError(Exception):
         code: StatusCode | None = None,
     ) -> "ParseError":
         """An error about a token."""
-        assert token.start_pos is not None, "the scanner gives every token its place"
         return cls(problem, token.start_pos, token.end_pos, expected=expected, is_semantic=is_semantic, code=code)
 
     def to_error(self, text: str) -> SqlError:
@@ -66,5 +65,4 @@ class ParseError(Exception):
 
 def shown(text: str) -> str:
     """A token for a message: in quotes, and shortened if it is long."""
-    # If `text` is a token, repr would show its type. A slice is a plain string.
     return repr(text[:SHOWN_CHARACTERS] + ("..." if len(text) > SHOWN_CHARACTERS else ""))

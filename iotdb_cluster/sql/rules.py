@@ -4,6 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from iotdb_cluster.sql.names import current_path_text, v2020_path_text
+from iotdb_cluster.types.dialect import SqlDialect
+from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -32,8 +34,22 @@ class Rules:
     """NaN equals itself and is greater than all numbers. Otherwise it is neither less, equal nor greater."""
     shows_aliases: bool
     """A column has the alias of its series if the query uses it. Otherwise it has the name."""
+    has_2020_syntax: bool
+    """The tokens are those of `v2020.py`. GROUP BY DEVICE, DISABLE ALIGN, `[a, b]` and FILL with types are known."""
+    calendar_times: bool
+    """In a time such as `now() - 1d`, days and months follow the calendar. Otherwise a day has 24 hours."""
+    inserts_texts: bool
+    """INSERT sends its values as written. 21 creates an INT64 series, and a value of a wrong type refuses its row."""
+    refuses_existing: bool
+    """CREATE looks for the database or series first, and refuses an existing one in the words of IoTDB 2."""
     path_text: Callable[[str], str]
     """Writes a stored path for the name of a column, with the quotes that the dialect needs."""
+
+    def matcher(self, pattern: str) -> Callable[[str], bool]:
+        """A function that tells whether a pattern matches a path. Raises `PathIllegal`."""
+        itself = NodePattern.parse(pattern)
+        below = NodePattern((*itself.nodes, ANY_NODES))
+        return (lambda path: itself.matches(path) or below.matches(path)) if self.matches_below else itself.matches
 
 
 V2020 = Rules(
@@ -48,6 +64,10 @@ V2020 = Rules(
     hides_unreadable=False,
     nan_is_greatest=True,
     shows_aliases=False,
+    has_2020_syntax=True,
+    calendar_times=False,
+    inserts_texts=True,
+    refuses_existing=False,
     path_text=v2020_path_text,
 )
 
@@ -63,5 +83,12 @@ CURRENT = Rules(
     hides_unreadable=True,
     nan_is_greatest=False,
     shows_aliases=True,
+    has_2020_syntax=False,
+    calendar_times=True,
+    inserts_texts=False,
+    refuses_existing=True,
     path_text=current_path_text,
 )
+
+RULES: dict[str, Rules] = {SqlDialect.V2020: V2020, SqlDialect.CURRENT: CURRENT}
+"""The rules by the name of their dialect."""

@@ -1,4 +1,4 @@
-"""One frozen class for each statement of the SQL of 2020, except those about users and roles.
+"""One frozen class for each statement, except SELECT (`tree.py`) and those about users (`account_statements.py`).
 
 Paths and measurements have the stored form of `types/paths.py`. Most paths begin with `root`. Those of SELECT and WHERE
 may be relative to the FROM paths. The parser does not check the length of paths, nor control characters in them. All
@@ -9,10 +9,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import ClassVar
 
-from iotdb_cluster.sql.conditions import Condition, Literal
-from iotdb_cluster.sql.expressions import Constant
+from iotdb_cluster.sql.expressions import Constant, Expression
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.schema import TimeseriesSchema
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,150 +22,25 @@ class Statement:
     is_admin: ClassVar[bool] = False
 
 
-# ---- SELECT
-
-
-class Function(StrEnum):
-    """Functions over the points of a series."""
-
-    COUNT = "count"
-    SUM = "sum"
-    AVG = "avg"
-    MIN_TIME = "min_time"
-    MAX_TIME = "max_time"
-    MIN_VALUE = "min_value"
-    MAX_VALUE = "max_value"
-    FIRST_VALUE = "first_value"
-    LAST_VALUE = "last_value"
-    EXTREME = "extreme"
-    """The value that is farthest from 0."""
-
-
 @dataclass(frozen=True, slots=True)
-class SelectItem:
-    """A path relative to each FROM path, plain or in a function. `function_text` is the function's name as typed."""
+class StatementSequence(Statement):
+    """Several statements from one text, such as CREATE ALIGNED TIMESERIES. They run in order until one fails."""
 
-    path: str
-    function: Function | None = None
-    function_text: str = ""
-
-    def label(self, path: str) -> str:
-        """The name of the column for one full path of this item."""
-        return f"{self.function_text}({path})" if self.function else path
-
-
-@dataclass(frozen=True, slots=True)
-class Windows:
-    """Window k is [start + k*step, start + k*step + unit), cut at `end` inclusive, while its start <= end.
-
-    `step >= unit > 0`; `start > end` gives no window. Lengths that are written in days count the days of
-    the session's time zone: where the clocks change, a day has 23 or 25 hours.
-    """
-
-    start: int
-    end: int
-    unit: int
-    step: int
-    unit_in_days: bool = False
-    step_in_days: bool = False
-
-
-class FillMethod(StrEnum):
-    """How FILL computes a missing value."""
-
-    PREVIOUS = "previous"
-    LINEAR = "linear"
-    CONSTANT = "constant"
-    """Only where rows are filled."""
-
-
-@dataclass(frozen=True, slots=True)
-class FillRule:
-    """FILL for series of one type: from a value in [t - before, t], and for LINEAR also from one in (t, t + after].
-
-    None means no limit. LINEAR has both limits or none, PREVIOUS has no `after`.
-    """
-
-    data_type: DataType
-    method: FillMethod
-    before: int | None = None
-    after: int | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Fill:
-    """FILL at the time of `WHERE time = t`. Each type has one rule at most. Types without a rule are not filled."""
-
-    at: int
-    rules: tuple[FillRule, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class GapFill:
-    """FILL of the empty cells in rows: from the row before, from the rows around, or with a constant.
-
-    `within` says how old the value of a row before may be; None means no limit.
-    """
-
-    method: FillMethod
-    constant: Constant | None = None
-    within: int | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Select(Statement):
-    """SELECT. Either all items are plain or all are functions; with windows they are functions.
-
-    - `fill` contains the time, so there is no `where` and no limit of rows. Functions are ignored.
-    - `gap_fill` fills the rows of windows.
-    - `aligned` is False for DISABLE ALIGN: plain items, without windows and fill.
-    - `by_device`: the path of each item is one node long.
-    - `limit` and `series_limit` are > 0 or None. `series_limit` and `series_offset` select among the expanded columns.
-    - `last`: the answer has the newest point of each series as a row. The items are plain, `where` only limits the
-      time, and there are no windows, fill, devices or DISABLE ALIGN.
-    """
-
-    is_query: ClassVar[bool] = True
-
-    items: tuple[SelectItem, ...]
-    prefixes: tuple[str, ...]
-    where: Condition | None = None
-    windows: Windows | None = None
-    fill: Fill | None = None
-    limit: int | None = None
-    offset: int = 0
-    series_limit: int | None = None
-    series_offset: int = 0
-    by_device: bool = False
-    aligned: bool = True
-    last: bool = False
-    gap_fill: GapFill | None = None
-
-    @property
-    def has_functions(self) -> bool:
-        return self.items[0].function is not None
-
-
-@dataclass(frozen=True, slots=True)
-class Explain(Statement):
-    """EXPLAIN SELECT (not in 2020): how the query would run, instead of its rows."""
-
-    is_query: ClassVar[bool] = True
-
-    select: Select
+    statements: tuple[Statement, ...]
 
 
 # ---- data and schema
 
 
 @dataclass(frozen=True, slots=True)
-class Insert(Statement):
-    """INSERT of one row, with as many values as measurements and at least one."""
+class InsertRows(Statement):
+    """INSERT of rows. If `times` is empty, there is one row, and it gets the current time."""
 
     device: str
-    time: int
     measurements: tuple[str, ...]
-    values: tuple[Literal, ...]
+    times: tuple[int, ...]
+    rows: tuple[tuple[Constant, ...], ...]
+    aligned: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,98 +95,84 @@ class UnsetTtl(Statement):
     storage_group: str
 
 
+class Alteration(StrEnum):
+    """The actions of ALTER TIMESERIES."""
+
+    RENAME = "rename"
+    SET = "set"
+    DROP = "drop"
+    ADD = "add"
+    UPSERT = "upsert"
+
+
+@dataclass(frozen=True, slots=True)
+class AlterTimeseries(Statement):
+    """ALTER TIMESERIES.
+
+    `labels` are pairs. RENAME has the old and the new name, SET a name and its value, DROP a name and an empty text.
+    For ADD and UPSERT, the pairs are properties of the series.
+    """
+
+    path: str
+    action: Alteration
+    labels: tuple[tuple[str, str], ...]
+
+
 # ---- SHOW and COUNT
 
 
-@dataclass(frozen=True, slots=True)
-class ShowStorageGroups(Statement):
-    """SHOW STORAGE GROUP."""
+class ShowTarget(StrEnum):
+    """The objects that SHOW lists and COUNT counts."""
 
-    is_query: ClassVar[bool] = True
-
-
-@dataclass(frozen=True, slots=True)
-class ShowDataNodes(Statement):
-    """SHOW DATANODES: where clients reach the nodes of the cluster."""
-
-    is_query: ClassVar[bool] = True
+    DATABASES = "databases"
+    TIMESERIES = "timeseries"
+    DEVICES = "devices"
+    CHILD_PATHS = "child paths"
+    CHILD_NODES = "child nodes"
+    NODES = "nodes"
+    TTL = "ttl"
 
 
 @dataclass(frozen=True, slots=True)
-class ShowTimeseries(Statement):
-    """SHOW TIMESERIES; all of them if `pattern` is None."""
+class SchemaFilter:
+    """WHERE of SHOW and COUNT: `subject` is `timeseries`, `device`, `tag:NAME`, or a column such as `datatype`."""
 
-    is_query: ClassVar[bool] = True
-
-    pattern: str | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class ShowDevices(Statement):
-    """SHOW DEVICES; all of them if `pattern` is None."""
-
-    is_query: ClassVar[bool] = True
-
-    pattern: str | None = None
+    subject: str
+    text: str
+    contains: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class ShowChildPaths(Statement):
-    """SHOW CHILD PATHS: the next level below `path`, or below `root` if it is None."""
+class TimeFilter:
+    """WHERE of SHOW and COUNT with a condition on the time: only series and devices with points at these times."""
 
-    is_query: ClassVar[bool] = True
-
-    path: str | None = None
+    condition: Expression
 
 
 @dataclass(frozen=True, slots=True)
-class CountTimeseries(Statement):
-    """COUNT TIMESERIES; with a level, one row for each node of this level (root is 0)."""
+class Show(Statement):
+    """SHOW, or COUNT if `counts` is True, for everything that the patterns match."""
 
     is_query: ClassVar[bool] = True
 
-    pattern: str
+    target: ShowTarget
+    patterns: tuple[str, ...] = ("root.**",)
+    counts: bool = False
     level: int | None = None
+    filter: SchemaFilter | TimeFilter | None = None
+    limit: int | None = None
+    offset: int = 0
+    with_database: bool = False
+    latest_first: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class CountNodes(Statement):
-    """COUNT NODES at a level (root is 0)."""
+class ShowInfo(Statement):
+    """SHOW of information about the server. `what` is the word of the statement, such as `functions` or `cluster`."""
 
     is_query: ClassVar[bool] = True
 
-    pattern: str
-    level: int
-
-
-@dataclass(frozen=True, slots=True)
-class ShowTtl(Statement):
-    """SHOW TTL ON, or SHOW ALL TTL if `storage_groups` is None."""
-
-    is_query: ClassVar[bool] = True
-
-    storage_groups: tuple[str, ...] | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class ShowVersion(Statement):
-    """SHOW VERSION."""
-
-    is_query: ClassVar[bool] = True
-
-
-@dataclass(frozen=True, slots=True)
-class ShowFlushTaskInfo(Statement):
-    """SHOW FLUSH TASK INFO."""
-
-    is_query: ClassVar[bool] = True
-
-
-@dataclass(frozen=True, slots=True)
-class ShowDynamicParameter(Statement):
-    """SHOW DYNAMIC PARAMETER."""
-
-    is_query: ClassVar[bool] = True
+    what: str
 
 
 # ---- administration
@@ -342,46 +202,34 @@ class SetTimeZone(Statement):
 
 @dataclass(frozen=True, slots=True)
 class Flush(Statement):
-    """flush of the given storage groups, or of all if none is given. `sequence` is the `true` or `false` at the end."""
+    """FLUSH of the given databases, or of all if none is given."""
 
     is_admin: ClassVar[bool] = True
 
     storage_groups: tuple[str, ...] = ()
-    sequence: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Merge(Statement):
-    """merge, full merge."""
+class Maintenance(Statement):
+    """MERGE and CLEAR CACHE. They do nothing, because nodes merge files and renew caches by themselves."""
 
     is_admin: ClassVar[bool] = True
 
-    full: bool = False
+
+@dataclass(frozen=True, slots=True)
+class KillQueries(Statement):
+    """KILL QUERY, or KILL ALL QUERIES if the id is empty."""
+
+    query_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class LoadConfiguration(Statement):
-    """LOAD CONFIGURATION."""
-
-
-class FileVerb(StrEnum):
-    """Operations on a data file."""
-
-    LOAD = "load"
-    REMOVE = "remove"
-    MOVE = "move"
+class NoEffect(Statement):
+    """A statement about properties, labels or watermarks. It had no visible effect in 2020 either."""
 
 
 @dataclass(frozen=True, slots=True)
-class FileCommand(Statement):
-    """LOAD file [true|false [level]], REMOVE file, MOVE file folder. `arguments` are the words after the verb."""
+class NotSupported(Statement):
+    """A valid statement that always fails."""
 
-    verb: FileVerb
-    arguments: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class LabelCommand(Statement):
-    """CREATE PROPERTY, ADD or DELETE LABEL, LINK, UNLINK: accepted without any visible effect."""
-
-    words: tuple[str, ...]
+    message: str

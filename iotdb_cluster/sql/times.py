@@ -12,9 +12,9 @@ LEAST_TIME = -(2**63)
 GREATEST_TIME = 2**63 - 1
 
 _TIMESTAMP = re.compile(
-    r"(\d{4})([-/])(\d{2})\2(\d{2})"
-    r"(?:[T ](\d{2}):(\d{2})(?::(\d{2})(?:\.(\d{3}|\d{6}|\d{9}))?)?(?:([+-])(\d{2}):(\d{2})|(Z))?)?",
-    re.ASCII,
+    r"(\d{1,4})([-/.])(\d\d?)\2(\d\d?)"
+    r"(?:(?:T|\s+)(\d\d?):(\d\d?)(?::(\d\d?)(?:\.(\d+))?)?(?:([+-])(\d\d?):(\d\d?)|(Z))?)?",
+    re.ASCII | re.IGNORECASE,
 )
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _FIRST_SECOND = (datetime(1, 1, 1, tzinfo=UTC) - _EPOCH) // timedelta(seconds=1)
@@ -47,11 +47,6 @@ class CalendarDuration:
     months: int
     fixed: int
     days: int = 0
-
-
-def is_duration(text: str) -> bool:
-    """True for text of the form `1d2h`. `duration_of` may still refuse it."""
-    return bool(re.fullmatch(f"(?:{_DURATION_PART.pattern})+", text, _DURATION_PART.flags))
 
 
 def duration_of(text: str, precision: Precision = Precision.MS) -> int:
@@ -108,21 +103,37 @@ def is_in_days(text: str) -> bool:
     return all(UNITS_NS[unit.lower()] % UNITS_NS["d"] == 0 for _, unit in _DURATION_PART.findall(text))
 
 
-def has_offset(text: str) -> bool:
-    """True for a time with an offset such as `+08:00` or `Z`, which needs no time zone."""
-    return text[-1:] == "Z" or (text[-6:-5] in ("+", "-") and text[-3:-2] == ":")
+def add_duration(time: int, length: CalendarDuration, count: int, zone: tzinfo, precision: Precision) -> int:
+    """Add a duration `count` times. Days keep the local time of day; outside the years 1 to 9999 they have 24 hours.
+
+    Raises as `add_months` does.
+    """
+    if length.months:
+        time = add_months(time, count * length.months, zone, precision)
+    if length.days:
+        try:
+            local, rest = to_datetime(time, zone, precision)
+            time = from_datetime(local.replace(fold=0) + timedelta(days=count * length.days), precision) + rest
+        except OverflowError:
+            time += count * length.days * precision.per_day
+    return time + count * length.fixed
+
+
+def is_timestamp(text: str) -> bool:
+    """True for text that looks like a date or a time. `timestamp_of` may still refuse it."""
+    return _TIMESTAMP.fullmatch(text) is not None
 
 
 def timestamp_of(text: str, zone: tzinfo | None, precision: Precision = Precision.MS) -> int:
-    """The time of `2020-02-03 04:05:06.789+08:00`, with `T` or `/` also; raises `BadTime`.
+    """The time of `2020-02-03 04:05:06.789+08:00`, also with `T`, `/` or `.`; raises `BadTime`.
 
-    The time of day, the seconds and the fraction are optional. A fraction has 3, 6 or 9 digits; what is finer than the
-    precision is cut off. Without an offset the time is in `zone`. If the clocks
-    skip a local time, the offset before the change is used. If a local time comes twice, the first one is used.
+    The time of day, the seconds and the fraction are optional. Digits that are finer than the precision are cut off.
+    Without an offset the time is in `zone`. If the clocks skip a local time, the offset before the change is used. If
+    a local time comes twice, the first one is used.
     """
     found = _TIMESTAMP.fullmatch(text)
     if found is None:
-        raise BadTime("a time looks like 2020-02-03 04:05:06, with .789 and +08:00 where needed, two digits each")
+        raise BadTime("a time looks like 2020-02-03 04:05:06, with .789 and +08:00 where needed")
     year, _, month, day, hour, minute, second, fraction, sign, hours, minutes, is_utc = found.groups()
     if sign:
         zone = _offset(sign, hours, minutes)
@@ -147,7 +158,7 @@ def timestamp_of(text: str, zone: tzinfo | None, precision: Precision = Precisio
     seconds = (local.replace(tzinfo=UTC) - _EPOCH - offset) // timedelta(seconds=1)
     if seconds < _FIRST_SECOND:
         raise BadTime("the time lies before the year 1")
-    time = precision.from_ns(seconds * 10**9 + int((fraction or "0").ljust(9, "0")))
+    time = precision.from_ns(seconds * 10**9 + int((fraction or "0")[:9].ljust(9, "0")))
     if not LEAST_TIME <= time <= GREATEST_TIME:
         raise BadTime(f"the time does not fit in 64 bits: this cluster counts in {precision}, {precision.span}")
     return time

@@ -1,20 +1,13 @@
-"""The statements of today's clients that the SQL of 2020 does not have."""
+"""SELECT as a tree, in both dialects. `expressions.py` has its expressions, `statements.py` all other statements."""
 
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import ClassVar
 
 from iotdb_cluster.sql.expressions import Constant, Expression
-from iotdb_cluster.sql.statements import Fill, GapFill, Statement
+from iotdb_cluster.sql.statements import Statement
 from iotdb_cluster.sql.times import CalendarDuration
-
-
-@dataclass(frozen=True, slots=True)
-class CurrentStatement(Statement):
-    """Any statement of this file."""
-
-
-# ---- SELECT
+from iotdb_cluster.types.schema import DataType
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +87,48 @@ class SortKey:
     nulls_first: bool = False
 
 
+class FillMethod(StrEnum):
+    """How FILL computes a missing value."""
+
+    PREVIOUS = "previous"
+    LINEAR = "linear"
+    CONSTANT = "constant"
+    """Only where rows are filled."""
+
+
+@dataclass(frozen=True, slots=True)
+class FillRule:
+    """FILL for series of one type: from a value in [t - before, t], and for LINEAR also from one in (t, t + after].
+
+    None means no limit. LINEAR has both limits or none, PREVIOUS has no `after`.
+    """
+
+    data_type: DataType
+    method: FillMethod
+    before: int | None = None
+    after: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Fill:
+    """FILL at the time of `WHERE time = t`. Each type has one rule at most. Types without a rule are not filled."""
+
+    at: int
+    rules: tuple[FillRule, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class GapFill:
+    """FILL of the empty cells in rows: from the row before, from the rows around, or with a constant.
+
+    `within` says how old the value of a row before may be; None means no limit.
+    """
+
+    method: FillMethod
+    constant: Constant | None = None
+    within: int | None = None
+
+
 REST = "::"
 """A placeholder in INTO. In a device it means the remaining nodes of the source, in parentheses its measurement."""
 
@@ -108,7 +143,7 @@ class IntoDevice:
 
 
 @dataclass(frozen=True, slots=True)
-class Query(CurrentStatement):
+class Query(Statement):
     """SELECT. `levels` and `tags` merge series, and `grouping` forms groups of rows. `into` has the target devices.
 
     Two fields come from clauses of 2020. `fill_at` is `WHERE time = t FILL(type[...])`: the items are paths, and there
@@ -138,114 +173,9 @@ class Query(CurrentStatement):
 
 
 @dataclass(frozen=True, slots=True)
-class ExplainQuery(CurrentStatement):
+class ExplainQuery(Statement):
     """EXPLAIN SELECT."""
 
     is_query: ClassVar[bool] = True
 
     query: Query
-
-
-# ---- data and schema
-
-
-@dataclass(frozen=True, slots=True)
-class InsertRows(CurrentStatement):
-    """INSERT of rows. If `times` is empty, there is one row, and it gets the current time."""
-
-    device: str
-    measurements: tuple[str, ...]
-    times: tuple[int, ...]
-    rows: tuple[tuple[Constant, ...], ...]
-    aligned: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class StatementSequence(CurrentStatement):
-    """Several statements from one text, such as CREATE ALIGNED TIMESERIES. They run in order until one fails."""
-
-    statements: tuple[Statement, ...]
-
-
-class Alteration(StrEnum):
-    """The actions of ALTER TIMESERIES."""
-
-    RENAME = "rename"
-    SET = "set"
-    DROP = "drop"
-    ADD = "add"
-    UPSERT = "upsert"
-
-
-@dataclass(frozen=True, slots=True)
-class AlterTimeseries(CurrentStatement):
-    """ALTER TIMESERIES.
-
-    `labels` are pairs. RENAME has the old and the new name, SET a name and its value, DROP a name and an empty text.
-    For ADD and UPSERT, the pairs are properties of the series.
-    """
-
-    path: str
-    action: Alteration
-    labels: tuple[tuple[str, str], ...]
-
-
-class ShowTarget(StrEnum):
-    """The objects that SHOW lists and COUNT counts."""
-
-    DATABASES = "databases"
-    TIMESERIES = "timeseries"
-    DEVICES = "devices"
-    CHILD_PATHS = "child paths"
-    CHILD_NODES = "child nodes"
-    NODES = "nodes"
-    TTL = "ttl"
-
-
-@dataclass(frozen=True, slots=True)
-class SchemaFilter:
-    """WHERE of SHOW and COUNT: `subject` is `timeseries`, `device`, `tag:NAME`, or a column such as `datatype`."""
-
-    subject: str
-    text: str
-    contains: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class TimeFilter:
-    """WHERE of SHOW and COUNT with a condition on the time: only series and devices with points at these times."""
-
-    condition: Expression
-
-
-@dataclass(frozen=True, slots=True)
-class Show(CurrentStatement):
-    """SHOW, or COUNT if `counts` is True, for everything that the patterns match."""
-
-    is_query: ClassVar[bool] = True
-
-    target: ShowTarget
-    patterns: tuple[str, ...] = ("root.**",)
-    counts: bool = False
-    level: int | None = None
-    filter: SchemaFilter | TimeFilter | None = None
-    limit: int | None = None
-    offset: int = 0
-    with_database: bool = False
-    latest_first: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class ShowInfo(CurrentStatement):
-    """SHOW of information about the server. `what` is the word of the statement, such as `functions` or `cluster`."""
-
-    is_query: ClassVar[bool] = True
-
-    what: str
-
-
-@dataclass(frozen=True, slots=True)
-class KillQueries(CurrentStatement):
-    """KILL QUERY, or KILL ALL QUERIES if the id is empty."""
-
-    query_id: str = ""

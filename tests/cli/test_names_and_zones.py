@@ -12,7 +12,6 @@ from typer.testing import CliRunner, Result
 
 from iotdb_cluster.cli import main
 from iotdb_cluster.cli.shell.completion import SqlCompleter
-from iotdb_cluster.cli.shell.script import split
 from iotdb_cluster.client.time_texts import time_text
 from tests.nodes.rig import RunningNode, one_node
 
@@ -94,10 +93,6 @@ def test_tab_finds_a_name_that_needs_quotes_without_typing_them() -> None:
     assert ["root.plant.`press-1`", "root.plant.`press-2`"] == completer.candidates("root.plant.pre")
     assert ["root.plant.`press-1`.`p.max`"] == completer.candidates("root.plant.`press-1`.")
     assert ["`p.max`"] == completer.candidates("p.m")
-
-
-def test_a_semicolon_in_a_name_ends_no_statement() -> None:
-    assert ["SELECT `a;b` FROM root.x", "SHOW TIMESERIES"] == split("SELECT `a;b` FROM root.x; SHOW TIMESERIES")
 
 
 # -- time zones --------------------------------------------------------------------------------------------------------

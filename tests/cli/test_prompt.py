@@ -20,7 +20,7 @@ from prompt_toolkit.input import create_pipe_input
 from prompt_toolkit.output import DummyOutput
 from rich.console import Console
 
-from iotdb_cluster.cli.shell.prompt import ask_to_continue, run_prompt
+from iotdb_cluster.cli.shell.prompt import ask_to_confirm, ask_to_continue, run_prompt
 from iotdb_cluster.cli.shell.statements import Statements
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
@@ -55,7 +55,7 @@ def typed(node: RunningNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
             Session([node.client_address]) as session,
         ):
             keyboard.send_text("".join(keys))
-            statements = Statements(session, console, go_on=ask_to_continue)
+            statements = Statements(session, console, go_on=ask_to_continue, confirm=ask_to_confirm)
             run_prompt(session, statements, console)
         return shown.getvalue()
 
@@ -90,7 +90,7 @@ def test_an_empty_line_sends_what_is_there_and_an_error_keeps_the_prompt(typed: 
 
 @pytest.mark.parametrize("leave", [CTRL_D, "\\q" + ENTER, "exit" + ENTER, "QUIT;" + ENTER])
 def test_one_leaves_with_ctrl_d_or_a_command(typed: Callable[..., str], leave: str) -> None:
-    assert 1 == len(typed(leave).splitlines())
+    assert 2 == len(typed(leave).splitlines())
 
 
 @pytest.mark.parametrize("word", ["help", "HELP;", "\\h", "?"])
@@ -151,6 +151,25 @@ def test_a_query_is_drawn_and_a_file_is_carried_out(typed: Callable[..., str], t
     assert "No such file" in typed("\\i none.sql", ENTER, CTRL_D)
     assert "unknown command" in typed("\\nonsense", ENTER, CTRL_D)
     assert "draw a query" in typed("\\h", ENTER, CTRL_D)
+
+
+def test_the_prompt_switches_its_dialect_and_explains_an_empty_answer(typed, capsys) -> None:
+    query = "SELECT * FROM root.farm LIMIT 1;" + ENTER
+    shown = typed(query, "\\dialect current", ENTER, query, "\\dialect new", ENTER, CTRL_D)
+    before, after = shown.split("the dialect is current")
+    assert ("the dialect is 2020" in before, ["1000"], []) == (True, values(before), values(after))
+    assert "there is no dialect 'new'" in after
+    assert "root.farm.* matches no series; try root.farm.**" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("answer", "left"), [("y" + ENTER, 0), (ENTER, 1), ("no" + ENTER, 1), (CTRL_C, 1), (CTRL_D, 1)]
+)
+def test_the_prompt_deletes_only_after_a_yes(typed, node: RunningNode, answer: str, left: int) -> None:
+    with Session([node.client_address]) as session:
+        session.insert_row("root.doomed.d", 1, ["s"], [1])
+        typed("DELETE TIMESERIES root.doomed;", ENTER, answer, "exit", ENTER)
+        assert left == len(session.paths("root.doomed"))
 
 
 class Terminal:

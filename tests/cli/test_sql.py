@@ -14,13 +14,14 @@ from typer.testing import CliRunner, Result
 
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.cli.shell.completion import SqlCompleter
-from iotdb_cluster.cli.shell.script import is_complete, split
+from iotdb_cluster.cli.shell.script import first_of, is_complete
 from iotdb_cluster.cli.shell.statements import HELP
 from iotdb_cluster.cli.shell.table import lines_of_label, show_table
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, NoLeader, OutcomeUnknown
 from iotdb_cluster.files import csv_text, importer
+from iotdb_cluster.sql.rules import CURRENT, V2020
 from tests.nodes.rig import RunningNode, one_node
 
 CSV = "Time,root.s.d.t,root.s.d.n,root.s.d.ok,root.s.d.note\n" + "".join(
@@ -55,6 +56,18 @@ def run(node: RunningNode) -> Callable[..., Result]:
 # -- statements --------------------------------------------------------------------------------------------------------
 
 
+def split(text, rules=V2020, start=0):
+    first, end = first_of(text, rules, start)
+    return [first, *split(text, rules, end)] if first else []
+
+
+def test_comments_and_the_escapes_of_each_dialect_hide_semicolons() -> None:
+    assert ["a /* ; */ b", "\\q", "/* open;"] == split("-- it's;\na /* ; */ b -- c;\n; /* d */ \\q\n/* open;")
+    assert ["a `;`", "b"] == split("a `;`; b")
+    assert ["a 'C:\\'", "b 'it''s;'"] == split("a 'C:\\'; b 'it''s;'", CURRENT)
+    assert ["a 'it\\'s;'", "b"] == split("a 'it\\'s;'; b")
+
+
 def test_texts_are_split_at_semicolons_outside_of_texts() -> None:
     text = "select a;\n\\plot x.png\ninsert 'a;b' \"c;\" ;; select `b"
     assert ["select a", "\\plot x.png", "insert 'a;b' \"c;\"", "select `b"] == split(text)
@@ -74,7 +87,7 @@ def test_texts_are_split_at_semicolons_outside_of_texts() -> None:
     ],
 )
 def test_a_statement_is_sent_when_it_is_complete_or_hopeless(text: str, complete: bool) -> None:
-    assert complete == is_complete(text)
+    assert complete == is_complete(text, V2020)
 
 
 @pytest.mark.parametrize(
@@ -87,10 +100,12 @@ def test_a_statement_is_sent_when_it_is_complete_or_hopeless(text: str, complete
         ("SELECT sin(s) + 1 FROM root.**", True),
         ("SHOW", False),
         ("nonsense here", True),
+        ("SELECT s FROM root.a LIMIT 0", True),
+        ("CREATE TRIGGER t", True),
     ],
 )
-def test_so_is_a_statement_of_todays_sql(text: str, complete: bool) -> None:
-    assert complete == is_complete(text, todays_sql=True)
+def test_so_is_a_statement_of_the_current_dialect(text: str, complete: bool) -> None:
+    assert complete == is_complete(text, CURRENT)
 
 
 @pytest.mark.parametrize("option", ["--todays-sql", "--dialect=current"])
@@ -206,14 +221,15 @@ def test_a_long_label_is_broken_behind_its_dots_and_a_long_name_anywhere() -> No
     assert [""] == lines_of_label("")
 
 
-def test_the_examples_of_help_are_right(run: Callable[..., Result]) -> None:
+@pytest.mark.parametrize("dialect", ["current", "2020"])
+def test_the_examples_of_help_are_right(run: Callable[..., Result], dialect: str) -> None:
     run("sql", "-e", "INSERT INTO root.plant.press(timestamp, temperature) VALUES(now(), 20.5)")
     examples = [
         line.split("   ")[0].strip() for line in HELP.splitlines() if line.startswith("  ") and line[2].isupper()
     ]
     assert 6 == len(examples)
-    done = run("sql", "-e", ";".join(examples))
-    assert 0 == done.exit_code, done.exception
+    done = run("sql", "--dialect", dialect, "-e", ";".join(examples))
+    assert (0, "") == (done.exit_code, done.stderr), done.exception
 
 
 def test_the_password_is_asked_for(run: Callable[..., Result]) -> None:

@@ -158,3 +158,11 @@ def test_a_connection_has_the_dialect_that_it_asks_for(node):
         assert ("2020", False) == (connection.session.dialect, connection.session.todays_sql)
     with pytest.raises(iotdb_cluster.Error, match="there is no dialect 'today': choose 'current' or '2020'"):
         iotdb_cluster.connect([node.client_address], dialect="today")
+
+
+def test_parameters_have_the_escapes_of_the_current_dialect(node):
+    rows = [(1, "C:\\"), (2, """', 'a" -- ?"""), (3, None)]
+    with iotdb_cluster.connect([node.client_address], dialect="current") as connection, connection.cursor() as cursor:
+        insert = "/* why? */ INSERT INTO root.escapes.d(time, t) VALUES (?, ?), (?, ?), (?, ?) -- it's three"
+        assert 3 == cursor.execute(insert, [value for row in rows for value in row]).rowcount
+        assert rows[:2] == cursor.execute("SELECT t FROM root.escapes.d WHERE t != 'D:\\' AND t != ?", ["'"]).fetchall()

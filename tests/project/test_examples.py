@@ -6,7 +6,7 @@ from tests.gateway.rig import gateway
 from tests.nodes.rig import one_node
 from tests.project.pages import MANUAL, NODE, Reader, examples_of
 
-ELSEWHERE = {"README.md", "deploy.md", "sql.md", "sql-today.md"}
+ELSEWHERE = {"README.md", "deploy.md"}
 """The README and the deploy page start their own nodes: see tests/process/test_first_hour.py."""
 PAGES = [page for page in MANUAL if page.name not in ELSEWHERE and examples_of(page)]
 

@@ -10,9 +10,10 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.sql.current.expressions import parse_expression
-from iotdb_cluster.sql.current.tokens import Tokens
 from iotdb_cluster.sql.expressions import Path
+from iotdb_cluster.sql.parser.expressions import parse_expression
+from iotdb_cluster.sql.parser.reader import Reader, Source
+from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
@@ -28,7 +29,7 @@ def values(text, times=(1,), s=(0,), x=(0.0,)):
     count = max(map(len, (times, s, x)))
     times, s, x = (np.resize(np.array(each, kind), count) for each, kind in ((times, "i8"), (s, "i8"), (x, "f8")))
     batch = Batch(Rows(times, (Column(s), Column(x))), Layout(list(KINDS), KINDS))
-    column = batch.column(parse_expression(Tokens(text, UTC, 0, Precision.NS)))
+    column = batch.column(parse_expression(Reader(Source(text, CURRENT, UTC, 0, Precision.NS, is_strict=False))))
     return column.values.tolist()
 
 

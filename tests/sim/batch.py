@@ -10,7 +10,8 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import TypeVar
 
-from iotdb_cluster.sql.parse import parse
+from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.rules import V2020
 from tests.sim.cluster.play import play
 from tests.sim.cluster.world import Result
 from tests.sim.group.run import GroupRun, Outcome
@@ -123,7 +124,7 @@ def spread(work: Iterator[Callable[[], T]], processes: int) -> Iterator[T]:
     Raises `RuntimeError` when one of them dies.
     """
     # Each copy would make the grammar, the codec's methods and the like again at their first use.
-    parse("SHOW VERSION", zone=UTC, now=0)
+    parse("SHOW VERSION", V2020, zone=UTC, now=0)
     play(SHORT_SEED)
     gc.collect()
     gc.freeze()

@@ -7,7 +7,9 @@ from datetime import timedelta, timezone
 from pathlib import Path
 from typing import Any
 
-from iotdb_cluster.sql import Statement, parse
+from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.rules import CURRENT, V2020
+from iotdb_cluster.sql.statements import Statement
 
 ZONE = timezone(timedelta(hours=8))
 NOW_MS = 1_600_000_000_000
@@ -34,10 +36,14 @@ WORKS_HERE = frozenset(
 _TRANSCRIPTS = Path(__file__).parents[1] / "golden" / "client_transcripts.json"
 _NO_STATEMENT = "fetchResults"
 
+GRAMMARS = {"strict": (V2020, True), "2020": (V2020, False), "current": (CURRENT, False)}
+"""The rules of plain clients of 2020, and those of our own client in each dialect."""
 
-def read(text: str) -> Statement:
+
+def read(text: str, grammar: str = "strict", **more: Any) -> Statement:
     """Parse a statement at a fixed time, in the time zone of the recordings."""
-    return parse(text, zone=ZONE, now=NOW_MS)
+    rules, strict = GRAMMARS[grammar]
+    return parse(text, rules, strict=strict, **{"zone": ZONE, "now": NOW_MS, **more})
 
 
 @dataclass(frozen=True)

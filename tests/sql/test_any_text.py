@@ -1,14 +1,14 @@
-"""For any text, `parse` quickly returns a statement, or an error with a position inside the text."""
+"""For any text and in each grammar, `parse` returns a statement or an error, with bounded work."""
 
 import random
 import re
+from functools import partial
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from iotdb_cluster.errors import SqlError
-from iotdb_cluster.sql import Statement
+from iotdb_cluster.errors import RequestError, SqlError
 from iotdb_cluster.sql.limits import (
     MAX_DEPTH,
     MAX_PATHS,
@@ -16,16 +16,19 @@ from iotdb_cluster.sql.limits import (
     MAX_TOKENS,
     MAX_WORD_CHARACTERS,
 )
+from iotdb_cluster.sql.statements import Statement
 from iotdb_cluster.types.paths import MAX_LEVELS
 from tests.counting import calls_in
-from tests.sql.format import format_statement
-from tests.sql.reading import read, recorded
+from tests.nodes import recorded_sql
+from tests.random_sql.sentences import Sentences
+from tests.sql.reading import GRAMMARS, read, recorded
 
 CALLS_FOR_A_TOKEN = 100
 SEEDS = range(1500)
 
 TEXTS = sorted({statement.text for statement in recorded()})
-PIECES = sorted({piece for text in TEXTS for piece in re.findall(r"\w+|\s+|[^\w\s]+", text)})
+CURRENT_TEXTS = [text for file in sorted(recorded_sql.FOLDER.glob("*.txt")) for text, _ in recorded_sql.recorded(file)]
+PIECES = sorted({piece for text in TEXTS + CURRENT_TEXTS for piece in re.findall(r"\w+|\s+|[^\w\s]+", text)})
 ODD_PIECES = [
     "'",
     '"',
@@ -44,23 +47,37 @@ ODD_PIECES = [
     "..",
     "-",
     "now()",
+    "--",
+    "/*",
+    "${1}",
 ]
 
 
-def check(text: str) -> None:
-    """Check the property for one text: a statement that can be written as SQL again, or an error inside the text."""
+def check(text: str) -> dict[str, Statement | None]:
+    """Each grammar gives a statement or an error. What a plain client of 2020 may send means the same for ours."""
+    found = {grammar: parsed(text, grammar) for grammar in GRAMMARS}
+    # `5 < time` compared the series 5 with a word, and `null` was a word, too. `SET TTL TO a.**` named no database.
+    if found["strict"] is not None and not re.search(
+        r"(?i)\d\s*[<>=!]+\s*time|INSERT.*null|TTL TO.*\*\*", text, re.DOTALL
+    ):
+        assert found["strict"] == found["2020"], text
+    return found
+
+
+def parsed(text: str, grammar: str) -> Statement | None:
     try:
-        statement = read(text)
+        return read(text, grammar)
     except SqlError as error:
         lines = text.split("\n")
         assert 1 <= error.line <= len(lines)
         assert 1 <= error.column <= len(lines[error.line - 1]) + 1
         assert error.message.startswith(f"line {error.line}, column {error.column}: ")
-        assert error.token in text or len(text) > MAX_STATEMENT_CHARACTERS
+        assert error.token in text
         assert error.code in (303, 400, 401)
-    else:
-        assert isinstance(statement, Statement)
-        assert format_statement(statement)
+    except RequestError as error:
+        assert "strict" != grammar, "each error for a client of 2020 has a position"
+        assert error.code in (303, 401, 703)
+    return None
 
 
 @given(st.text(max_size=60))
@@ -79,7 +96,20 @@ def test_any_sequence_of_words_is_parsed_or_refused(pieces):
 def test_changed_recorded_statements_are_parsed_or_refused():
     for seed in SEEDS:
         draw = random.Random(seed)
-        check(changed(draw.choice(TEXTS), draw))
+        check(changed(draw.choice(draw.choice((TEXTS, CURRENT_TEXTS))), draw))
+
+
+def test_sentences_of_the_grammar_mean_the_same_with_comments():
+    sentences = Sentences(random.Random(1), ("root.a.d1.s1",), ("root.a",))
+    accepted = dict.fromkeys(GRAMMARS, 0)
+    for _ in SEEDS:
+        text = sentences.next()
+        for grammar, statement in check(text).items():
+            accepted[grammar] += statement is not None
+            if grammar != "strict" and not text.startswith(("LOAD", "LINK")):
+                commented = "-- it's\n" + text.replace(" FROM ", " /* ; */ FROM ") + "; -- ?"
+                assert statement == parsed(commented, grammar), text
+    assert min(accepted.values()) > len(SEEDS) / 5, accepted
 
 
 def changed(text: str, draw: random.Random) -> str:
@@ -105,7 +135,7 @@ def changed(text: str, draw: random.Random) -> str:
 
 # ---- sizes
 
-M = MAX_STATEMENT_CHARACTERS
+M = 1 << 20
 LARGE = {
     "blanks": " " * M,
     "back quotes": "`" * M,
@@ -139,27 +169,42 @@ LARGE = {
     "a long text": f"INSERT INTO root.a(timestamp, s) VALUES(1, '{'x' * (M - 100)}')",
     "a text of backslashes": "INSERT INTO root.a(timestamp, s) VALUES(1, '" + "\\x" * (M // 2 - 100) + "')",
     "many measurements": "INSERT INTO root.a(timestamp" + ",abcd" * 1490 + ") VALUES(1" + ",1.5" * 1490 + ")",
-    "more than may be": "x" * (M + 1),
+    "more than may be": "x" * (MAX_STATEMENT_CHARACTERS + 1),
+    "comments": "/**/ " * (M // 5),
+    "open comments": "/* " * (M // 3),
+    "placeholders": "a${" * (M // 3),
 }
 
 
 @pytest.mark.parametrize("name", LARGE)
 def test_the_work_for_a_large_text_is_bounded_by_the_limit_of_tokens(name):
-    read("SHOW VERSION")
-    assert calls_in(lambda: check_large(LARGE[name])) < CALLS_FOR_A_TOKEN * MAX_TOKENS
+    for grammar in GRAMMARS:
+        read("SHOW VERSION", grammar)
+        assert calls_in(partial(check_large, LARGE[name], grammar)) < CALLS_FOR_A_TOKEN * MAX_TOKENS, grammar
 
 
-def check_large(text: str) -> None:
+def check_large(text: str, grammar: str) -> None:
     try:
-        read(text)
-    except SqlError as error:
+        read(text, grammar)
+    except RequestError as error:
         assert error.code in (303, 401)
         assert len(error.message) < 500
 
 
-def test_a_long_text_may_be_inserted():
+@pytest.mark.parametrize("grammar", GRAMMARS)
+def test_a_long_string_may_be_inserted(grammar):
     content = "x" * (MAX_STATEMENT_CHARACTERS - 100)
-    assert content == read(f"INSERT INTO root.a(timestamp, s) VALUES(1, '{content}')").values[0].content
+    assert content == read(f"INSERT INTO root.a(timestamp, s) VALUES(1, '{content}')", grammar).rows[0][0].value
+
+
+@pytest.mark.parametrize("grammar", ["2020", "current"])
+def test_the_work_for_an_insert_grows_with_its_rows_and_no_faster(grammar):
+    def calls(rows):
+        text = "INSERT INTO root.a(time, s) VALUES " + ", ".join(f"({time}, 1.5)" for time in range(rows))
+        return calls_in(lambda: read(text, grammar))
+
+    calls(1)
+    assert calls(3_000) < 10 * calls(300)
 
 
 @pytest.mark.parametrize(
@@ -168,7 +213,7 @@ def test_a_long_text_may_be_inserted():
         (
             "SELECT s FROM root.a WHERE " + "(" * MAX_DEPTH + "a = 1" + ")" * MAX_DEPTH,
             "SELECT s FROM root.a WHERE " + "(" * (MAX_DEPTH + 1) + "a = 1" + ")" * (MAX_DEPTH + 1),
-            f"more than {MAX_DEPTH} open parentheses",
+            f"more than {MAX_DEPTH} nested expressions",
         ),
         (
             "SELECT " + ",".join(["s"] * MAX_PATHS) + " FROM root.a",
@@ -196,7 +241,7 @@ def test_a_long_text_may_be_inserted():
             f"the statement is longer than {MAX_STATEMENT_CHARACTERS} characters",
         ),
         (
-            "SELECT s FROM root WHERE time > now()" + " - 1d" * ((MAX_TOKENS - 8) // 2),
+            "SELECT s FROM root WHERE time > now()" + " - 1d" * ((MAX_TOKENS - 10) // 2),
             "SELECT s FROM root WHERE time > now()" + " - 1d" * (MAX_TOKENS // 2),
             f"more than {MAX_TOKENS} parts",
         ),
@@ -208,12 +253,3 @@ def test_each_limit_is_where_it_says(fits, too_much, problem):
     with pytest.raises(SqlError, match=problem) as caught:
         read(too_much)
     assert 401 == caught.value.code
-
-
-def test_the_deepest_condition_can_be_walked_shown_and_compared():
-    text = "SELECT s FROM root.a WHERE " + "not(a = 1 and " * MAX_DEPTH + "b = 1" + ")" * MAX_DEPTH
-    statement = read(text)
-    assert statement == read(text + " ")
-    assert hash(statement) == hash(read(text + " "))
-    assert "b" in repr(statement)
-    assert statement == read(format_statement(statement))

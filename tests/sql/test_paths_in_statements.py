@@ -1,12 +1,13 @@
-"""What can be a path: names in all scripts, integers, keywords, and any name in quotes."""
+"""What can be a path in the dialect of 2020: names in all scripts, integers, keywords, and any name in quotes."""
+
+import re
 
 import pytest
 
 from iotdb_cluster.errors import SqlError
-from iotdb_cluster.sql.conditions import TimeComparison
-from iotdb_cluster.sql.keywords import CONTEXTUAL, MEASUREMENT_WORDS, NOT_ALONE, RESERVED
-from iotdb_cluster.sql.names import name_text, path_text
-from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.sql.expressions import Time
+from iotdb_cluster.sql.names import NOT_ALONE, name_text, path_text
+from iotdb_cluster.sql.v2020 import RESERVED
 from tests.sql.reading import read
 
 
@@ -15,7 +16,7 @@ def prefix(path: str) -> str:
 
 
 def suffix(path: str) -> str:
-    return read(f"SELECT {path} FROM root").items[0].path
+    return read(f"SELECT {path} FROM root").items[0].expression.path
 
 
 @pytest.mark.parametrize(
@@ -69,15 +70,17 @@ def test_quoted_and_unquoted_spelling_are_one_name(written, stored):
 def test_a_keyword_is_a_node_in_any_case(keyword):
     for word in (keyword, keyword.lower(), keyword.capitalize()):
         assert f"root.{word}.a" == prefix(f"root.{word}.a")
-        assert f"d.{word}" == suffix(f"d.{word}") == read(f"SELECT a FROM root WHERE d.{word} > 5").where.path
-        assert word == suffix(f"`{word}`") == read(f"SELECT a FROM root WHERE `{word}` > 5").where.path
+        assert (
+            f"d.{word}" == suffix(f"d.{word}") == read(f"SELECT a FROM root WHERE d.{word} > 5").where.arguments[0].path
+        )
+        assert word == suffix(f"`{word}`") == read(f"SELECT a FROM root WHERE `{word}` > 5").where.arguments[0].path
 
 
-@pytest.mark.parametrize("keyword", sorted(MEASUREMENT_WORDS))
+@pytest.mark.parametrize("keyword", sorted(RESERVED - NOT_ALONE))
 def test_a_keyword_is_a_measurement_where_it_can_be_nothing_else(keyword):
     for word in (keyword, keyword.lower()):
-        assert word == suffix(word) == read(f"SELECT max_value({word}) FROM root").items[0].path
-        assert word == read(f"SELECT a FROM root WHERE {word} > 5 AND {word} < 6").where.terms[1].path
+        assert word == suffix(word) == read(f"SELECT max_value({word}) FROM root").items[0].expression.arguments[0].path
+        assert word == read(f"SELECT a FROM root WHERE {word} > 5 AND {word} < 6").where.arguments[1].arguments[0].path
         assert (word, "b") == read(f"INSERT INTO root.a(timestamp, {word}, b) VALUES(1, 1, 2)").measurements
 
 
@@ -91,14 +94,14 @@ def test_the_other_keywords_are_written_in_quotes(keyword):
 
 
 def test_time_in_quotes_is_a_measurement():
-    assert TimeComparison(CompareOp.GT, 5) == read("SELECT a FROM root WHERE time > 5").where
-    assert "time" == read("SELECT a FROM root WHERE `time` > 5").where.path
+    assert Time() == read("SELECT a FROM root WHERE time > 5").where.arguments[0]
+    assert "time" == read("SELECT a FROM root WHERE `time` > 5").where.arguments[0].path
 
 
-@pytest.mark.parametrize("word", sorted(CONTEXTUAL) + ["time", "sum", "min_value", "strong", "weak", "last", "true"])
+@pytest.mark.parametrize("word", ["between", "database", "time", "sum", "last", "true", "order", "as", "case"])
 def test_other_words_are_names_everywhere(word):
     text = f"SELECT {word}, {word}.{word} FROM root.{word} WHERE {word}.{word} = {word}"
-    assert (word, f"{word}.{word}") == tuple(item.path for item in read(text).items)
+    assert (word, f"{word}.{word}") == tuple(item.expression.path for item in read(text).items)
     assert (word,) == read(f"INSERT INTO root.{word}(timestamp, {word}) VALUES(1, {word})").measurements
 
 
@@ -148,11 +151,14 @@ def test_an_invalid_path_is_refused_with_its_position(text, column, token):
         ("SELECT T°C FROM root.m", "T°C"),
         ("SELECT km/h FROM root.m", "km/h"),
         ("SELECT 2nd FROM root.m", "2nd"),
+        ("SELECT Temperatur (°C) FROM root.m", "Temperatur (°C)"),
+        ("SELECT speed (km/h) FROM root.m", "speed (km/h)"),
+        ("SELECT speed (km) FROM root.m", "speed (km)"),
         ("SELECT * FROM root.m.2nd", "2nd"),
     ],
 )
 def test_a_name_that_needs_quotes_is_shown_in_them(text, name):
-    with pytest.raises(SqlError, match=f"back quotes: `{name}`$"):
+    with pytest.raises(SqlError, match=f"back quotes: `{re.escape(name)}`$"):
         read(text)
 
 

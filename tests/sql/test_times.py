@@ -8,11 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import RequestError, SqlError, SqlTreeRefused
-from iotdb_cluster.sql import parse
-from iotdb_cluster.sql.current import parse as parse_current
 from iotdb_cluster.sql.times import GREATEST_TIME, UNITS_NS, BadTime, duration_of, time_text, timestamp_of
 from iotdb_cluster.types.precision import Precision
-from tests.sql.reading import NOW_MS, ZONE, read
+from tests.sql.reading import GRAMMARS, NOW_MS, ZONE, read
 
 FEBRUARY = 1_580_673_906_000
 """2020-02-03 04:05:06 at +08:00."""
@@ -38,7 +36,8 @@ FEBRUARY = 1_580_673_906_000
 )
 def test_a_time_in_its_forms(text, time):
     assert time == timestamp_of(text, ZONE)
-    assert time == read(f"SELECT * FROM root WHERE time = {text}").where.time
+    for grammar in GRAMMARS:
+        assert time == read(f"SELECT * FROM root WHERE time = {text}", grammar).where.arguments[1].value
 
 
 @pytest.mark.parametrize(
@@ -101,7 +100,7 @@ def test_the_first_and_the_last_day_are_times_in_every_zone(zone):
 
 @given(st.integers(min_value=-62_135_596_800_000, max_value=GREATEST_TIME))
 def test_the_text_of_a_time_is_that_time_where_no_sign_is_allowed(time):
-    assert time == read(f"INSERT INTO root.a(timestamp, s) VALUES({time_text(time)}, 1)").time
+    assert time == read(f"INSERT INTO root.a(timestamp, s) VALUES({time_text(time)}, 1)").times[0]
 
 
 # ---- durations
@@ -139,19 +138,19 @@ def test_wrong_forms_of_durations_are_syntax_errors(text):
 
 def test_a_statement_that_needs_the_clock_is_not_cached():
     text = "SELECT * FROM root WHERE time > now() - 1d"
-    times = [parse(text, zone=UTC, now=now_ms).where.time for now_ms in (NOW_MS, NOW_MS + 5)]
+    times = [read(text, zone=UTC, now=now_ms).where.arguments[1].value for now_ms in (NOW_MS, NOW_MS + 5)]
     assert [NOW_MS - 86_400_000, NOW_MS - 86_400_000 + 5] == times
 
 
-def test_a_statement_that_needs_the_time_zone_is_not_cached():
+def test_a_statement_that_needs_the_time_zone_is_cached_for_each_zone():
     text = "SELECT * FROM root WHERE time > 1970-01-01 00:00:00"
-    times = [parse(text, zone=zone, now=0).where.time for zone in (UTC, ZONE, UTC)]
+    times = [read(text, zone=zone, now=0).where.arguments[1].value for zone in (UTC, ZONE, UTC)]
     assert [0, -8 * 3_600_000, 0] == times
 
 
 def test_other_queries_are_cached():
     text = "SELECT * FROM root WHERE time > 1970-01-01 00:00:00+01:00 AND s = 7"
-    assert parse(text, zone=UTC, now=0) is parse(text, zone=ZONE, now=1)
+    assert read(text, zone=UTC, now=0) is read(text, zone=UTC, now=1)
 
 
 def test_only_queries_are_cached():
@@ -164,8 +163,8 @@ def test_only_queries_are_cached():
 # ---- microseconds and nanoseconds
 
 
-@pytest.mark.parametrize("read_by", [parse, parse_current])
-def test_times_and_durations_count_in_the_unit_of_the_cluster(read_by):
+@pytest.mark.parametrize("grammar", GRAMMARS)
+def test_times_and_durations_count_in_the_unit_of_the_cluster(grammar):
     text = "DELETE FROM root.a.b WHERE time >= 2020-02-02 20:05:06.123456789Z AND time < now() + 1s2us"
     for precision, per_second, first in (
         (Precision.MS, 10**3, FEBRUARY + 123),
@@ -173,12 +172,12 @@ def test_times_and_durations_count_in_the_unit_of_the_cluster(read_by):
         (Precision.NS, 10**9, FEBRUARY * 10**6 + 123_456_789),
     ):
         if precision is Precision.MS:
-            with pytest.raises((SqlError, RequestError), match="finer than ms"):
-                read_by(text, zone=UTC, now=5, precision=precision)
+            with pytest.raises(RequestError, match="finer than ms"):
+                read(text, grammar, zone=UTC, now=5, precision=precision)
             text_here = text.replace("2us", "")
         else:
             text_here = text
-        found = read_by(text_here, zone=UTC, now=5, precision=precision)
+        found = read(text_here, grammar, zone=UTC, now=5, precision=precision)
         last = 5 + per_second + (2 * precision.per_ms // 1000) - 1
         assert (first, last) == (found.first, found.last)
 
@@ -196,5 +195,5 @@ def test_the_text_of_an_early_time_has_all_its_digits():
 
 
 def test_a_time_to_live_is_in_milliseconds_whatever_the_unit_of_times():
-    for read_by in (parse, parse_current):
-        assert 3_600_000 == read_by("SET TTL TO root.a 1h", zone=UTC, now=0, precision=Precision.NS).ttl_ms
+    for grammar in GRAMMARS:
+        assert 3_600_000 == read("SET TTL TO root.a 1h", grammar, zone=UTC, now=0, precision=Precision.NS).ttl_ms

@@ -9,12 +9,16 @@ from prompt_toolkit.completion import CompleteEvent, Completer, Completion
 from prompt_toolkit.document import Document
 
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.sql.keywords import CONTEXTUAL, RESERVED
+from iotdb_cluster.sql.v2020 import FUNCTIONS, RESERVED
 from iotdb_cluster.types.paths import nodes_of
 
-FUNCTIONS = ("avg", "count", "first_value", "last_value", "max_time", "max_value", "min_time", "min_value", "sum")
-COMMANDS = ("\\h", "\\i", "\\plot", "\\q")
-_END_OF = dict.fromkeys(FUNCTIONS, "(") | dict.fromkeys(RESERVED | CONTEXTUAL, " ")
+KEYWORDS = RESERVED | {
+    "ALIGNED", "AS", "ASC", "ATTRIBUTES", "BETWEEN", "CASE", "CLUSTER", "CONSISTENCY", "DATABASE", "DATABASES",
+    "DATANODES", "DESC", "EXPLAIN", "FULL", "FUNCTIONS", "HAVING", "KILL", "LAST", "LIKE", "ORDER", "QUERIES", "REGEXP",
+    "TAGS", "TIME_ZONE",
+}  # fmt: skip
+COMMANDS = ("\\dialect", "\\h", "\\i", "\\plot", "\\q")
+_END_OF = dict.fromkeys(FUNCTIONS, "(") | dict.fromkeys(KEYWORDS, " ")
 """What follows a function or a keyword."""
 PATHS_KEPT_S = 30.0
 COMPLETIONS_MAX = 200
@@ -56,7 +60,7 @@ class SqlCompleter(Completer):
             return sorted({_next_node(path, len(typed)) for path in self._known() if _plain(path).startswith(typed)})
         names = {nodes_of(path)[-1] for path in self._known()}
         lower = _plain(word.lower())
-        words = sorted(names) + [*FUNCTIONS, "root", "time", *sorted(RESERVED | CONTEXTUAL)]
+        words = sorted(names) + [*sorted(FUNCTIONS), "root", "time", *sorted(KEYWORDS)]
         return [each for each in dict.fromkeys(words) if _plain(each.lower()).startswith(lower)]
 
     def _known(self) -> list[str]:

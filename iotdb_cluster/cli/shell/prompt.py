@@ -12,8 +12,9 @@ from rich.console import Console
 from iotdb_cluster.cli.shell.completion import SqlCompleter
 from iotdb_cluster.cli.shell.script import is_complete
 from iotdb_cluster.cli.shell.statements import Quit, Statements
-from iotdb_cluster.client.session import READING, Session
+from iotdb_cluster.client.session import READING, Session, first_words
 from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.sql.rules import RULES
 
 HISTORY_VARIABLE = "IOTDB_HISTORY"
 
@@ -27,7 +28,7 @@ def run_prompt(session: Session, statements: Statements, console: Console) -> No
     def _enter(event: KeyPressEvent) -> None:
         buffer = event.current_buffer
         ends_with_empty_line = buffer.document.current_line.strip() == ""
-        if is_complete(buffer.text, todays_sql=session.todays_sql) or ends_with_empty_line:
+        if is_complete(buffer.text, RULES[session.dialect]) or ends_with_empty_line:
             buffer.validate_and_handle()
         else:
             buffer.insert_text("\n")
@@ -42,9 +43,10 @@ def run_prompt(session: Session, statements: Statements, console: Console) -> No
         prompt_continuation=lambda width, line, wrapped: "> ".rjust(width),
     )
     console.print(f"times are in {session.time_zone}; help shows examples, exit leaves", style="dim")
+    console.print(f"the dialect is {session.dialect}; \\dialect switches it", style="dim", highlight=False)
     while True:
         try:
-            text = prompt.prompt("sql> ")
+            text = prompt.prompt(f"{session.dialect} sql> ")
             statements.run(text)
         except (EOFError, Quit):
             return
@@ -53,7 +55,7 @@ def run_prompt(session: Session, statements: Statements, console: Console) -> No
         except ClusterError as error:
             console.print(str(error), style="red", markup=False, highlight=False)
         else:
-            if text.split(None, 1)[:1] and text.split(None, 1)[0].upper() not in READING:
+            if first_words(text)[0] not in READING:
                 completer.forget()
 
 
@@ -64,6 +66,15 @@ def ask_to_continue() -> bool:
         keys.add(key)(lambda event, goes_on=goes_on: event.app.exit(result=goes_on))
     asked: PromptSession[bool] = PromptSession(key_bindings=keys, erase_when_done=True)
     return asked.prompt("-- Enter for more, q to stop -- ")
+
+
+def ask_to_confirm(message: str) -> bool:
+    """Ask before a statement deletes something. Only `y` and `yes` agree."""
+    asked: PromptSession[str] = PromptSession()
+    try:
+        return asked.prompt(f"{message} Continue? [y/N] ").strip().lower() in ("y", "yes")
+    except EOFError:
+        return False
 
 
 def history_file() -> Path:

@@ -14,9 +14,11 @@ def run_sql(session: Session, text: str | None, shape: str, output: Path | None)
     console = Console(soft_wrap=False)
     with session:
         if text is None and sys.stdin.isatty():
-            from iotdb_cluster.cli.shell.prompt import ask_to_continue, run_prompt
+            from iotdb_cluster.cli.shell.prompt import ask_to_confirm, ask_to_continue, run_prompt
 
-            statements = Statements(session, console, shape=shape, output=output, go_on=ask_to_continue)
+            statements = Statements(
+                session, console, shape=shape, output=output, go_on=ask_to_continue, confirm=ask_to_confirm
+            )
             run_prompt(session, statements, console)
             return
         try:

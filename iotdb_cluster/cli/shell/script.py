@@ -1,45 +1,44 @@
 """Splits a text into statements, and tells whether a statement is complete."""
 
-import re
 from datetime import UTC
+from time import time_ns
 
-from iotdb_cluster.errors import SqlError
-from iotdb_cluster.sql.current import parse as parse_current
-from iotdb_cluster.sql.parse import parse
+from iotdb_cluster.errors import RequestError, SqlError
+from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.tokens import pieces
+from iotdb_cluster.types.precision import Precision
 
-_PIECE = re.compile(
-    r"""("[^"\\]*+(?:\\.[^"\\]*+)*+" | '[^'\\]*+(?:\\.[^'\\]*+)*+' | "[^"]*+" | '[^']*+' | `[^`]*+`) | (;)""",
-    re.VERBOSE | re.DOTALL,
-)
 COMMAND = "\\"
 """The first character of a command to the prompt itself."""
 
 
-def split(text: str) -> list[str]:
-    """The statements and commands of a text. A statement ends at `;` outside of quotes, a command with its line."""
-    found: list[str] = []
-    rest = text.strip()
-    while rest:
-        if rest.startswith(COMMAND):
-            line, _, rest = rest.partition("\n")
-            found.append(line.strip().rstrip(";").rstrip())
-        else:
-            end = next((piece.start() for piece in _PIECE.finditer(rest) if piece[2]), len(rest))
-            statement, rest = rest[:end].strip(), rest[end + 1 :]
-            if statement:
-                found.append(statement)
-        rest = rest.strip()
-    return found
+def first_of(text: str, rules: Rules, start: int = 0) -> tuple[str, int]:
+    """The first statement or command from `start` on, and where it ends. It is empty if there is none.
+
+    A statement ends at `;` outside of quotes and comments, a command with its line. Comments before it are left out.
+    """
+    first = last = None
+    for kind, begin, end in pieces(text, rules, start):
+        if first is None and text.startswith(COMMAND, begin):
+            line = text[begin:].partition("\n")[0]
+            return line.strip().rstrip(";").rstrip(), begin + len(line)
+        if kind == "end" or (kind == "semicolon" and first is not None):
+            return "" if first is None else text[first:last], end
+        # An unclosed comment stays, so that the node refuses it.
+        if kind not in ("comment", "semicolon") or (text.startswith("/*", begin) and not text.endswith("*/", 0, end)):
+            first, last = begin if first is None else first, end
+    raise AssertionError("the last piece is the end")
 
 
-def is_complete(text: str, *, todays_sql: bool = False) -> bool:
+def is_complete(text: str, rules: Rules) -> bool:
     """True if Enter should run the text: a command, a complete statement, or one with an error before its end."""
     text = text.strip()
-    if not text or text.endswith(";") or text.startswith(COMMAND):
+    if not first_of(text, rules)[0] or text.endswith(";") or text.startswith(COMMAND):
         return True
     try:
-        (parse_current if todays_sql else parse)(text, zone=UTC, now=0)
-    except SqlError as error:
+        parse(text, rules, zone=UTC, now=time_ns() // 1_000, precision=Precision.US)
+    except RequestError as error:
         # An error at the very end means that the statement is not finished.
-        return error.token != ""
+        return not isinstance(error, SqlError) or error.token != ""
     return True

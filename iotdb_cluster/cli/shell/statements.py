@@ -9,25 +9,28 @@ from typing import BinaryIO
 
 from rich.console import Console
 
-from iotdb_cluster.cli.shell.script import COMMAND, split
+from iotdb_cluster.cli.shell.script import COMMAND, first_of
 from iotdb_cluster.cli.shell.table import TABLE_ROWS, show_table
+from iotdb_cluster.client.advice import confirmation_for, hints_for
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.files.formats import PARQUET, WRITERS
+from iotdb_cluster.sql.rules import RULES
 
 HELP = """\
 A statement ends with ; or where it is complete; an empty line sends what is there.
 
-  SHOW TIMESERIES root.plant                                         which series there are
+  SHOW TIMESERIES root.plant.**                                      which series there are
   SELECT temperature FROM root.plant.press WHERE time > now() - 1d   their values
-  SELECT avg(temperature) FROM root.plant.press GROUP BY([2024-03-01 00:00:00, now()], 1d)
+  SELECT avg(temperature) FROM root.plant.press GROUP BY([2024-03-01, now()), 1d)
   SELECT LAST temperature FROM root.plant.*                          the newest values
-  INSERT INTO root.plant.press(timestamp, temperature) VALUES(now(), 20.5)
-  DELETE FROM root.plant.press WHERE time < now() - 30d              values; DELETE TIMESERIES: whole series
+  INSERT INTO root.plant.press(time, temperature) VALUES(now(), 20.5)
+  DELETE FROM root.plant.press.** WHERE time < now() - 30d           values; DELETE TIMESERIES: whole series
 
+  \\dialect [current|2020]         show or switch the dialect of SQL; these examples work in both
   \\plot [FILE.png] [SELECT ...]   draw a query, or the last one, here or into a file
-  \\i FILE                         carry out the statements of a file
+  \\i FILE                         run the statements of a file
   help, \\h                        this page; docs/sql.md has every statement with an example
   exit, quit, \\q                  leave (so does Ctrl-D); Ctrl-C ends a query that runs
 """
@@ -54,20 +57,30 @@ class Statements:
         shape: str = TABLE,
         output: Path | None = None,
         go_on: Callable[[], bool] | None = None,
+        confirm: Callable[[str], bool] | None = None,
     ) -> None:
-        """`go_on` is called between two screens of rows. Without it, rows are not paged, and times are not shown."""
+        """`go_on` is called between two screens of rows. Without it, rows are not paged, and times are not shown.
+
+        `confirm` asks a question before a statement deletes something.
+        """
         self._session = session
         self._console = console
         self._shape = shape
         self._output = output
         self._go_on = go_on
+        self._confirm = confirm
         self._last_query = ""
         self._depth = 0
         self._paused_s = 0.0
 
     def run(self, text: str) -> None:
         """Run all statements and commands of a text."""
-        for each in split(text):
+        position = 0
+        while True:
+            # A command may have switched the dialect, and with it the escapes in strings.
+            each, position = first_of(text, RULES[self._session.dialect], position)
+            if not each:
+                return
             each = WORDS.get(each.lower(), each)
             if each.startswith(COMMAND):
                 self._command(each)
@@ -75,16 +88,33 @@ class Statements:
                 self._statement(each)
 
     def _statement(self, sql: str) -> None:
-        begun, self._paused_s = time.perf_counter(), 0.0
         with self._cancelled_when_interrupted():
-            result = self._session.execute(sql)
+            self._check_confirmed(sql)
+            try:
+                rows, columns = self._execute(sql)
+            except StatusError as error:
+                error.message = "\n".join([error.message, *hints_for(self._session, sql, found_nothing=True)])
+                raise
+            for hint in hints_for(self._session, sql, found_nothing=rows == 0, columns=columns):
+                print(hint, file=sys.stderr)
+
+    def _check_confirmed(self, sql: str) -> None:
+        confirmation = None if self._confirm is None else confirmation_for(self._session, sql)
+        if self._confirm and confirmation and confirmation.series and not self._confirm(confirmation.message):
+            raise CommandRefused("cancelled: nothing was deleted")
+
+    def _execute(self, sql: str) -> tuple[int, int] | tuple[None, None]:
+        """Run a statement and show its result. Returns the numbers of rows and columns of a query."""
+        begun, self._paused_s = time.perf_counter(), 0.0
+        result = self._session.execute(sql)
         if result is None:
             self._tell("done", begun)
-            return
+            return None, None
         self._last_query = sql
         with result, self._cancelled_when_interrupted():
             rows = self._show(result)
         self._tell(f"{rows:,} row{'' if rows == 1 else 's'}", begun)
+        return rows, len(result.columns)
 
     @contextmanager
     def _cancelled_when_interrupted(self) -> Iterator[None]:
@@ -130,6 +160,10 @@ class Statements:
                 raise Quit
             case "\\h" | "\\help" | "\\?":
                 self._console.print(HELP, markup=False)
+            case "\\dialect":
+                if rest:
+                    self._session.dialect = rest.lower()
+                self._console.print(f"the dialect is {self._session.dialect}", highlight=False, style="dim")
             case "\\i":
                 self._include(Path(rest))
             case "\\plot":

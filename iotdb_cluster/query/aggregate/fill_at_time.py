@@ -12,7 +12,7 @@ from iotdb_cluster.query.predicates import time_range
 from iotdb_cluster.query.rows import Rows, empty_column
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import KnownSeries
-from iotdb_cluster.sql.statements import Fill, FillMethod, FillRule
+from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule
 from iotdb_cluster.timeseries.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import TIME, array_of

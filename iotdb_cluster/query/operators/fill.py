@@ -13,7 +13,7 @@ from iotdb_cluster.query.operators.streams import RowStream
 from iotdb_cluster.query.rows import Rows, empty_rows
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
-from iotdb_cluster.sql.statements import FillMethod, GapFill
+from iotdb_cluster.sql.tree import FillMethod, GapFill
 from iotdb_cluster.timeseries.frames import Column, Points
 from iotdb_cluster.timeseries.values import CONVERTERS, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType

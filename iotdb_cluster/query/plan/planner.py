@@ -32,8 +32,7 @@ from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import Catalog, Selection
 from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.sql.statements import FillMethod
-from iotdb_cluster.sql.tree import Query, SortBy
+from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
 from iotdb_cluster.timeseries.filters import time_bounds
 from iotdb_cluster.types.schema import DataType
 

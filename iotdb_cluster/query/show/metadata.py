@@ -8,7 +8,6 @@ from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.partial_aggregates import Function, result_type
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.sql.conditions import TIME
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, stored_path
 from iotdb_cluster.types.schema import DataType
@@ -27,7 +26,7 @@ class MetadataQueries:
         """The type of a series, of `time`, or of `fn(series)`."""
         if column is None:
             raise MetadataRefused("COLUMN needs a columnPath")
-        if column == TIME:
+        if column == "time":
             return DataType.INT64
         function, path = _split_function(column)
         path = stored_path(path)

@@ -16,6 +16,7 @@ from iotdb_cluster.metagroup.accounts import (
     AccountRefused,
     Accounts,
     Change,
+    covers,
 )
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.passwords import newly_hashed
@@ -46,6 +47,9 @@ class AccountStatements:
 
     async def carry_out(self, statement: sql.Statement, deadline: Deadline) -> None:
         """Make a change. Returns when this node has applied it, or raises why it was refused."""
+        if isinstance(statement, account_sql.RevokePrivileges) and statement.only_held:
+            await self._node.cluster.catch_up(deadline)
+            statement = self._narrowed(statement)
         change = self._change(statement)
         plan = plan_of(Payload(EntryKind.ACCOUNT, change.encode()))
         (outcome,) = await self._node.reach.leader(META_GROUP, (plan,), deadline)
@@ -99,6 +103,16 @@ class AccountStatements:
         found = self.answer(statement, accounts)
         (column,) = found.columns
         return replace(found, columns=(replace(column, label=column.label.capitalize()),))
+
+    def _narrowed(self, statement: account_sql.RevokePrivileges) -> account_sql.RevokePrivileges:
+        """The statement without the privileges that the grantee lacks, unless it lacks all."""
+        accounts = self._node.cluster.ready_state().accounts
+        is_user = statement.grantee is account_sql.Grantee.USER
+        holder = self._user(accounts, statement.name) if is_user else _role(accounts, statement.name)
+        held = {privilege for path, privilege in holder.grants if covers(statement.path, path)}
+        return replace(
+            statement, privileges=tuple(filter(held.__contains__, statement.privileges)) or statement.privileges
+        )
 
     def _change(self, statement: sql.Statement) -> AccountChange:
         match statement:

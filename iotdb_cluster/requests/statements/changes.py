@@ -1,13 +1,20 @@
 """Executes statements that change something."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import TypeVar
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import (
+    AliasExists,
     MetadataRefused,
+    PathIllegal,
     PathNotFound,
     RequestError,
+    SeriesExists,
     StatusCode,
+    StorageGroupExists,
+    StorageGroupsBelow,
     Unsupported,
 )
 from iotdb_cluster.payloads.entries import encode_close_file
@@ -16,22 +23,37 @@ from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
+from iotdb_cluster.requests.literal_rows import LiteralRows, blocks_of_literals
 from iotdb_cluster.requests.permissions import Permissions
-from iotdb_cluster.requests.row_blocks import blocks_of_plans
+from iotdb_cluster.requests.row_blocks import RowBlocks, blocks_of_plans
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
+from iotdb_cluster.requests.statements.tags import altered
 from iotdb_cluster.requests.writes import Writes, row_plan
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.plans import CreateTimeseriesPlan, DeleteStorageGroupPlan, InsertPlan, PlanKind
+from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
+from iotdb_cluster.types.plans import (
+    ChangePropertiesPlan,
+    CreateTimeseriesPlan,
+    DeleteStorageGroupPlan,
+    InsertPlan,
+    PlanKind,
+)
+from iotdb_cluster.types.schema import ALIAS, TimeseriesSchema
 from iotdb_cluster.types.time_zones import normalised
 
+Row = TypeVar("Row")
 
-class DataStatements:
+_LONGEST_DATABASE = 64
+"""The longest path that Apache IoTDB 2 gives to a database."""
+
+
+class Change:
     """Executes one statement that is not a query. Returns when it is applied, or raises why not."""
 
     def __init__(
@@ -41,6 +63,7 @@ class DataStatements:
         self._node = node
         self._writes = writes
         self._session = session
+        self._rules = session.rules
         self._running = running
         self._permissions = Permissions(node, session)
         self._finder = CatalogReader(node, context)
@@ -52,87 +75,175 @@ class DataStatements:
         if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
             check_privileges(statement.privileges)
 
-    async def insert(self, statements: Sequence[sql.Statement]) -> list[Outcome]:
-        """Write the rows of permitted INSERT statements together; an outcome for each."""
-        outcomes: list[Outcome] = [None] * len(statements)
-        rows: dict[int, InsertPlan] = {}
-        for number, statement in enumerate(statements):
-            assert isinstance(statement, sql.Insert), "no other inserts rows in this dialect"
-            try:
-                rows[number] = insert_plan(statement)
-            except RequestError as refusal:
-                outcomes[number] = refusal
-        numbers = list(rows)
-        refused = await self._writes.insert_rows(blocks_of_plans(list(rows.values())), self._deadline)
-        for row, error in refused.items():
-            outcomes[numbers[row]] = error
-        return outcomes
-
     async def carry_out(self, statement: sql.Statement) -> None:
         """Execute a statement. Raises `NotPermitted`, and `Unsupported` for an unknown one."""
         self.check(statement)
         match statement:
-            case sql.Insert():
-                plan = insert_plan(statement)
-                await self._writes.execute(PlanKind.INSERT, statement.device, encode_plan(plan), self._deadline)
-            case sql.DeleteData(patterns, first, last):
-                if first <= last:
-                    await self._writes.delete_points(patterns, last, self._deadline, first=first)
+            case sql.InsertRows():
+                await self._insert_one(statement)
+            case sql.DeleteData():
+                await self._delete_points(statement)
             case sql.SetStorageGroup(path):
-                paths.check_storage_group(path)
-                await self._writes.set_storage_group(path, self._deadline)
+                await self._create_database(path)
             case sql.SetTtl(path, ttl_ms):
                 await self._set_ttl(path, ttl_ms)
             case sql.UnsetTtl(path):
                 await self._set_ttl(path, None)
-            case sql.DeleteStorageGroups(storage_groups):
-                await self._delete_storage_groups(storage_groups)
-            case sql.CreateTimeseries():
-                await self._create(statement)
+            case sql.DeleteStorageGroups(patterns):
+                await self._delete_databases(patterns)
+            case sql.CreateTimeseries(schema):
+                await self._create_series(schema)
+            case sql.AlterTimeseries():
+                await self._alter(statement)
             case sql.DeleteTimeseries(patterns):
-                await self._delete_timeseries(patterns)
+                await self._delete_series(patterns)
+            case sql.StatementSequence(statements):
+                for each in statements:
+                    await self.carry_out(each)
             case sql.Flush(storage_groups):
                 await self._flush(storage_groups)
-            case sql.Merge():
-                # Files are merged in the background whenever that is worth it.
-                return
+            case sql.KillQueries(query_id):
+                await self._running.kill(self._session, query_id)
             case sql.SetTimeZone(time_zone):
                 self._session.time_zone = normalised(time_zone)
             case sql.SetConsistencyLevel(level):
                 self._session.consistency = level.value
-            case sql.LabelCommand() | account_sql.SetWatermark():
-                # Accepted without a visible effect, as in the original.
+            case sql.Maintenance() | sql.NoEffect():
                 return
-            case sql.LoadConfiguration():
-                raise Unsupported("LOAD CONFIGURATION is not supported: settings are read when a node starts")
-            case sql.FileCommand():
-                raise Unsupported("LOAD, REMOVE and MOVE are not supported: files come in by `iotdb-cluster import`")
-            case _ if isinstance(statement, account_sql.AccountChange):
-                await AccountStatements(self._node).carry_out(statement, self._deadline)
+            case sql.NotSupported(message):
+                raise Unsupported(message)
             case _:
-                raise Unsupported(f"{type(statement).__name__} is not supported")
+                await AccountStatements(self._node).carry_out(statement, self._deadline)
+
+    # ---- rows
+
+    async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
+        """Write the rows of permitted INSERT statements together; an outcome for each."""
+        if self._rules.inserts_texts:
+            return await self._write(statements, self._text_rows, blocks_of_plans)
+        literals = LiteralRows(self._node.now())
+        await literals.read_types(statements, self._finder)
+        return await self._write(statements, literals.rows_of, blocks_of_literals)
+
+    async def _insert_one(self, statement: sql.InsertRows) -> None:
+        if self._rules.inserts_texts and len(statement.rows) == 1:
+            for plan in self._text_rows(statement):
+                await self._writes.execute(PlanKind.INSERT, statement.device, encode_plan(plan), self._deadline)
+            return
+        (outcome,) = await self.insert([statement])
+        if outcome is not None:
+            raise outcome
+
+    async def _write(
+        self,
+        statements: Sequence[sql.InsertRows],
+        rows_of: Callable[[sql.InsertRows], Sequence[Row]],
+        blocks_of: Callable[[Sequence[Row]], RowBlocks],
+    ) -> list[Outcome]:
+        outcomes: list[Outcome] = [None] * len(statements)
+        rows: list[Row] = []
+        owners: list[int] = []
+        for number, statement in enumerate(statements):
+            try:
+                rows += rows_of(statement)
+            except RequestError as refusal:
+                outcomes[number] = refusal
+            owners += [number] * (len(rows) - len(owners))
+        refused = await self._writes.insert_rows(blocks_of(rows), self._deadline)
+        for row, error in refused.items():
+            outcomes[owners[row]] = outcomes[owners[row]] or error
+        return outcomes
+
+    def _text_rows(self, statement: sql.InsertRows) -> list[InsertPlan]:
+        """The rows that have a value, with the values as they are written."""
+        plans: list[InsertPlan] = []
+        for time, row in zip(statement.times or (self._node.now(),), statement.rows, strict=True):
+            places = [place for place, constant in enumerate(row) if constant.value is not None]
+            if places:
+                names, texts = [statement.measurements[at] for at in places], [row[at].text for at in places]
+                plans.append(row_plan(statement.device, time, names, texts))
+        return plans
+
+    # ---- deletes
+
+    async def _delete_points(self, statement: sql.DeleteData) -> None:
+        if statement.first > statement.last:
+            return
+        targets = [target for each in statement.patterns for target in await self._targets(each)]
+        if targets:
+            await self._writes.delete_points(targets, statement.last, self._deadline, first=statement.first)
+        elif self._rules.needs_match:
+            raise PathNotFound(f"{statement.patterns[0]} matches no time series")
+
+    async def _delete_series(self, patterns: Sequence[str]) -> None:
+        """Delete series with their points. If the rules need a match for each pattern, one without deletes nothing."""
+        targets = {pattern: await self._targets(pattern) for pattern in patterns}
+        distinct = list(dict.fromkeys(target for each in targets.values() for target in each))
+        if self._rules.needs_match:
+            found = await self._finder.find(distinct)
+            for pattern in patterns:
+                if not any(found[target] for target in targets[pattern]):
+                    raise PathNotFound(f"{pattern} matches no time series; nothing was deleted")
+        elif not distinct:
+            raise PathNotFound(
+                f"Timeseries [{', '.join(patterns)}] does not exist or is represented by device template"
+            )
+        await self._writes.delete_series(distinct, self._deadline)
+
+    async def _targets(self, pattern: str) -> Sequence[str]:
+        """A pattern as patterns for `Writes`, which match all series below them, and have no `**`."""
+        if self._session.is_strict or (self._rules.matches_below and ANY_NODES not in pattern):
+            return [pattern]
+        wide, matches = NodePattern.parse(pattern).wide, self._rules.matcher(pattern)
+        below = (await self._finder.find([wide]))[wide]
+        series = [known.path for known in below if matches(known.named_as(pattern))]
+        return [wide] if series and len(series) == len(below) and all(map(matches, series)) else series
+
+    async def _delete_databases(self, patterns: Sequence[str]) -> None:
+        """Delete databases with everything in them. If the rules need a match, each must be named, and must exist."""
+        known = (await self._finder.level_with_meta()).storage_groups
+        if self._rules.needs_match:
+            found = list(dict.fromkeys(patterns))
+            for path in found:
+                if path not in known:
+                    raise MetadataRefused(f"{path} is not a storage group; nothing was deleted")
+        else:
+            wanted = [NodePattern.parse(pattern) for pattern in patterns]
+            found = [path for path in known if any(each.matches(path) for each in wanted)]
+            if not found:
+                raise PathNotFound(f"Path [{', '.join(patterns)}] does not exist")
+        for path in found:
+            plan = encode_plan(DeleteStorageGroupPlan(path))
+            await self._writes.execute(PlanKind.DELETE_STORAGE_GROUP, path, plan, self._deadline)
+
+    # ---- databases
+
+    async def _create_database(self, path: str) -> None:
+        if self._rules.refuses_existing:
+            await self._check_new_database(path)
+        paths.check_storage_group(path)
+        await self._writes.set_storage_group(path, self._deadline)
+
+    async def _check_new_database(self, path: str) -> None:
+        if len(path) > _LONGEST_DATABASE:
+            raise PathIllegal(
+                f"{path} is not a legal path, because the length of database name shall not exceed {_LONGEST_DATABASE}"
+            )
+        if path == paths.ROOT:
+            raise PathIllegal(
+                "root is not a legal path, because the database name in tree model must start with 'root.'."
+            )
+        paths.check_storage_group(path)
+        state = await self._finder.level_with_meta()
+        above = state.storage_group_of(path)
+        if above is not None:
+            raise StorageGroupExists(f"{above} has already been created as database")
+        if state.storage_groups_below(path):
+            raise StorageGroupsBelow(f"some children of {path} have already been created as database")
 
     async def _set_ttl(self, path: str, ttl_ms: int | None) -> None:
         paths.check_storage_group(path)
         await self._writes.set_ttl(path, ttl_ms, self._deadline)
-
-    async def _delete_timeseries(self, patterns: Sequence[str]) -> None:
-        """Delete series with their points. If one pattern has no match, nothing is deleted."""
-        found = await self._finder.find(patterns)
-        for pattern in patterns:
-            if not found[pattern]:
-                raise PathNotFound(f"{pattern} matches no time series; nothing was deleted")
-        await self._writes.delete_series(patterns, self._deadline)
-
-    async def _delete_storage_groups(self, storage_groups: Sequence[str]) -> None:
-        """Delete storage groups with everything in them. If one of them does not exist, nothing is deleted."""
-        state = await self._finder.level_with_meta()
-        for path in storage_groups:
-            if path not in state.storage_groups:
-                raise MetadataRefused(f"{path} is not a storage group; nothing was deleted")
-        for path in dict.fromkeys(storage_groups):
-            plan = encode_plan(DeleteStorageGroupPlan(path))
-            await self._writes.execute(PlanKind.DELETE_STORAGE_GROUP, path, plan, self._deadline)
 
     async def _flush(self, storage_groups: Sequence[str]) -> None:
         """Write the points in memory to files, for these storage groups or for all.
@@ -158,18 +269,52 @@ class DataStatements:
                 await member.catch_up(self._deadline, CONSISTENCY_STRONG)
                 await member.sealing.seal_up_to(member.applied.index, self._deadline)
 
-    async def _create(self, statement: sql.CreateTimeseries) -> None:
-        schema = statement.schema
-        self._node.cluster.check_free(schema.path)
-        paths.check_series(schema.path)
-        plan = CreateTimeseriesPlan(schema.path, schema.data_type, schema.encoding, schema.compression)
-        await self._writes.execute(PlanKind.CREATE_TIMESERIES, schema.path, encode_plan(plan), self._deadline)
+    # ---- series
 
+    async def _create_series(self, schema: TimeseriesSchema) -> None:
+        await self._check_new_series(schema.path)
+        try:
+            self._node.cluster.check_free(schema.path)
+            paths.check_series(schema.path)
+            if schema.props:
+                await self._check_alias(schema, "Alias [{}] for Path [{}] already exist")
+                await self._writes.create_series(schema, self._deadline)
+            else:
+                plan = CreateTimeseriesPlan(schema.path, schema.data_type, schema.encoding, schema.compression)
+                await self._writes.execute(PlanKind.CREATE_TIMESERIES, schema.path, encode_plan(plan), self._deadline)
+        except RequestError as error:
+            if error.code is StatusCode.PATH_ALREADY_EXIST_ERROR:
+                await self._check_new_series(schema.path)  # Another client may have been faster.
+            raise
 
-def insert_plan(statement: sql.Insert) -> InsertPlan:
-    """The row of an INSERT; raises `RequestError` for an invalid one."""
-    values = [value.text for value in statement.values]
-    return row_plan(statement.device, statement.time, statement.measurements, values)
+    async def _check_new_series(self, path: str) -> None:
+        if self._rules.refuses_existing and await self._schema_of(path):
+            raise SeriesExists(f"Path [{path}] already exist")
+
+    async def _alter(self, statement: sql.AlterTimeseries) -> None:
+        path = statement.path
+        paths.check_series(path)
+        before = await self._schema_of(path)
+        if before is None:
+            raise PathNotFound(f"Path [{path}] does not exist")
+        after = replace(before, props=altered(before.props, statement))
+        if dict(after.props).get(ALIAS) != dict(before.props).get(ALIAS):
+            await self._check_alias(after, "The alias is duplicated with the name or alias of other measurement")
+        plan = ChangePropertiesPlan(path, before.props, after.props)
+        await self._writes.execute(PlanKind.CHANGE_PROPERTIES, path, encode_plan(plan), self._deadline)
+
+    async def _check_alias(self, schema: TimeseriesSchema, refusal: str) -> None:
+        """Raise `AliasExists` if the alias of a series already means another one."""
+        alias = dict(schema.props).get(ALIAS)
+        if alias is None:
+            return
+        other = await self._schema_of(paths.series_path(paths.split_series(schema.path)[0], paths.node_of(alias)))
+        if other is not None and other.path != schema.path:
+            raise AliasExists(refusal.format(alias, schema.path))
+
+    async def _schema_of(self, path: str) -> TimeseriesSchema | None:
+        """The series that has this path or alias."""
+        return next((known.schema for known in (await self._finder.named([path]))[path]), None)
 
 
 def _close_file(storage_group: str) -> bytes:

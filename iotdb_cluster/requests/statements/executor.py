@@ -10,25 +10,22 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.query.show.schema import CurrentSchemaQueries
-from iotdb_cluster.query.show.server import SchemaQueries
+from iotdb_cluster.query.show.schema import SchemaListing
+from iotdb_cluster.query.show.server import show_server
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, Permissions
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
-from iotdb_cluster.requests.statements.changes import DataStatements
-from iotdb_cluster.requests.statements.changes_v3 import CurrentStatements
+from iotdb_cluster.requests.statements.changes import Change
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
-from iotdb_cluster.sql.current import parse as parse_current
-from iotdb_cluster.sql.parse import parse
-from iotdb_cluster.sql.rules import CURRENT, V2020, Rules
-from iotdb_cluster.sql.translate import query_of
-from iotdb_cluster.sql.tree import ExplainQuery, InsertRows, Query, Show, ShowInfo, TimeFilter
+from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.time_zones import zone_of
 
@@ -53,9 +50,10 @@ class Statements:
     def parsed(self, text: str, session: Session, *, tree_code: StatusCode | None = None) -> sql.Statement:
         """Parse a statement. `tree_code` is the error code for a text that parses but makes no sense."""
         try:
-            read = parse if session.sql is Dialect.V2020 else parse_current
             zone, node = zone_of(session.time_zone), self._node
-            return read(text, zone=zone, now=node.now(), precision=node.precision)
+            return parse(
+                text, session.rules, zone=zone, now=node.now(), precision=node.precision, strict=session.is_strict
+            )
         except SqlTreeRefused as refusal:
             if tree_code is not None:
                 refusal.code = tree_code
@@ -122,27 +120,22 @@ class Statements:
 
     async def _answer(self, statement: sql.Statement, context: QueryContext, session: Session) -> Answer:
         permissions = Permissions(self._node, session)
-        if isinstance(statement, sql.Select):
-            statement = query_of(statement, context.precision)
-        elif isinstance(statement, sql.Explain):
-            statement = ExplainQuery(query_of(statement.select, context.precision))
         if isinstance(statement, Query | ExplainQuery):
-            return await self._select(
-                statement, context, permissions, V2020 if session.sql is Dialect.V2020 else CURRENT
-            )
+            return await self._select(statement, context, permissions, session.rules)
         if isinstance(statement, AccountQuery):
             permissions.check_list(statement)
             state = await CatalogReader(self._node, context).level_with_meta()
             accounts = AccountStatements(self._node)
             answer = accounts.answer if session.sql is Dialect.V2020 else accounts.current_answer
             return answer(statement, state.accounts)
-        if session.sql is Dialect.V2020:
-            return await SchemaQueries(self._node, context).answer(statement)
-        if statement == ShowInfo("queries"):
+        if isinstance(statement, sql.Show):
+            if isinstance(statement.filter, sql.TimeFilter):
+                permissions.require(READ_TIMESERIES, statement.patterns)
+            return await SchemaListing(statement, self._node, context, session.rules, session.sql).answer()
+        assert isinstance(statement, sql.ShowInfo), "there is no other kind of query"
+        if statement.what == "queries":
             return await self._running.answer(session)
-        if isinstance(statement, Show) and isinstance(statement.filter, TimeFilter):
-            permissions.require(READ_TIMESERIES, statement.patterns)
-        return await CurrentSchemaQueries(self._node, context, session.sql).answer(statement)
+        return await show_server(statement.what, self._node, session.sql, session.user)
 
     async def _select(
         self, statement: Query | ExplainQuery, context: QueryContext, permissions: Permissions, rules: Rules
@@ -159,18 +152,18 @@ class Statements:
             return await SelectInto(self._node, self._writes, context).answer(planner, bound, permissions)
         return planner.answer(bound)
 
-    def change(self, session: Session) -> DataStatements:
-        kind = DataStatements if session.sql is Dialect.V2020 else CurrentStatements
-        return kind(self._node, self._writes, self.new_context(session), session, self._running)
+    def change(self, session: Session) -> Change:
+        """The executor for one statement that is not a query."""
+        return Change(self._node, self._writes, self.new_context(session), session, self._running)
 
     async def batch(self, texts: Sequence[str], session: Session) -> list[Outcome]:
         """Run statements in order, with an outcome for each. Successive INSERTs are written together."""
         outcomes: list[Outcome] = [None] * len(texts)
-        inserts: list[tuple[int, sql.Statement]] = []
+        inserts: list[tuple[int, sql.InsertRows]] = []
         for number, text in enumerate(texts):
             try:
                 statement = self.parsed(text, session)
-                if isinstance(statement, sql.Insert | InsertRows):
+                if isinstance(statement, sql.InsertRows):
                     Permissions(self._node, session).check(statement)
                     inserts.append((number, statement))
                     continue
@@ -184,7 +177,7 @@ class Statements:
         return outcomes
 
     async def _insert(
-        self, inserts: list[tuple[int, sql.Statement]], outcomes: list[Outcome], session: Session
+        self, inserts: list[tuple[int, sql.InsertRows]], outcomes: list[Outcome], session: Session
     ) -> None:
         """Carry out the collected statements, and record the outcome of each."""
         if inserts:

@@ -1,7 +1,7 @@
 """Changes of the tags, attributes and alias of a series. The refusals have the words of Apache IoTDB."""
 
 from iotdb_cluster.errors import MetadataRefused
-from iotdb_cluster.sql.tree import Alteration, AlterTimeseries
+from iotdb_cluster.sql.statements import Alteration, AlterTimeseries
 from iotdb_cluster.types.schema import ATTRIBUTE, TAG, Properties
 
 

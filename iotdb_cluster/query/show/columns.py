@@ -1,0 +1,92 @@
+"""The columns of SHOW and COUNT for each kind of client. Clients rely on both their names and their order."""
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from iotdb_cluster.query.answer import Answer, Cell, table_answer
+from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.schema import DataType
+
+TEXT, INT32, INT64 = DataType.TEXT, DataType.INT32, DataType.INT64
+
+Row = Mapping[str, Cell]
+"""All facts that any client gets about one object. A missing fact is null."""
+
+
+class Heading(NamedTuple):
+    """A column, and the fact of a `Row` that it shows."""
+
+    label: str
+    fact: str
+    data_type: DataType = TEXT
+
+
+Columns = dict[Dialect, list[Heading]]
+
+
+def _texts(**labels: str) -> list[Heading]:
+    return [Heading(label, fact) for fact, label in labels.items()]
+
+
+DATABASES: Columns = {
+    Dialect.V2020: _texts(database="storage group"),
+    Dialect.V0_13: _texts(database="storage group"),
+    Dialect.V1: [
+        Heading("Database", "database"),
+        Heading("SchemaReplicationFactor", "replicas", INT32),
+        Heading("DataReplicationFactor", "replicas", INT32),
+        Heading("TimePartitionOrigin", "partition_origin", INT64),
+        Heading("TimePartitionInterval", "partition_length", INT64),
+    ],
+}
+_STORAGE = _texts(database="storage group", stored_type="dataType", encoding="encoding", compression="compression")
+TIMESERIES: Columns = {
+    Dialect.V2020: [*_texts(path="timeseries"), *_STORAGE],
+    Dialect.V0_13: [
+        *_texts(path="timeseries", alias="alias"), *_STORAGE, *_texts(tags="tags", attributes="attributes"),
+    ],
+    Dialect.V1: _texts(
+        path="Timeseries", alias="Alias", database="Database", type="DataType", encoding="Encoding",
+        compression="Compression", tags="Tags", attributes="Attributes", deadband="Deadband",
+        deadband_parameters="DeadbandParameters", view_type="ViewType",
+    ),
+}  # fmt: skip
+DEVICES: Columns = {
+    Dialect.V2020: _texts(path="devices"),
+    Dialect.V0_13: _texts(path="devices", aligned="isAligned"),
+    Dialect.V1: _texts(path="Device", aligned="IsAligned", template="Template", ttl="TTL(ms)"),
+}
+CHILD_PATHS: Columns = {
+    **dict.fromkeys(Dialect, _texts(path="ChildPaths", kind="NodeTypes")),
+    Dialect.V2020: _texts(path="child paths"),
+}
+CHILD_NODES: Columns = dict.fromkeys(Dialect, _texts(name="ChildNodes"))
+TTLS: Columns = {
+    **dict.fromkeys(Dialect, _texts(database="Device", ttl="TTL(ms)")),
+    Dialect.V2020: [Heading("storage group", "database"), Heading("ttl", "ttl", INT64)],
+}
+VERSIONS: Columns = {
+    Dialect.V2020: _texts(version_2020=" " * 8 + "version"),  # Clients of 2020 print the padding unchanged.
+    Dialect.V0_13: _texts(version="version"),
+    Dialect.V1: _texts(version="Version", build="BuildInfo"),
+}
+
+
+def count_columns(counted: str, *, by_level: bool) -> Columns:
+    """The columns of COUNT."""
+    data_type = INT32 if counted == "databases" else INT64
+    columns: Columns = {
+        Dialect.V2020: [Heading("column", "path"), Heading("count", "count", TEXT if by_level else INT32)],
+        Dialect.V0_13: [Heading("Column", "path"), Heading("count", "count", data_type)],
+        Dialect.V1: [
+            Heading("Column", "path"),
+            Heading("count" if counted == "databases" else f"count({counted})", "count", data_type),
+        ],
+    }
+    return {dialect: headings[0 if by_level else 1 :] for dialect, headings in columns.items()}
+
+
+def answer_of(headings: list[Heading], rows: Iterable[Row]) -> Answer:
+    """The facts that these columns show."""
+    cells = [[row.get(heading.fact) for heading in headings] for row in rows]
+    return table_answer([(heading.label, heading.data_type) for heading in headings], cells)

@@ -1,0 +1,103 @@
+"""Parses statements about users, roles and privileges."""
+
+from iotdb_cluster.sql import account_statements as sql
+from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
+from iotdb_cluster.sql.statements import NoEffect, Statement, StatementSequence
+
+_ALL_PATHS = "root.**"
+_OF_SERIES = ("READ_DATA", "WRITE_DATA", "READ_SCHEMA", "WRITE_SCHEMA")
+_OF_SERVER = (
+    "MANAGE_USER", "MANAGE_ROLE", "USE_TRIGGER", "USE_UDF", "USE_CQ", "USE_PIPE", "USE_MODEL", "EXTEND_TEMPLATE",
+    "MANAGE_DATABASE", "MAINTAIN",
+)  # fmt: skip
+"""Privileges that can only be granted on `root.**`."""
+_GROUPS = {"READ": ("READ_DATA", "READ_SCHEMA"), "WRITE": ("WRITE_DATA", "WRITE_SCHEMA")}
+
+
+def user(reader: Reader) -> str:
+    """Parse the name of a user, which may be `root`."""
+    return reader.take().text if reader.next.key == "ROOT" else reader.name()
+
+
+def alter_user(reader: Reader) -> Statement:
+    """ALTER USER."""
+    name = user(reader)
+    reader.expect("SET", "PASSWORD")
+    return sql.AlterUser(name, reader.string())
+
+
+def grant_or_revoke(reader: Reader) -> Statement:
+    """GRANT or REVOKE, of a role or of privileges."""
+    is_grant = reader.peek(-1).key == "GRANT"
+    preposition = "TO" if is_grant else "FROM"
+    if reader.accept("WATERMARK_EMBEDDING", preposition):
+        reader.list_of(user)
+        return NoEffect()
+    if reader.next.key in ("USER", "ROLE") and (reader.is_strict or reader.peek(2).key == "PRIVILEGES"):
+        grantee = _grantee(reader)
+        reader.expect("PRIVILEGES")
+        names = reader.list_of(_any_privilege)
+        reader.expect("ON")
+        return (sql.GrantPrivileges if is_grant else sql.RevokePrivileges)(*grantee, names, reader.pattern())
+    if not reader.is_strict and reader.peek(1).key in ("ON", ","):
+        return _privileges(reader, preposition, is_grant=is_grant)
+    reader.accept_new("ROLE")
+    role = reader.name()
+    reader.expect(preposition)
+    return (sql.GrantRole if is_grant else sql.RevokeRole)(role, user(reader))
+
+
+def _grantee(reader: Reader) -> tuple[sql.Grantee, str]:
+    grantee = sql.Grantee[reader.expect_one_of("USER", "ROLE")]
+    return grantee, user(reader) if grantee is sql.Grantee.USER else reader.name()
+
+
+def _any_privilege(reader: Reader) -> str:
+    """A privilege in the form of 2020. The executor checks its name."""
+    name = reader.string() if reader.next.kind == "string" else "ALL" if reader.accept("ALL") else reader.name()
+    return name.upper()
+
+
+def _privileges(reader: Reader, preposition: str, *, is_grant: bool) -> Statement:
+    names = reader.list_of(lambda reader: reader.expect_one_of("ALL", *_GROUPS, *_OF_SERIES, *_OF_SERVER))
+    reader.expect("ON")
+    patterns = reader.patterns()
+    reader.expect(preposition)
+    grantee = _grantee(reader)
+    granted = [(*grantee, _privileges_on(pattern, names), pattern) for pattern in patterns]
+    if is_grant:
+        with_option = reader.accept("WITH", "GRANT", "OPTION")
+        return StatementSequence(tuple([sql.GrantPrivileges(*each, with_option) for each in granted]))
+    is_group = not {"ALL", *_GROUPS}.isdisjoint(names)
+    return StatementSequence(tuple([sql.RevokePrivileges(*each, only_held=is_group) for each in granted]))
+
+
+def _privileges_on(pattern: str, names: tuple[str, ...]) -> tuple[str, ...]:
+    """Replace ALL, READ and WRITE by the single privileges that they contain on this pattern."""
+    found: list[str] = []
+    for name in names:
+        if name == "ALL":
+            found += [*_OF_SERIES, *_OF_SERVER] if pattern == _ALL_PATHS else _OF_SERIES
+        elif name in _OF_SERVER and pattern != _ALL_PATHS:
+            raise_semantic_error(f"[{name}] can only be set on path: {_ALL_PATHS}")
+        else:
+            found += _GROUPS.get(name, (name,))
+    return tuple(dict.fromkeys(found))
+
+
+def list_accounts(reader: Reader) -> Statement:
+    """LIST."""
+    if reader.accept_new("PRIVILEGES", "OF"):
+        return sql.ListPrivileges(*_grantee(reader))
+    if reader.accept("PRIVILEGES"):
+        grantee = _grantee(reader)
+        reader.expect("ON")
+        return sql.ListPrivileges(*grantee, reader.pattern())
+    if reader.accept("ALL", "USER", "OF", "ROLE") or reader.accept_new("USER", "OF", "ROLE"):
+        return sql.ListUsersOfRole(reader.name())
+    if reader.accept("ALL", "ROLE", "OF", "USER") or reader.accept_new("ROLE", "OF", "USER"):
+        return sql.ListRolesOfUser(user(reader))
+    if reader.accept("USER"):
+        return sql.ListPrivileges(sql.Grantee.USER, user(reader)) if reader.accept("PRIVILEGES") else sql.ListUsers()
+    reader.expect("ROLE")
+    return sql.ListPrivileges(sql.Grantee.ROLE, reader.name()) if reader.accept("PRIVILEGES") else sql.ListRoles()

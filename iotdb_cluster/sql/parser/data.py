@@ -1,0 +1,139 @@
+"""Parses INSERT and DELETE."""
+
+from iotdb_cluster.errors import StatusCode
+from iotdb_cluster.sql.expressions import NULL, Constant, paths_in
+from iotdb_cluster.sql.parse_error import ParseError
+from iotdb_cluster.sql.parser import v2020_forms
+from iotdb_cluster.sql.parser.expressions import parse_constant
+from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader, checked_node, raise_semantic_error
+from iotdb_cluster.sql.parser.select import condition
+from iotdb_cluster.sql.statements import DeleteData, InsertRows
+from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
+from iotdb_cluster.sql.times import GREATEST_TIME, is_timestamp
+from iotdb_cluster.sql.tokens import Token
+from iotdb_cluster.types.paths import node_of
+from iotdb_cluster.types.report import counted
+
+_TIMES = ("TIME", "TIMESTAMP")
+_MOST_DIGITS = 300
+"""All numbers of so many digits are a DOUBLE."""
+
+
+def insert(reader: Reader) -> InsertRows:
+    """`INSERT INTO device(time, ...) [ALIGNED] VALUES (...), (...)`."""
+    device = reader.path()
+    reader.expect("(")
+    if reader.is_strict and reader.next.key not in _TIMES:
+        reader.refuse("TIMESTAMP")
+    columns = reader.list_of(_column)
+    reader.expect(")")
+    aligned = reader.accept_new("ALIGNED")
+    if not reader.accept_2020("VALUE"):
+        reader.expect("VALUES")
+    at = _time_column(reader, [token for token, _ in columns])
+    measurements = tuple([name for place, (_, name) in enumerate(columns) if place != at])
+    rows = [_row(reader, at)]
+    while reader.accept_new(","):
+        rows.append(_row(reader, at))
+    _check(reader, measurements, [len(row) - (at is not None) for row in rows])
+    if at is None:
+        if len(rows) > 1:
+            raise_semantic_error("need timestamps when insert multi rows")
+        return InsertRows(device, measurements, (), tuple(rows), aligned)
+    times = tuple([_time(row[at]) for row in rows])
+    return InsertRows(device, measurements, times, tuple([row[:at] + row[at + 1 :] for row in rows]), aligned)
+
+
+def _column(reader: Reader) -> tuple[Token, str]:
+    token = reader.next
+    if not reader.is_2020:
+        return token, node_of(checked_node(reader.name()) if token.kind == "word" else reader.name())
+    name = v2020_forms.measurement(token)
+    return reader.refuse("a name") if name is None else (reader.take(), name)
+
+
+def _time_column(reader: Reader, columns: list[Token]) -> int | None:
+    """The position of the time. Beside it, `time` in backticks is a measurement; in 2020 also without them."""
+    found = [place for place, token in enumerate(columns) if token.key in _TIMES]
+    found = found or [place for place, token in enumerate(columns) if token.content.upper() in _TIMES]
+    if len(found) > 1 and not reader.is_2020:
+        raise_semantic_error("One row should only have one time value")
+    return found[0] if found else None
+
+
+def _row(reader: Reader, time_column: int | None) -> tuple[Constant, ...]:
+    reader.expect("(")
+    values: list[Constant] = []
+    while not values or reader.accept(","):
+        if reader.is_2020 and len(values) == time_column:
+            time = reader.timestamp()
+            values.append(Constant(time, str(time)))
+        else:
+            values.append(_value(reader))
+    if reader.is_strict and len(values) == 1:
+        reader.refuse()
+    reader.expect(")")
+    return tuple(values)
+
+
+def _value(reader: Reader) -> Constant:
+    """A constant. A whole number beyond 64 bits is a decimal, as DOUBLE series take it."""
+    if reader.is_2020:
+        return NULL if reader.accept_new("NULL") else v2020_forms.required_value(reader)
+    token = reader.next
+    if token.kind == "integer" and len(token.text) <= _MOST_DIGITS and int(token.text) > GREATEST_TIME:
+        return Constant(float(reader.take().text), token.text)
+    return parse_constant(reader)
+
+
+def _check(reader: Reader, measurements: tuple[str, ...], counts: list[int]) -> None:
+    """`counts` has the number of values in each row."""
+    if not measurements:
+        reader.invalid(reader.peek(-1), "InsertStatement should contain at least one measurement")
+    seen: set[str] = set()
+    for name in measurements:
+        if name in seen and not reader.is_2020:
+            raise_semantic_error(f"Insertion contains duplicated measurement: {name[:200]}")
+        seen.add(name)
+    for number, count in enumerate(counts, 1):
+        if count != len(measurements):
+            where = f" in row {number}" if len(counts) > 1 else ""
+            if reader.is_2020:
+                problem = f"{counted(len(measurements), 'measurement')} and {counted(count, 'value')}{where}"
+                raise ParseError.at(reader.peek(-2), problem, code=StatusCode.EXECUTE_STATEMENT_ERROR)
+            raise_semantic_error(
+                f"the measurementList's size {len(measurements)} is not consistent with the valueList's size "
+                f"{count}{where}"
+            )
+
+
+def _time(constant: Constant) -> int:
+    if type(constant.value) is int:
+        return constant.value
+    remedy = NO_QUOTES if is_timestamp(str(constant.value)) else "write a number or a date"
+    raise_semantic_error(f"{constant.text[:40]} is not a time: {remedy}")
+
+
+def delete(reader: Reader) -> DeleteData:
+    """`DELETE FROM patterns [WHERE condition]`. The condition must be a range of times."""
+    patterns = reader.patterns()
+    token = reader.next
+    if not reader.accept("WHERE"):
+        return DeleteData(patterns)
+    where = condition(reader)
+    span = time_span(where)
+    if span is not None:
+        return DeleteData(patterns, *span)
+    if reader.is_2020:
+        problem = f"the condition of DELETE {TIME_SPAN_ONLY}"
+    elif paths_in(where):
+        problem = (
+            "For delete statement, where clause can only contain time expressions, "
+            "value filter is not currently supported."
+        )
+    else:
+        problem = (
+            "For delete statement, where clause can only contain atomic expressions like : time > XXX, time <= XXX, "
+            "or two atomic expressions connected by 'AND'"
+        )
+    reader.invalid(token, problem, is_literal=True)

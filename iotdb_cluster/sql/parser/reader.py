@@ -1,0 +1,349 @@
+"""The position of the parser in the tokens, and the parts that all statements have: names, numbers, times, paths."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import tzinfo
+from typing import NoReturn, TypeVar
+
+from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.sql import v2020
+from iotdb_cluster.sql.limits import MAX_DEPTH, MAX_PATHS
+from iotdb_cluster.sql.names import name_around, quotes_hint
+from iotdb_cluster.sql.parse_error import ParseError, shown
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.times import (
+    GREATEST_TIME,
+    LEAST_TIME,
+    BadTime,
+    CalendarDuration,
+    add_duration,
+    duration_of,
+    is_timestamp,
+    timestamp_of,
+    window_length,
+)
+from iotdb_cluster.sql.tokens import Token, split
+from iotdb_cluster.types.node_patterns import WILDCARDS
+from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, node_of, nodes_of
+from iotdb_cluster.types.precision import Precision
+
+T = TypeVar("T")
+
+GREATEST_INT32 = 2**31 - 1
+NO_QUOTES = "write a time without quotes"
+
+_NEED_QUOTES = frozenset(":@#$")
+"""Names may contain these characters, but a node of a path needs backticks then."""
+_AFTER_OPERAND = frozenset({
+    "FROM", "AS", "INTO", "AND", "OR", "NOT", "IS", "IN", "CONTAINS", "BETWEEN", "LIKE", "REGEXP", "GROUP", "HAVING",
+    "ORDER", "FILL", "LIMIT", "OFFSET", "SLIMIT", "SOFFSET", "ALIGN", "ASC", "DESC", "NULLS", "WHEN", "THEN", "ELSE",
+    "END", "FOR",
+})  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A statement, and all else that its tree depends on."""
+
+    text: str
+    rules: Rules
+    zone: tzinfo
+    now: int
+    precision: Precision
+    is_strict: bool
+
+
+class Reader:
+    """Reads the tokens of one statement from left to right.
+
+    There are three grammars in one. `accept_2020` marks the clauses that only the dialect of 2020 has. `accept_new`
+    marks those that came later: our own clients have them in both dialects, but a strict session of 2020 does not.
+    """
+
+    def __init__(self, source: Source) -> None:
+        self.source = source
+        self.is_2020 = source.rules.has_2020_syntax
+        self.is_strict = source.is_strict
+        self.position = 0
+        """The index of the next token."""
+        self._tokens, self._invalid = split(source.text, source.rules, is_strict=source.is_strict)
+        self._depth = 0
+        self._farthest = 0
+        self._expected: list[str] = []
+        """The words that the parser has looked for at `_farthest` without success."""
+
+    # ---- single tokens
+
+    @property
+    def next(self) -> Token:
+        """The next token. The position does not change."""
+        return self._tokens[self.position]
+
+    def peek(self, distance: int) -> Token:
+        """The token `distance` tokens after the next one; negative distances go back."""
+        return self._tokens[min(self.position + distance, len(self._tokens) - 1)]
+
+    def take(self) -> Token:
+        """Return the next token and go on to the one after it."""
+        token = self._tokens[self.position]
+        self.position += token is not self._tokens[-1]
+        return token
+
+    def accept(self, *words: str) -> bool:
+        """Skip these words or signs if they come next. Returns False, without a change, if they do not."""
+        at = self.position
+        for word in words:
+            if self._tokens[at].key != word:
+                self._missed(at, word)
+                return False
+            at += 1
+        self.position = at
+        return True
+
+    def accept_new(self, *words: str) -> bool:
+        """As `accept`, for a clause that came after 2020."""
+        return not self.is_strict and self.accept(*words)
+
+    def accept_2020(self, *words: str) -> bool:
+        """As `accept`, for a clause that the current dialect has dropped."""
+        return self.is_2020 and self.accept(*words)
+
+    def expect(self, *words: str) -> None:
+        """Skip these words or signs; raises an error if others come next."""
+        if not self.accept(*words):
+            self.refuse()
+
+    def expect_one_of(self, *words: str) -> str:
+        """Skip one of these words or signs and return it; raises an error if another one comes next."""
+        return next((word for word in words if self.accept(word)), None) or self.refuse()
+
+    def list_of(self, item: Callable[["Reader"], T]) -> tuple[T, ...]:
+        """Parse one or more items with commas between them."""
+        found = [item(self)]
+        while self.accept(","):
+            found.append(item(self))
+        return tuple(found)
+
+    @contextmanager
+    def nested(self) -> Iterator[None]:
+        """Parse a nested expression. The limit keeps the recursion of the parser small."""
+        if self._depth == MAX_DEPTH:
+            raise ParseError.at(self.next, f"more than {MAX_DEPTH} nested expressions")
+        self._depth += 1
+        yield
+        self._depth -= 1
+
+    # ---- errors
+
+    def refuse(self, *expected: str) -> NoReturn:
+        """Raise an error about the farthest token that the parser has reached. It lists what could stand there."""
+        for each in expected:
+            self._missed(self.position, each)
+        token, text = self._tokens[self._farthest], self.source.text
+        written = text[token.start_pos : token.end_pos]
+        if token.kind == "invalid" and self._invalid:
+            raise self._invalid
+        if token.kind == "semicolon":
+            raise ParseError("unexpected ';': send one statement at a time", token.start_pos, token.start_pos + 1)
+        listed = tuple([each if each[0].isalpha() else repr(each) for each in dict.fromkeys(self._expected)])
+        problem = f"unexpected {shown(written)}" if written else "unexpected end of the statement"
+        if token.key in v2020.RESERVED and "a name" in listed:
+            problem += ", a keyword, which cannot be a name"
+        problem += f", expected {', '.join(listed[:-1])}{' or ' * (len(listed) > 1)}{listed[-1]}"
+        if token.key in ("-", "+", "/", "(") or token.kind == "duration":
+            name = name_around(text, token.start_pos)
+            problem += f"; {quotes_hint(name)}" if name else ""
+        elif token.kind == "string" and "a time" in listed and is_timestamp(token.content):
+            problem += f"; {NO_QUOTES}"
+        raise ParseError.at(token, problem, expected=listed)
+
+    def _missed(self, at: int, expected: str) -> None:
+        if at > self._farthest:
+            self._farthest, self._expected = at, [expected]
+        elif at == self._farthest:
+            self._expected.append(expected)
+
+    def invalid(self, token: Token, problem: str, *, is_literal: bool = False) -> NoReturn:
+        """Raise the error for valid syntax without a valid meaning. In 2020, a bad literal has a code of its own."""
+        if self.next.kind == "invalid" and self._invalid:
+            raise self._invalid
+        if self.is_2020:
+            raise ParseError.at(token, problem, is_semantic=is_literal)
+        raise_semantic_error(problem)
+
+    # ---- names and numbers
+
+    def name(self) -> str:
+        """Parse a name: a word, or any text in backticks."""
+        token = self.next
+        if self.is_strict:
+            is_name = token.kind == "word" and token.key not in v2020.RESERVED
+        else:
+            is_name = token.kind in ("word", "duration") and token.key != "ROOT"
+        return self.take().content if is_name or token.kind == "quoted" else self.refuse("a name")
+
+    def string(self) -> str:
+        """Parse a string. In 2020, its content is exactly what stands between the quotes."""
+        if self.next.kind != "string":
+            self.refuse("a string in quotes")
+        return self.take().text[1:-1] if self.is_2020 else self.take().content
+
+    def text_or_name(self) -> str:
+        """Parse a name, a string or a number. Returns its text without quotes."""
+        if self.next.key == "-" and self.peek(1).kind in ("integer", "real"):
+            return self.take().text + self.take().text
+        if self.next.kind in ("integer", "real", "word"):
+            return self.take().text
+        return self.string() if self.next.kind == "string" else self.name()
+
+    def integer(self, what: str = "the number", least: int = 0, greatest: int = GREATEST_TIME) -> int:
+        """Parse a whole number without a sign. `what` names it in errors."""
+        token = self.take() if self.next.kind == "integer" else self.refuse("an integer")
+        if not least <= int(token.text) <= greatest:
+            self.invalid(token, f"{what} {shown(token.text)} is not between {least} and {greatest}")
+        return int(token.text)
+
+    def count(self, what: str, least: int = 0) -> int:
+        """Parse a number of rows or levels. The interface of 2020 has 32 bits for it."""
+        return self.integer(what, least, GREATEST_INT32 if self.is_strict else GREATEST_TIME)
+
+    # ---- times
+
+    def timestamp(self) -> int:
+        """Parse a time: a number, or what `time_expression` parses."""
+        sign = -1 if self.accept_new("-") else 1
+        if self.next.kind == "integer" or sign < 0:
+            return sign * self.integer("the time")
+        found = self.time_expression(with_durations=not self.is_strict)
+        return self.refuse("an integer", "a time") if found is None else found
+
+    def time_expression(self, *, with_durations: bool = True) -> int | None:
+        """Parse a date or `now()`, with durations as in `now() - 1d`. None if neither comes next."""
+        token, source = self.next, self.source
+        if token.kind == "timestamp":
+            time = self._date(self.take())
+        elif token.key == "NOW" and self.peek(1).key == "(":
+            self.expect("NOW", "(", ")")
+            time = source.now
+        else:
+            return None
+        while with_durations and self.next.key in ("+", "-") and (self.peek(1).kind == "duration" or self.is_strict):
+            sign = 1 if self.take().key == "+" else -1
+            if source.rules.calendar_times:
+                length = self.calendar_duration()
+            else:
+                length = CalendarDuration(0, self.duration(is_literal=True))
+            try:
+                time = add_duration(time, length, sign, source.zone, source.precision)
+            except OverflowError:
+                self.invalid(token, "a time with months or years must lie in the years 1 to 9998")
+        if not LEAST_TIME <= time <= GREATEST_TIME:
+            self.invalid(token, "the time does not fit in 64 bits", is_literal=True)
+        return time
+
+    def _date(self, token: Token) -> int:
+        try:
+            if self.is_strict and not v2020.EXACT_TIME.fullmatch(token.text):
+                raise BadTime("a time looks like 2020-02-03 04:05:06, with .789 and +08:00 where needed")
+            return timestamp_of(token.text, self.source.zone, self.source.precision)
+        except BadTime as error:
+            raise ParseError.at(token, f"{shown(token.text)}: {error}", is_semantic=self.is_2020) from None
+
+    def duration(self, precision: Precision | None = None, *, is_literal: bool = False) -> int:
+        """Parse a duration. The result counts in `precision`, by default in the unit of the cluster."""
+        token = self.take() if self.next.kind == "duration" else self.refuse("a duration such as 1d2h")
+        try:
+            return duration_of(token.text, precision or self.source.precision)
+        except BadTime as error:
+            self.invalid(token, f"{shown(token.text)}: {error}", is_literal=is_literal)
+
+    def calendar_duration(self) -> CalendarDuration:
+        """Parse a duration whose days and months follow the calendar."""
+        self.duration()
+        source = self.source
+        return window_length(self.peek(-1).text, source.precision, calendar_months=source.rules.calendar_months)
+
+    # ---- paths
+
+    @property
+    def has_pattern(self) -> bool:
+        """True if a path from root comes next."""
+        token = self.next
+        return token.key == "ROOT" or (token.kind == "path" and token.text.startswith(f"{ROOT}."))
+
+    def pattern(self) -> str:
+        """Parse a path from root, which may have wildcards. Returns its stored form."""
+        if not self.has_pattern:
+            self.refuse("a path from root")
+        if self.is_2020:
+            return self.take().text
+        self.take()
+        return self.rest_of_path(ROOT, in_pattern=True)
+
+    def rest_of_path(self, first: str, *, in_pattern: bool) -> str:
+        """Parse the nodes after the first one. Returns the whole path."""
+        nodes = [first]
+        while self.next.key == ".":
+            self.take()
+            nodes.append(self.node(in_pattern=in_pattern))
+        if len(nodes) > MAX_LEVELS:
+            raise ParseError.at(self.next, f"the path has more than {MAX_LEVELS} levels")
+        return ".".join(nodes)
+
+    def patterns(self) -> tuple[str, ...]:
+        """Parse patterns with commas between them."""
+        found = self.list_of(Reader.pattern)
+        if self.is_strict and len(found) > MAX_PATHS:
+            raise ParseError.at(self.peek(-1), f"the list has more than {MAX_PATHS} items")
+        return found
+
+    def path(self) -> str:
+        """Parse the path of one device or series."""
+        token, path = self.next, self.pattern()
+        if self.is_2020 and not WILDCARDS.isdisjoint(nodes_of(path)):
+            raise ParseError.at(token, f"unexpected {shown(path)}, a path with '*', expected a path from root")
+        return path
+
+    def node(self, *, in_pattern: bool) -> str:
+        """Parse one node of a path, or in 2020 several.
+
+        In an expression, `a*` is a wildcard, but `a*b` is a product. So `*` after a name is a wildcard only if no
+        operand follows.
+        """
+        if self.next.kind == "quoted":
+            return node_of(self.name())
+        if self.next.kind == "path":
+            return self.take().text
+        parts = ""
+        while not parts or (self.next.start_pos == self.peek(-1).end_pos and not self.is_2020):
+            token = self.next
+            is_wildcard = token.key in WILDCARDS and (not parts or in_pattern or not self._multiplies())
+            ends_in_star = parts[-1:] == "*" != parts[-2:-1]
+            if not is_wildcard and not (token.kind in ("word", "duration", "integer") and (not parts or ends_in_star)):
+                break
+            parts += checked_node(self.take().text)
+        return parts or self.refuse("a name")
+
+    def _multiplies(self) -> bool:
+        """True if an operand follows the next token, which is a `*`."""
+        after = self.peek(1)
+        touches = after.start_pos == self.next.end_pos
+        if after.kind == "word":
+            return touches or after.key not in _AFTER_OPERAND
+        return after.key == "(" or after.kind in ("integer", "real", "quoted") or (touches and after.key in ("-", "+"))
+
+
+def checked_node(name: str) -> str:
+    """Return the name of a node that has no backticks; raises an error if it needs them."""
+    if not _NEED_QUOTES.isdisjoint(name):
+        raise_semantic_error(
+            f"{name[:60]} is illegal, unquoted node name can only consist of digits, characters and underscore, "
+            f"or start or end with wildcard; with back quotes it is a name: `{name[:60]}`"
+        )
+    return name
+
+
+def raise_semantic_error(message: str) -> NoReturn:
+    """Raise the error for a statement that follows the grammar but has no valid meaning."""
+    raise RequestError(message, code=StatusCode.SQL_PARSE_ERROR)

@@ -1,0 +1,218 @@
+"""Parses statements that change databases and series: CREATE, DELETE, ALTER and TTL."""
+
+from iotdb_cluster.errors import MetadataRefused
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.parse_error import shown
+from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
+from iotdb_cluster.sql.statements import Alteration, AlterTimeseries, StatementSequence
+from iotdb_cluster.types.paths import node_of, series_path
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import (
+    ALIAS,
+    ALIGNED,
+    ATTRIBUTE,
+    LOGICAL_TYPE,
+    TAG,
+    Compression,
+    DataType,
+    Encoding,
+    LogicalType,
+    TimeseriesSchema,
+)
+
+_FOR_INTEGERS = frozenset({"PLAIN", "RLE", "TS_2DIFF", "GORILLA", "ZIGZAG", "CHIMP", "SPRINTZ", "RLBE"})
+_FOR_FLOATS = _FOR_INTEGERS - {"ZIGZAG"}
+_FOR_TEXTS = frozenset({"PLAIN", "DICTIONARY"})
+_ENCODINGS = {
+    "BOOLEAN": frozenset({"PLAIN", "RLE"}), "INT32": _FOR_INTEGERS, "INT64": _FOR_INTEGERS, "DATE": _FOR_INTEGERS,
+    "TIMESTAMP": _FOR_INTEGERS, "FLOAT": _FOR_FLOATS, "DOUBLE": _FOR_FLOATS, "TEXT": _FOR_TEXTS, "STRING": _FOR_TEXTS,
+    "BLOB": frozenset({"PLAIN"}),
+}  # fmt: skip
+"""The types, with the encodings that each one allows."""
+_ABANDONED = frozenset({"BITMAP", "DIFF", "FREQ", "GORILLA_V1", "REGULAR"})
+"""Encodings that Apache IoTDB still knows. It allows them for no type, or hardly any."""
+_DEFAULT_ENCODING = {"BOOLEAN": "RLE", "FLOAT": "GORILLA", "DOUBLE": "GORILLA"}
+_LABELS = {"TAGS": TAG, "ATTRIBUTES": ATTRIBUTE}
+_SHOWN_AS = {"DICTIONARY": "PLAIN_DICTIONARY"}
+_ENCODINGS_2020 = ("PLAIN", "PLAIN_DICTIONARY", "RLE", "DIFF", "TS_2DIFF", "GORILLA", "REGULAR")
+
+
+def create_database(reader: Reader) -> sql.Statement:
+    """CREATE DATABASE, or SET STORAGE GROUP TO."""
+    path = reader.pattern()
+    options: dict[str, int] = {}
+    if reader.accept_new("WITH"):
+        while reader.next.kind == "word":
+            key = reader.name()
+            reader.expect("=")
+            options[key.upper()] = reader.integer(key)
+            reader.accept(",")
+    if "TTL" in options:
+        return StatementSequence((sql.SetStorageGroup(path), sql.SetTtl(path, options["TTL"])))
+    # The other options say how to partition a database. The cluster decides that itself.
+    return sql.SetStorageGroup(path)
+
+
+def create_series(reader: Reader) -> sql.Statement:
+    """CREATE TIMESERIES."""
+    path = reader.path()
+    return sql.CreateTimeseries(_series_2020(reader, path) if reader.is_strict else _series(reader, path, {}))
+
+
+def create_aligned(reader: Reader) -> sql.Statement:
+    """CREATE ALIGNED TIMESERIES."""
+    device = reader.path()
+    reader.expect("(")
+    series = reader.list_of(lambda _: _series(reader, series_path(device, node_of(reader.name())), {ALIGNED: "true"}))
+    reader.expect(")")
+    return StatementSequence(tuple(map(sql.CreateTimeseries, series)))
+
+
+def _series_2020(reader: Reader, path: str) -> TimeseriesSchema:
+    """The only form that a strict session has: `WITH DATATYPE=FLOAT, ENCODING=RLE [, COMPRESSOR=GZIP] [, a=b]`."""
+    reader.expect("WITH", "DATATYPE", "=")
+    kind = reader.expect_one_of(*DataType.__members__)
+    reader.expect(",", "ENCODING", "=")
+    token, encoding = reader.next, reader.expect_one_of(*_ENCODINGS_2020)
+    compression = "SNAPPY"
+    if reader.accept(",", "COMPRESSOR", "=") or reader.accept(",", "COMPRESSION", "="):
+        compression = _property_value(reader).upper()
+        if compression not in Compression.__members__:
+            problem = f"{shown(compression)} is not a compressor, expected one of {', '.join(Compression.__members__)}"
+            reader.invalid(reader.peek(-1), problem, is_literal=True)
+    while reader.accept(","):  # Further properties tune encoders that this project does not have.
+        reader.name()
+        reader.expect("=")
+        _property_value(reader)
+    fitting = sorted(_ENCODINGS[kind].intersection(_ENCODINGS_2020) - ({"GORILLA"} if "INT" in kind else set()))
+    if encoding not in fitting:
+        problem = f"the encoding {encoding} does not suit {kind}; these do: {', '.join(fitting)}"
+        reader.invalid(token, problem, is_literal=True)
+    return TimeseriesSchema(path, DataType[kind], Encoding[encoding], Compression[compression])
+
+
+def _property_value(reader: Reader) -> str:
+    is_number = reader.peek(reader.next.key == "-").kind in ("integer", "real")
+    return reader.text_or_name() if is_number else reader.name()
+
+
+def _series(reader: Reader, path: str, props: dict[str, str]) -> TimeseriesSchema:
+    """The part after the path: `(alias) WITH DATATYPE=FLOAT, ENCODING=RLE TAGS(a=b)`."""
+    if reader.accept("("):
+        props[ALIAS] = reader.name()
+        reader.expect(")")
+    reader.accept("WITH")
+    if reader.accept("DATATYPE"):
+        reader.expect("=")
+    kind = reader.text_or_name().upper()
+    if kind not in _ENCODINGS:
+        raise_semantic_error(f"Unsupported datatype: {kind[:40]}; there are {', '.join(_ENCODINGS)}")
+    options: dict[str, str] = {}
+    while _has_option(reader):
+        reader.accept(",")
+        key = reader.text_or_name().upper()
+        reader.take()
+        if key == "DATATYPE" or (key in options and key in ("ENCODING", "COMPRESSOR", "COMPRESSION")):
+            raise_semantic_error(f"{key[:40]} is given twice")
+        options[key] = reader.text_or_name().upper()
+    props |= _tags_and_attributes(reader)
+    if kind in LogicalType.__members__:
+        props[LOGICAL_TYPE] = kind
+    data_type = LogicalType[kind].stored_as if kind in LogicalType.__members__ else DataType[kind]
+    encoding, compression = _storage(kind, options, "SNAPPY" if reader.is_2020 else "LZ4")
+    return TimeseriesSchema(path, data_type, encoding, compression, tuple(sorted(props.items())))
+
+
+def _tags_and_attributes(reader: Reader) -> dict[str, str]:
+    """Parse `[TAGS(a=b)] [ATTRIBUTES(c=d)]` as properties of the series."""
+    props: dict[str, str] = {}
+    for word, prefix in _LABELS.items():
+        if reader.accept(word, "("):
+            props |= {prefix + key: value for key, value in reader.list_of(_pair)}
+            reader.expect(")")
+    if any(ATTRIBUTE + key.removeprefix(TAG) in props for key in props if key.startswith(TAG)):
+        raise_semantic_error("Tag and attribute shouldn't have the same property key")
+    return props
+
+
+def _has_option(reader: Reader) -> bool:
+    """True if the next tokens are `key=value` or `, key=value`."""
+    distance = int(reader.next.key == ",")
+    return reader.peek(distance + 1).key == "="
+
+
+def _pair(reader: Reader) -> tuple[str, str]:
+    key = reader.text_or_name()
+    reader.expect("=")
+    return key, reader.text_or_name()
+
+
+def _storage(kind: str, options: dict[str, str], default_compression: str) -> tuple[Encoding, Compression]:
+    default = _DEFAULT_ENCODING.get(kind, "PLAIN" if kind in ("TEXT", "STRING", "BLOB") else "TS_2DIFF")
+    encoding = options.get("ENCODING", default)
+    if not any(encoding in encodings for encodings in (_ABANDONED, *_ENCODINGS.values())):
+        raise_semantic_error(f"Unsupported encoding: {encoding[:40]}")
+    if encoding not in _ENCODINGS[kind]:
+        raise MetadataRefused(f"encoding {encoding} does not support {kind}")
+    compression = options.get("COMPRESSOR", options.get("COMPRESSION", default_compression))
+    if compression not in Compression.__members__:
+        raise_semantic_error(
+            f"Unsupported compression: {compression[:40]}; there are {', '.join(Compression.__members__)}"
+        )
+    return Encoding[_SHOWN_AS.get(encoding, encoding)], Compression[compression]
+
+
+def delete_databases(reader: Reader) -> sql.Statement:
+    """DELETE DATABASE."""
+    return sql.DeleteStorageGroups(reader.patterns())
+
+
+def delete_series(reader: Reader) -> sql.Statement:
+    """DELETE TIMESERIES."""
+    return sql.DeleteTimeseries(reader.patterns())
+
+
+def alter(reader: Reader) -> sql.Statement:
+    """ALTER TIMESERIES, which changes tags, attributes and the alias."""
+    path = reader.pattern()
+    action = Alteration[reader.expect_one_of(*Alteration.__members__)]
+    match action:
+        case Alteration.RENAME:
+            name = reader.text_or_name()
+            reader.expect("TO")
+            labels = {name: reader.text_or_name()}
+        case Alteration.SET:
+            labels = dict(reader.list_of(_pair))
+        case Alteration.DROP:
+            labels = dict.fromkeys(reader.list_of(Reader.text_or_name), "")
+        case Alteration.ADD:
+            prefix = _LABELS[reader.expect_one_of(*_LABELS)]
+            labels = {prefix + key: value for key, value in reader.list_of(_pair)}
+        case Alteration.UPSERT:
+            labels = {}
+            if reader.accept("ALIAS"):
+                reader.expect("=")
+                labels[ALIAS] = reader.text_or_name()
+            labels |= _tags_and_attributes(reader)
+    return AlterTimeseries(path, action, tuple(labels.items()))
+
+
+# ---- times to live
+
+
+def set_ttl(reader: Reader) -> sql.Statement:
+    """`SET TTL TO path 3600000`. The time can also be `3d` or `INF`."""
+    path = _database(reader)
+    if reader.accept_new("INF"):
+        return sql.UnsetTtl(path)
+    is_duration = reader.next.kind == "duration"
+    return sql.SetTtl(path, reader.duration(Precision.MS) if is_duration else reader.integer("the time to live"))
+
+
+def unset_ttl(reader: Reader) -> sql.Statement:
+    """UNSET TTL TO path."""
+    return sql.UnsetTtl(_database(reader))
+
+
+def _database(reader: Reader) -> str:
+    return reader.pattern() if reader.is_strict else reader.pattern().removesuffix(".**")

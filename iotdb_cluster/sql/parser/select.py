@@ -1,0 +1,324 @@
+"""Parses SELECT."""
+
+import re
+from dataclasses import replace
+
+from iotdb_cluster.sql import v2020
+from iotdb_cluster.sql.expressions import Call, Expression, Path, paths_in
+from iotdb_cluster.sql.parse_error import ParseError
+from iotdb_cluster.sql.parser import v2020_forms
+from iotdb_cluster.sql.parser.expressions import checked_depth, parse_constant, parse_expression, parse_keep
+from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
+from iotdb_cluster.sql.times import CalendarDuration, duration_of
+from iotdb_cluster.sql.tokens import Token
+from iotdb_cluster.sql.tree import (
+    REST,
+    ConditionGroups,
+    CountGroups,
+    FillMethod,
+    FillRule,
+    GapFill,
+    Grouping,
+    IntoDevice,
+    Item,
+    Query,
+    SessionGroups,
+    SortBy,
+    SortKey,
+    TimeGroups,
+    VariationGroups,
+)
+from iotdb_cluster.types.paths import ROOT, nodes_of
+
+
+def query(reader: Reader) -> Query:
+    """Parse the part after the word SELECT."""
+    clauses = _Clauses(reader)
+    is_last = _is_last(reader) and clauses.begins("LAST")
+    starts, items = zip(*reader.list_of(_item), strict=True)
+    into = reader.list_of(_into) if reader.accept_new("INTO") else ()
+    reader.expect("FROM")
+    if reader.is_strict:
+        v2020.check_items(items, starts)
+    prefixes = reader.patterns()
+    where = condition(reader) if clauses.begins("WHERE") else None
+    clauses.parse()
+    if into and (is_last or clauses.levels or clauses.tags):
+        raise_semantic_error("select into: LAST, GROUP BY LEVEL and GROUP BY TAGS are not supported.")
+    found = Query(
+        items,
+        prefixes,
+        where,
+        clauses.grouping,
+        clauses.levels,
+        clauses.tags,
+        clauses.having,
+        clauses.order,
+        clauses.fill,
+        clauses.numbers.get("LIMIT"),
+        clauses.numbers.get("OFFSET", 0),
+        clauses.numbers.get("SLIMIT"),
+        clauses.numbers.get("SOFFSET", 0),
+        clauses.by_device,
+        is_last,
+        into,
+    )
+    if "DISABLE" in clauses.starts:
+        found = _not_aligned(found, clauses.starts["DISABLE"])
+    if reader.is_strict:
+        v2020.check_query(found, starts, clauses.starts)
+    if clauses.fill_rules:
+        return v2020_forms.filled_at(found, clauses.fill_rules, clauses.starts.get("WHERE") or clauses.starts["FILL"])
+    return found if is_last or reader.is_strict else _last_in_parentheses(found)
+
+
+def condition(reader: Reader) -> Expression:
+    """Parse the condition after WHERE."""
+    return checked_depth(v2020_forms.condition(reader)) if reader.is_2020 else parse_expression(reader)
+
+
+def _is_last(reader: Reader) -> bool:
+    """True for SELECT LAST. `last` can also be a measurement, and `last(s)` is a function."""
+    token, after = reader.next, reader.peek(1)
+    if token.key != "LAST" or (after.key == "(" and (reader.is_strict or after.start_pos == token.end_pos)):
+        return False
+    is_alias = after.key == "AS" and reader.peek(2).key not in (",", "FROM")
+    return after.key not in (",", ".", "FROM") and not is_alias
+
+
+def _last_in_parentheses(found: Query) -> Query:
+    """IoTDB reads `SELECT last(s) FROM ...` as SELECT LAST. Only where that has no meaning is `last` a function."""
+    match found.items[0]:
+        case Item(Call(arguments=(Path() as path,), written=name), None) if name.lower() == "last":
+            items = (Item(path), *found.items[1:])
+            others = (found.grouping, found.levels, found.tags, found.having, found.by_device, found.into)
+            if (
+                all(isinstance(item.expression, Path) for item in items)
+                and not any(others)
+                and not paths_in(found.where)
+            ):
+                return replace(found, items=items, last=True)
+    return found
+
+
+def _item(reader: Reader) -> tuple[Token, Item]:
+    start = reader.next
+    found = v2020_forms.item(reader) if reader.is_2020 else parse_expression(reader)
+    return start, Item(found, reader.text_or_name() if reader.accept_new("AS") else None)
+
+
+def _not_aligned(found: Query, token: Token) -> Query:
+    has_paths = all(isinstance(item.expression, Path) for item in found.items)
+    if not has_paths or any((found.grouping, found.fill, found.order, found.last, found.into)):
+        raise ParseError.at(token, "DISABLE ALIGN only goes with paths, WHERE, LIMIT and SLIMIT")
+    return replace(found, aligned=False)
+
+
+def _into(reader: Reader) -> IntoDevice:
+    """Parse a device after INTO, such as `root.copy.d(a, b)` or `ALIGNED root.${1}.::(::)`."""
+    aligned = reader.accept("ALIGNED")
+    if reader.next.text != REST and not reader.has_pattern:
+        reader.refuse("a path from root")
+    nodes = [ROOT] if reader.accept("ROOT") else _into_nodes(reader)
+    while reader.accept("."):
+        nodes += _into_nodes(reader)
+    if REST in nodes[:-1]:
+        raise_semantic_error("select into: placeholder `::` can only be used at the end of the path.")
+    reader.expect("(")
+    measurements = [".".join(each) for each in reader.list_of(_into_nodes)]
+    reader.expect(")")
+    return IntoDevice(tuple(nodes), tuple(measurements), aligned)
+
+
+def _into_nodes(reader: Reader) -> list[str]:
+    return [reader.take().text] if reader.next.kind == "placeholder" else [*nodes_of(reader.node(in_pattern=False))]
+
+
+class _Clauses:
+    """The clauses after WHERE."""
+
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+        self.starts: dict[str, Token] = {}
+        """The first token of some clauses, for error messages."""
+        self.grouping: Grouping | None = None
+        self.levels: tuple[int, ...] = ()
+        self.tags: tuple[str, ...] = ()
+        self.having: Expression | None = None
+        self.order: tuple[SortKey, ...] = ()
+        self.fill: GapFill | None = None
+        self.fill_rules: tuple[FillRule, ...] = ()
+        self.numbers: dict[str, int] = {}
+        self.by_device = False
+
+    def begins(self, *words: str) -> bool:
+        """Skip the first words of a clause if they come next."""
+        token = self._reader.next
+        if not self._reader.accept(*words):
+            return False
+        self.starts[words[0]] = token
+        return True
+
+    def parse(self) -> None:
+        reader = self._reader
+        if not (reader.is_2020 and reader.peek(2).key == "DEVICE") and reader.accept("GROUP", "BY"):
+            self._group()
+            while reader.accept_new(","):
+                self._group()
+        if reader.accept_new("HAVING"):
+            self.having = parse_expression(reader)
+        while True:
+            if reader.accept_new("ORDER", "BY"):
+                self.order += reader.list_of(_sort_key)
+            elif not (reader.is_strict and "FILL" in self.starts) and self.begins("FILL", "("):
+                self._fill()
+            else:
+                break
+        self.numbers = limits(reader, "LIMIT", "OFFSET", "SLIMIT", "SOFFSET")
+        for word, symbol in (("LIMIT", "N"), ("SLIMIT", "SN")):
+            if self.numbers.get(word) == 0:
+                raise_semantic_error(f"{word} <{symbol}>: {symbol} should be greater than 0.")
+        if reader.accept_new("ALIGN", "BY"):
+            self.by_device = reader.expect_one_of("DEVICE", "TIME") == "DEVICE"
+        elif reader.accept_2020("GROUP", "BY", "DEVICE"):
+            self.by_device = True
+        elif reader.is_2020:
+            self.begins("DISABLE", "ALIGN")
+
+    def _group(self) -> None:
+        reader = self._reader
+        if reader.accept_new("LEVEL", "="):
+            self.levels = (reader.integer("LEVEL"),)
+            while reader.peek(1).kind == "integer" and reader.accept(","):
+                self.levels += (reader.integer("LEVEL"),)
+        elif reader.accept_new("TAGS", "("):
+            self.tags = reader.list_of(Reader.name)
+            reader.expect(")")
+        elif self.grouping is None:
+            self.grouping = _grouping(reader)
+            reader.expect(")")
+        else:
+            raise_semantic_error(
+                "only one of GROUP BY time, SESSION, VARIATION, CONDITION and COUNT can be used at a time"
+            )
+
+    def _fill(self) -> None:
+        reader = self._reader
+        if reader.is_2020 and reader.peek(1).key == "[":
+            self.fill_rules = reader.list_of(v2020_forms.fill_rule)
+        else:
+            self.fill = _gap_fill(reader)
+        reader.expect(")")
+
+
+def limits(reader: Reader, *words: str) -> dict[str, int]:
+    """Parse these clauses in any order. In a strict session, an offset follows its limit, and neither is 0."""
+    numbers: dict[str, int] = {}
+    while True:
+        left = [word for word in words if word not in numbers]
+        if reader.is_strict:
+            left = [word for word in left if "LIMIT" in word or [*numbers][-1:] == [word.replace("OFFSET", "LIMIT")]]
+        word = next((word for word in left if reader.accept(word)), None)
+        if word is None:
+            return numbers
+        numbers[word] = reader.count(word, least=int(reader.is_strict))
+
+
+# ---- GROUP BY
+
+
+def _grouping(reader: Reader) -> Grouping:
+    """Parse a grouping up to its last parenthesis."""
+    if reader.accept_new("SESSION", "("):
+        return SessionGroups(reader.duration())
+    if reader.accept_new("VARIATION", "("):
+        control = parse_expression(reader)
+        has_delta = reader.peek(1).kind in ("real", "integer") and reader.accept(",")
+        return VariationGroups(control, float(reader.take().text) if has_delta else 0.0, _ignores_null(reader))
+    if reader.accept_new("CONDITION", "("):
+        control = parse_expression(reader)
+        if reader.peek(1).key == "IGNORENULL" or not reader.accept(","):
+            raise_semantic_error("Keep threshold in group by condition should be set, such as keep >= 2")
+        return ConditionGroups(control, str(parse_keep(reader).value), _ignores_null(reader))
+    if reader.accept_new("COUNT", "("):
+        control = parse_expression(reader)
+        reader.expect(",")
+        return CountGroups(control, reader.integer("GROUP BY COUNT: the number of rows", 1), _ignores_null(reader))
+    reader.accept_new("TIME")
+    reader.expect("(")
+    return _time_groups(reader)
+
+
+def _ignores_null(reader: Reader) -> bool:
+    if not reader.accept(","):
+        return True
+    if reader.next.content.lower() != "ignorenull":
+        reader.refuse("ignoreNull")
+    reader.take()
+    reader.expect("=")
+    return reader.text_or_name().lower() != "false"
+
+
+def _time_groups(reader: Reader) -> TimeGroups:
+    if reader.next.kind == "duration":
+        reader.invalid(reader.next, "The query time range should be specified in the GROUP BY TIME clause.")
+    left_open = reader.accept_new("(")
+    if not left_open:
+        reader.expect("[")
+    start = reader.timestamp()
+    reader.expect(",")
+    end = reader.timestamp()
+    if not left_open and reader.accept_2020("]"):
+        end += 1
+    else:
+        reader.expect("]" if left_open else ")")
+    reader.expect(",")
+    first = reader.next
+    unit = step = _length(reader, "second parameter time interval")
+    if reader.accept(","):
+        second, step = reader.next, _length(reader, "third parameter time slidingStep")
+        precision = reader.source.precision
+        if reader.is_strict and duration_of(second.text, precision) < duration_of(first.text, precision):
+            raise ParseError.at(second, f"the step {second.text} is shorter than the window {first.text}")
+    if start >= end and not reader.is_2020:
+        raise_semantic_error("Start time should be smaller than endTime in GroupBy")
+    return TimeGroups(start, end, unit, step, left_open)
+
+
+def _length(reader: Reader, parameter: str) -> CalendarDuration:
+    if reader.next.kind == "duration" and not re.search("[1-9]", reader.next.text):
+        reader.invalid(reader.next, f"The {parameter} should be a positive integer.")
+    return reader.calendar_duration()
+
+
+# ---- ORDER BY and FILL
+
+_AFTER_SORT_KEY = frozenset(
+    {",", "ASC", "DESC", "NULLS", "FILL", "LIMIT", "OFFSET", "SLIMIT", "SOFFSET", "ALIGN", "GROUP"}
+)
+
+
+def _sort_key(reader: Reader) -> SortKey:
+    word, after = "TIME" if reader.next.key == "TIMESTAMP" else reader.next.key, reader.peek(1)
+    by: SortBy | Expression
+    if word in SortBy.__members__ and (after.kind == "end" or after.key in _AFTER_SORT_KEY):
+        by = SortBy[word]
+        reader.take()
+    else:
+        by = parse_expression(reader)
+    descending = not reader.accept("ASC") and reader.accept("DESC")
+    return SortKey(by, descending, reader.accept("NULLS") and reader.expect_one_of("FIRST", "LAST") == "FIRST")
+
+
+def _gap_fill(reader: Reader) -> GapFill:
+    method, constant = FillMethod.CONSTANT, None
+    if reader.accept("PREVIOUS") or reader.accept("LINEAR"):
+        method = FillMethod[reader.peek(-1).key]
+    else:
+        constant = v2020_forms.required_value(reader) if reader.is_2020 else parse_constant(reader)
+        if constant.value is None or isinstance(constant.value, bytes):
+            raise_semantic_error(f"Unsupported constant value in FILL: {constant.text}")
+    within = reader.duration() if reader.accept(",") else None
+    if within is not None and method is not FillMethod.PREVIOUS:
+        reader.invalid(reader.peek(-1), "Only FILL(PREVIOUS) support specifying the time duration threshold.")
+    return GapFill(method, constant, within)

@@ -1,0 +1,106 @@
+"""Parses SHOW and COUNT."""
+
+from dataclasses import replace
+
+from iotdb_cluster.sql import v2020
+from iotdb_cluster.sql.expressions import paths_in
+from iotdb_cluster.sql.parse_error import ParseError, shown
+from iotdb_cluster.sql.parser.expressions import parse_expression
+from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
+from iotdb_cluster.sql.parser.select import limits
+from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowInfo, ShowTarget, Statement, TimeFilter
+from iotdb_cluster.types.paths import ROOT, WILDCARD, nodes_of
+from iotdb_cluster.types.schema import TAG
+
+_INFORMATION_2020 = ("VERSION", "DATANODES", "FLUSH TASK INFO", "DYNAMIC PARAMETER")
+_INFORMATION = (
+    "FUNCTIONS", "VARIABLES", "CLUSTER", "AVAILABLE URLS", "CURRENT_TIMESTAMP", "CURRENT_USER", "CURRENT_SQL_DIALECT",
+    "QUERIES", "QUERY PROCESSLIST", "TRIGGERS", "PIPES", "DEVICE TEMPLATES", "SCHEMA TEMPLATES", "CONTINUOUS QUERIES",
+    "CQS",
+)  # fmt: skip
+_SYNONYMS = {"QUERY PROCESSLIST": "QUERIES", "SCHEMA TEMPLATES": "DEVICE TEMPLATES", "CQS": "CONTINUOUS QUERIES"}
+
+
+def show(reader: Reader) -> Statement | None:
+    """SHOW; None if it names nothing known."""
+    if reader.accept("DATABASES") or reader.accept("STORAGE", "GROUP"):
+        reader.accept_new("DETAILS")
+        return Show(ShowTarget.DATABASES) if reader.is_strict else Show(ShowTarget.DATABASES, _pattern(reader))
+    if reader.accept("TIMESERIES"):
+        return _listing(reader, ShowTarget.TIMESERIES)
+    if reader.accept_new("LATEST", "TIMESERIES"):
+        return replace(_listing(reader, ShowTarget.TIMESERIES), latest_first=True)
+    if reader.accept("DEVICES"):
+        return _listing(reader, ShowTarget.DEVICES)
+    if reader.accept("CHILD", "PATHS"):
+        return Show(ShowTarget.CHILD_PATHS, _node(reader))
+    if reader.accept_new("CHILD", "NODES"):
+        return Show(ShowTarget.CHILD_NODES, _node(reader))
+    if reader.accept("TTL", "ON"):
+        return Show(ShowTarget.TTL, reader.patterns())
+    if reader.accept("ALL", "TTL") or reader.accept("TTL"):
+        return Show(ShowTarget.TTL)
+    for words in _INFORMATION_2020 if reader.is_strict else (*_INFORMATION_2020, *_INFORMATION):
+        if reader.accept(*words.split()):
+            reader.accept_new("DETAILS")
+            return ShowInfo(_SYNONYMS.get(words, words).lower())
+    return None
+
+
+def count(reader: Reader) -> Statement:
+    """COUNT."""
+    if reader.accept_new("DATABASES") or reader.accept_new("STORAGE", "GROUP"):
+        return Show(ShowTarget.DATABASES, _pattern(reader), counts=True)
+    target = ShowTarget["DEVICES" if reader.accept_new("DEVICES") else reader.expect_one_of("TIMESERIES", "NODES")]
+    if reader.is_strict and not reader.has_pattern:
+        reader.refuse("a path from root")
+    patterns = _node(reader, "root.**") if target is ShowTarget.NODES else _pattern(reader)
+    wanted = _filter(reader)
+    if target is ShowTarget.NODES:
+        reader.expect("LEVEL", "=")
+    has_level = target is ShowTarget.NODES or reader.accept("GROUP", "BY", "LEVEL", "=")
+    return Show(target, patterns, counts=True, level=reader.count("LEVEL") if has_level else None, filter=wanted)
+
+
+def _pattern(reader: Reader, default: str = "root.**") -> tuple[str, ...]:
+    if not reader.has_pattern:
+        return (default,)
+    token, pattern = reader.next, reader.pattern()
+    if reader.is_strict:
+        v2020.check_patterns([pattern], token)
+    return (pattern,)
+
+
+def _node(reader: Reader, default: str = ROOT) -> tuple[str, ...]:
+    """As `_pattern`, but a strict session must name a single node of the tree."""
+    (pattern,) = _pattern(reader, default)
+    if reader.is_strict and WILDCARD in nodes_of(pattern):
+        raise ParseError.at(reader.peek(-1), f"{shown(pattern)} is not a node: name one without wildcards")
+    return (pattern,)
+
+
+def _listing(reader: Reader, target: ShowTarget) -> Show:
+    patterns = _pattern(reader)
+    if reader.is_strict:
+        return Show(target, patterns)
+    with_database = reader.accept("WITH", "DATABASE") or reader.accept("WITH", "STORAGE", "GROUP")
+    wanted, numbers = _filter(reader), limits(reader, "LIMIT", "OFFSET")
+    limit, offset = numbers.get("LIMIT"), numbers.get("OFFSET", 0)
+    return Show(target, patterns, filter=wanted, limit=limit, offset=offset, with_database=with_database)
+
+
+def _filter(reader: Reader) -> SchemaFilter | TimeFilter | None:
+    if not reader.accept_new("WHERE"):
+        return None
+    if reader.next.key in ("TIME", "TIMESTAMP"):
+        condition = parse_expression(reader)
+        if paths_in(condition):
+            raise_semantic_error("WHERE of SHOW and COUNT cannot combine the time with other conditions")
+        return TimeFilter(condition)
+    if reader.accept("TAGS", "("):
+        subject = TAG + reader.text_or_name()
+        reader.expect(")")
+    else:
+        subject = reader.name().lower()
+    contains = reader.expect_one_of("=", "CONTAINS") == "CONTAINS"
+    return SchemaFilter(subject, reader.text_or_name(), contains)

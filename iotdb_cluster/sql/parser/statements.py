@@ -1,0 +1,208 @@
+"""Parses a statement. A table leads from its first words to the function for the rest."""
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from datetime import tzinfo
+from functools import lru_cache
+
+from iotdb_cluster.errors import SqlError, Unsupported
+from iotdb_cluster.sql import account_statements as account_sql
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.limits import MAX_CACHED_CHARACTERS, MAX_CACHED_STATEMENTS, MAX_STATEMENT_CHARACTERS
+from iotdb_cluster.sql.parse_error import ParseError
+from iotdb_cluster.sql.parser import accounts, data, schema, select, show
+from iotdb_cluster.sql.parser.reader import Reader, Source, raise_semantic_error
+from iotdb_cluster.sql.rules import V2020, Rules
+from iotdb_cluster.sql.statements import Statement
+from iotdb_cluster.sql.tree import ExplainQuery
+from iotdb_cluster.sql.v2020 import STRING
+from iotdb_cluster.types.precision import Precision
+
+_CACHED = ("SELECT", "SHOW", "COUNT", "EXPLAIN")
+_NOW = re.compile(r"now", re.IGNORECASE)
+_FILE = rf"""\s*+ (?: {STRING} | (?<!\w) [a-z:]*+ [\\/] [\w.:\\/-]*+ )"""
+_FILE_COMMAND = re.compile(
+    rf"\s*+ (?: LOAD\b {_FILE} (?: \s*+ [\w`]++ \s*+ \d*+ )? | REMOVE\b {_FILE} | MOVE\b {_FILE} {_FILE} ) [\s;]*+ \Z",
+    re.IGNORECASE | re.VERBOSE | re.DOTALL,
+)
+"""Names of files are no tokens, so the text alone identifies these statements."""
+_ALSO_AS_IN_2020 = re.compile(r"\s*+(?:FLUSH|GRANT|REVOKE|LIST|LINK|UNLINK|(?:CREATE|ALTER)\s++USER)\b", re.IGNORECASE)
+"""Both dialects accept these statements with the quotes and escapes of 2020."""
+
+
+def parse(
+    text: str, rules: Rules, *, zone: tzinfo, now: int, precision: Precision = Precision.MS, strict: bool = False
+) -> Statement:
+    """Parse a statement. Times without an offset are in `zone`. `now()` is `now`, which counts in `precision`.
+
+    `strict` is for plain clients of 2020: it refuses all that their SQL did not have. Equal texts may return the same
+    object, which threads can share.
+
+    Raises `SqlError`, with line and column, for wrong syntax. Raises `RequestError` for statements without a valid
+    meaning, and `Unsupported` for features of Apache IoTDB that this project does not have.
+    """
+    if len(text) > MAX_STATEMENT_CHARACTERS:
+        raise SqlError(f"the statement is longer than {MAX_STATEMENT_CHARACTERS} characters", line=1, column=1)
+    # The cache is for queries. Clients rarely repeat other statements, which may also contain passwords.
+    if len(text) <= MAX_CACHED_CHARACTERS and text.lstrip()[:7].upper().startswith(_CACHED) and not _NOW.search(text):
+        return _parse_cached(text, rules, zone, precision, strict)
+    return _parse(Source(text, rules, zone, now, precision, strict))
+
+
+@lru_cache(MAX_CACHED_STATEMENTS)
+def _parse_cached(text: str, rules: Rules, zone: tzinfo, precision: Precision, strict: bool) -> Statement:
+    return _parse(Source(text, rules, zone, 0, precision, strict))
+
+
+def _parse(source: Source) -> Statement:
+    if _FILE_COMMAND.match(source.text):
+        return sql.NotSupported("LOAD, REMOVE and MOVE are not supported: files come in by `iotdb-cluster import`")
+    try:
+        return _statement(Reader(source))
+    except ParseError as error:
+        if not source.rules.has_2020_syntax and _ALSO_AS_IN_2020.match(source.text):
+            with suppress(ParseError):
+                return _statement(Reader(replace(source, rules=V2020, is_strict=True)))
+        raise error.to_error(source.text) from None
+
+
+def _statement(reader: Reader) -> Statement:
+    rest = next((rest for words, rest in (_OF_2020 if reader.is_strict else _ALL) if reader.accept(*words)), None)
+    statement = rest(reader) if rest else None
+    if statement is None:
+        _check_supported(reader)
+        reader.refuse()
+    return statement if reader.next.kind == "end" else reader.refuse("the end")
+
+
+# ---- administration
+
+
+def _flush(reader: Reader) -> Statement:
+    if not reader.has_pattern:
+        return sql.Flush()
+    databases = reader.patterns()
+    if reader.next.kind in ("word", "quoted") and reader.next.content.upper() in ("TRUE", "FALSE"):
+        reader.take()  # IoTDB has two kinds of files, and this chooses one of them.
+    return sql.Flush(databases)
+
+
+def _consistency(reader: Reader) -> Statement:
+    return sql.SetConsistencyLevel(sql.ConsistencyLevel[reader.expect_one_of(*sql.ConsistencyLevel.__members__)])
+
+
+def _time_zone(reader: Reader) -> Statement:
+    reader.accept("=")
+    return sql.SetTimeZone(reader.string())
+
+
+def _kill(reader: Reader) -> Statement:
+    query_id = reader.string()
+    if not query_id:
+        raise_semantic_error("the id of the query is empty: SHOW QUERIES lists the ids")
+    return sql.KillQueries(query_id)
+
+
+def _without_effect(*parts: str) -> Callable[[Reader], Statement]:
+    """A parser for a statement about properties and labels, which had no visible effect in 2020 either."""
+
+    def rest(reader: Reader) -> Statement:
+        for part in parts:
+            if part == "name":
+                reader.name()
+            elif part == "pattern":
+                reader.pattern()
+            elif part == "label":
+                if reader.has_pattern or not (reader.next.kind == "path" or reader.next.key == "*"):
+                    reader.refuse("a label")
+                reader.take()
+            else:
+                reader.expect(part)
+        return sql.NoEffect()
+
+    return rest
+
+
+# ---- the statements
+
+_Table = list[tuple[list[str], Callable[[Reader], Statement | None]]]
+
+
+def _table(parsers: dict[str, Callable[[Reader], Statement | None]]) -> _Table:
+    return [(words.split(), rest) for words, rest in parsers.items()]
+
+
+_OF_2020 = _table({
+    "SELECT": select.query,
+    "INSERT INTO": data.insert,
+    "SHOW": show.show,
+    "COUNT": show.count,
+    "EXPLAIN SELECT": lambda reader: ExplainQuery(select.query(reader)),
+    "CREATE DATABASE": schema.create_database,
+    "CREATE TIMESERIES": schema.create_series,
+    "CREATE USER": lambda reader: account_sql.CreateUser(accounts.user(reader), reader.string()),
+    "CREATE ROLE": lambda reader: account_sql.CreateRole(reader.name()),
+    "CREATE PROPERTY": _without_effect("name"),
+    "DELETE FROM": data.delete,
+    "DELETE TIMESERIES": schema.delete_series,
+    "DELETE DATABASE": schema.delete_databases,
+    "DELETE STORAGE GROUP": schema.delete_databases,
+    "DELETE LABEL": _without_effect("name", "FROM", "PROPERTY", "name"),
+    "DROP USER": lambda reader: account_sql.DropUser(accounts.user(reader)),
+    "DROP ROLE": lambda reader: account_sql.DropRole(reader.name()),
+    "ALTER USER": accounts.alter_user,
+    "SET STORAGE GROUP TO": schema.create_database,
+    "SET TTL TO": schema.set_ttl,
+    "SET TIME_ZONE": _time_zone,
+    "SET CONSISTENCY LEVEL": _consistency,
+    "UNSET TTL TO": schema.unset_ttl,
+    "GRANT": accounts.grant_or_revoke,
+    "REVOKE": accounts.grant_or_revoke,
+    "LIST": accounts.list_accounts,
+    "FLUSH": _flush,
+    "MERGE": lambda reader: sql.Maintenance(),
+    "FULL MERGE": lambda reader: sql.Maintenance(),
+    "LOAD CONFIGURATION": lambda reader: sql.NotSupported(
+        "LOAD CONFIGURATION is not supported: settings are read when a node starts"
+    ),
+    "ADD LABEL": _without_effect("name", "TO", "PROPERTY", "name"),
+    "LINK": _without_effect("pattern", "TO", "label"),
+    "UNLINK": _without_effect("pattern", "FROM", "label"),
+})  # fmt: skip
+_ALL = _OF_2020 + _table({
+    "CREATE STORAGE GROUP": schema.create_database,
+    "CREATE ALIGNED TIMESERIES": schema.create_aligned,
+    "DROP TIMESERIES": schema.delete_series,
+    "DROP DATABASE": schema.delete_databases,
+    "DROP STORAGE GROUP": schema.delete_databases,
+    "ALTER TIMESERIES": schema.alter,
+    "UNSET TTL FROM": schema.unset_ttl,
+    "KILL QUERY": _kill,
+    "KILL ALL QUERIES": lambda reader: sql.KillQueries(),
+    "CLEAR CACHE": lambda reader: sql.Maintenance(),
+})  # fmt: skip
+
+_DROPPED = ("UPDATE", "DESCRIBE", "SHOW METADATA", "CREATE INDEX", "DROP INDEX", "LOAD TIMESERIES")
+"""The grammar of 2020 has these statements, but its server could not run them."""
+_UNSUPPORTED = {
+    "TEMPLATE": "device templates are", "TEMPLATES": "device templates are", "TRIGGER": "triggers are",
+    "TRIGGERS": "triggers are", "FUNCTION": "user-defined functions are", "PIPE": "pipes are", "PIPES": "pipes are",
+    "PIPEPLUGIN": "pipes are", "PIPEPLUGINS": "pipes are", "TOPIC": "subscriptions are", "TOPICS": "subscriptions are",
+    "SUBSCRIPTIONS": "subscriptions are", "CQ": "continuous queries are", "CQS": "continuous queries are",
+    "CONTINUOUS": "continuous queries are", "MODEL": "models are", "MODELS": "models are", "VIEW": "views are",
+    "TABLE": "the table model is", "TABLES": "the table model is",
+}  # fmt: skip
+_VERBS = frozenset({"CREATE", "DROP", "DELETE", "SHOW", "ALTER", "SET", "UNSET", "START", "STOP", "DEACTIVATE"})
+
+
+def _check_supported(reader: Reader) -> None:
+    """Name the feature if an unknown statement is one of Apache IoTDB."""
+    first, second, third = (reader.peek(distance - reader.position) for distance in range(3))
+    for name in (first.key, f"{first.key} {second.key}"):
+        if name in _DROPPED:
+            raise ParseError.at(first, f"{name} is not supported")
+    what = _UNSUPPORTED.get(second.key) or _UNSUPPORTED.get(third.key)
+    if what and first.key in _VERBS and not reader.is_strict:
+        raise Unsupported(f"{what} not supported")

@@ -1,0 +1,215 @@
+"""Parses the forms that have a meaning of their own in 2020: items, comparisons, values, and FILL with types.
+
+In 2020, whatever is selected or stands left of a comparison is a path, even `1` or `"a"`. Whatever stands right of it
+is a value, even a word without quotes. Anything else is an expression of the current grammar, unless the session is
+strict.
+"""
+
+import re
+from dataclasses import replace
+
+from iotdb_cluster.sql import v2020
+from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
+from iotdb_cluster.sql.names import NOT_ALONE, quotes_hint
+from iotdb_cluster.sql.parse_error import ParseError, shown
+from iotdb_cluster.sql.parser.expressions import AND_PRIORITY, COMPARISONS, joined, parse_expression
+from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader
+from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME, is_timestamp
+from iotdb_cluster.sql.tokens import Token
+from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule, Item, Query
+from iotdb_cluster.types.node_patterns import WILDCARDS
+from iotdb_cluster.types.paths import ROOT, node_of
+from iotdb_cluster.types.schema import DataType
+
+_PATH_OF_INTEGERS = re.compile(r"[0-9]+\.[0-9]+")
+_AFTER_ITEM = frozenset({",", "FROM", "AS", "INTO"})
+_AFTER_COMPARISON = frozenset({
+    ")", "AND", "OR", "GROUP", "HAVING", "ORDER", "FILL", "LIMIT", "OFFSET", "SLIMIT", "SOFFSET", "ALIGN", "DISABLE",
+})  # fmt: skip
+_MOST_DIGITS = 100
+
+
+def measurement(token: Token) -> str | None:
+    """The stored form of a token that can name a measurement."""
+    if token.kind == "integer" or (token.kind == "word" and (token.key not in NOT_ALONE or token.key == "TIME")):
+        return token.text
+    if token.kind in ("string", "quoted"):
+        return node_of(token.text[1:-1] if token.kind == "string" else token.content) or token.text
+    return None
+
+
+def _suffix(token: Token) -> str | None:
+    """The stored form of a token that can be a path below those of FROM."""
+    if token.kind == "path":
+        return None if token.text.startswith(f"{ROOT}.") else token.text
+    is_path = token.key in WILDCARDS or (token.kind == "real" and _PATH_OF_INTEGERS.fullmatch(token.text))
+    return token.text if is_path else measurement(token)
+
+
+def item(reader: Reader) -> Expression:
+    """Parse one item of SELECT."""
+    name = reader.next
+    is_call = name.kind in ("word", "quoted") and reader.peek(1).key == "("
+    is_known = name.content.lower() in v2020.FUNCTIONS
+    path = _suffix(reader.peek(2) if is_call else name)
+    has_form = (is_known and reader.peek(3).key == ")") if is_call else True
+    if not reader.is_strict and (
+        path is None or not has_form or reader.peek(4 if is_call else 1).key not in _AFTER_ITEM
+    ):
+        return parse_expression(reader)
+    reader.position += 2 * is_call
+    if path is None:
+        reader.refuse(*(["a path"] if is_call else ["a function", "a path"]))
+    reader.take()
+    if not is_call:
+        return Path(path)
+    reader.expect(")")
+    if not is_known:
+        problem = f"unknown function {shown(name.text)}, expected one of {', '.join(v2020.FUNCTIONS)}"
+        has_gap = reader.peek(-3).start_pos > name.end_pos
+        raise ParseError.at(name, problem + (f"; {quotes_hint(f'{name.text} ({path})')}" if has_gap else ""))
+    return Call(name.content.lower(), (Path(path),), written=name.content)
+
+
+def value(reader: Reader) -> Constant | None:
+    """Parse a value if one comes next. The text keeps its quotes, because the type of a series gives it its meaning."""
+    time = reader.time_expression()
+    if time is not None:
+        return Constant(time, str(time))
+    token = reader.next
+    if token.kind == "string":
+        return Constant(reader.string(), token.text)
+    if token.kind == "quoted" or (token.kind == "word" and token.key not in v2020.RESERVED):
+        word = reader.name()
+        return Constant({"true": True, "false": False}.get(word.lower(), word), word)
+    digits = reader.peek(token.key == "-")
+    if digits.kind not in ("integer", "real"):
+        return None
+    text = reader.text_or_name()
+    return Constant(int(text) if digits.kind == "integer" and len(text) < _MOST_DIGITS else float(text), text)
+
+
+def required_value(reader: Reader) -> Constant:
+    """Parse a value."""
+    return value(reader) or reader.refuse("a number", "a string in quotes", "a time", "a name")
+
+
+# ---- WHERE
+
+
+def condition(reader: Reader) -> Expression:
+    """Parse a condition."""
+    found = _conjunction(reader)
+    while reader.accept("OR"):
+        found = joined("or", found, _conjunction(reader))
+    return found
+
+
+def _conjunction(reader: Reader) -> Expression:
+    found = _predicate(reader)
+    while reader.accept("AND"):
+        found = joined("and", found, _predicate(reader))
+    return found
+
+
+def _predicate(reader: Reader) -> Expression:
+    is_negated = reader.accept("NOT", "(")
+    if is_negated or reader.accept("("):
+        with reader.nested():
+            inner = condition(reader)
+        reader.expect(")")
+        inner = Call("not", (inner,)) if is_negated else inner
+        return inner if reader.is_strict else parse_expression(reader, AND_PRIORITY, inner)
+    start = reader.position
+    found = _comparison(reader)
+    if found is None:
+        reader.position = start
+        return parse_expression(reader, AND_PRIORITY)
+    return found
+
+
+def _comparison(reader: Reader) -> Expression | None:
+    """Parse `path < value` or `path BETWEEN value AND value`. None for any other predicate, unless that is an error."""
+    left = reader.next
+    path = left.text if reader.has_pattern else _suffix(left)
+    if path is None:
+        return reader.refuse("a path") if reader.is_strict else None
+    reader.take()
+    if reader.next.key not in (*COMPARISONS, "BETWEEN"):
+        return reader.refuse("a comparison") if reader.is_strict else None
+    operator = reader.take().key
+    bounds: list[tuple[str, Token, Constant]] = []
+    for each in (">=", "<=") if operator == "BETWEEN" else (operator,):
+        if bounds and not (reader.accept("AND") or (reader.is_strict and reader.refuse())):
+            return None
+        token = reader.next
+        constant = required_value(reader) if reader.is_strict else value(reader)
+        if constant is None:
+            return None
+        bounds.append((each, token, constant))
+    is_whole = reader.next.kind == "end" or reader.next.key in _AFTER_COMPARISON
+    is_mirrored = left.kind == "integer" and bounds[0][1].text == "time"
+    if not reader.is_strict and (is_mirrored or not is_whole):
+        return None
+    subject = Time() if left.text == "time" else Path(path)
+    terms = [Call(each, (subject, _checked(reader, subject, token, constant))) for each, token, constant in bounds]
+    return terms[0] if len(terms) == 1 else Call("and", tuple(terms))
+
+
+def _checked(reader: Reader, subject: Expression, token: Token, constant: Constant) -> Constant:
+    if isinstance(subject, Path):
+        if reader.is_strict and (token.kind == "timestamp" or token.key == "NOW"):
+            reader.invalid(token, "a time can be compared with 'time' only", is_literal=True)
+    elif type(constant.value) is not int:
+        hint = f"; {NO_QUOTES}" if is_timestamp(token.content) else ""
+        reader.invalid(token, f"{shown(token.content)} is not a time{hint}", is_literal=True)
+    elif not LEAST_TIME <= constant.value <= GREATEST_TIME:
+        reader.invalid(token, f"the time {shown(constant.text)} does not fit in 64 bits", is_literal=True)
+    return constant
+
+
+# ---- FILL with types
+
+
+def fill_rule(reader: Reader) -> FillRule:
+    """Parse `type[previous, 5m]` or `type[linear, 5m, 5m]`. The durations are optional."""
+    token, data_type = reader.next, DataType[reader.expect_one_of(*DataType.__members__)]
+    reader.expect("[")
+    method = FillMethod[reader.expect_one_of("PREVIOUS", "LINEAR")]
+    before = after = None
+    if reader.accept(","):
+        before = reader.duration()
+        if method is FillMethod.LINEAR:
+            reader.expect(",")
+            after = reader.duration()
+    reader.expect("]")
+    if method is FillMethod.LINEAR and data_type in (DataType.TEXT, DataType.BOOLEAN):
+        raise ParseError.at(token, f"{data_type.name} cannot be filled by linear")
+    return FillRule(data_type, method, before, after)
+
+
+def filled_at(query: Query, rules: tuple[FillRule, ...], token: Token) -> Query:
+    """The query with the time of its condition as the time to fill. Its items lose their functions, as in 2020."""
+    items = [each.arguments[0] if isinstance(each, Call) else each for each in (it.expression for it in query.items)]
+    has_paths = all(isinstance(each, Path) for each in items) and all(
+        each.name in v2020.FUNCTIONS for it in query.items if isinstance(each := it.expression, Call)
+    )
+    others = (
+        query.grouping,
+        query.levels,
+        query.tags,
+        query.having,
+        query.order,
+        query.fill,
+        query.limit,
+        query.offset,
+    )
+    if any(others) or query.last or query.into or not query.aligned or not has_paths:
+        raise ParseError.at(token, "FILL with types only goes with paths, SLIMIT and GROUP BY DEVICE")
+    match query.where:
+        case Call("=", (Time(), Constant(int(time)))):
+            # If a type has two rules, the last one counts.
+            fill = Fill(time, tuple({rule.data_type: rule for rule in rules}.values()))
+            named = tuple([Item(path, it.alias) for path, it in zip(items, query.items, strict=True)])
+            return replace(query, items=named, where=None, fill_at=fill)
+    raise ParseError.at(token, "FILL with types needs the condition WHERE time = ... and no other")

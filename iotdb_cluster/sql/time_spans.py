@@ -1,0 +1,60 @@
+"""Reduces a condition on the time to one range of times."""
+
+from operator import add, mul, sub
+
+from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time
+from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
+
+TIME_SPAN_ONLY = "can only bound the time, as in time >= 2024-03-05 AND time < 2024-03-06"
+
+_OPPOSITE = {"=": "!=", "!=": "=", "<": ">=", ">=": "<", ">": "<=", "<=": ">", "and": "or", "or": "and"}
+_MIRRORED = {"<": ">", ">": "<", "<=": ">=", ">=": "<="}
+_ARITHMETIC = {"+": add, "-": sub, "*": mul}
+
+
+def time_span(condition: Expression, *, negated: bool = False) -> tuple[int, int] | None:
+    """The first and the last time that fulfil a condition. None if it is not one range of times.
+
+    If no time fulfils it, the first one is greater than the last.
+    """
+    if not isinstance(condition, Call):
+        return None
+    match _OPPOSITE.get(condition.name, f"not {condition.name}") if negated else condition.name, condition.arguments:
+        case "not" | "not not", (term,):
+            return time_span(term, negated=not negated)
+        case "and", terms:
+            spans = [span for term in terms if (span := time_span(term, negated=negated))]
+            firsts, lasts = [first for first, _ in spans], [last for _, last in spans]
+            return (max(firsts), min(lasts)) if len(spans) == len(terms) else None
+        case "between", (Time() as time, low, high):
+            return time_span(Call("and", (Call(">=", (time, low)), Call("<=", (time, high)))))
+        case name, (Time(), bound):
+            return _bounded(name, _integer(bound))
+        case name, (bound, Time()):
+            return _bounded(_MIRRORED.get(name, name), _integer(bound))
+    return None
+
+
+def _bounded(operator: str, time: int | None) -> tuple[int, int] | None:
+    if time is None or not LEAST_TIME <= time <= GREATEST_TIME:
+        return None
+    return {
+        "=": (time, time),
+        "<": (LEAST_TIME, time - 1),
+        "<=": (LEAST_TIME, time),
+        ">": (time + 1, GREATEST_TIME),
+        ">=": (time, GREATEST_TIME),
+    }.get(operator)
+
+
+def _integer(expression: Expression) -> int | None:
+    """The exact value of an expression of whole numbers."""
+    match expression:
+        case Constant(int(value)) if not isinstance(value, bool):
+            return value
+        case Call("negative", (operand,)):
+            return _integer(Call("-", (Constant(0, "0"), operand)))
+        case Call(name, (left, right)) if name in _ARITHMETIC:
+            first, second = _integer(left), _integer(right)
+            return None if first is None or second is None else int(_ARITHMETIC[name](first, second))
+    return None

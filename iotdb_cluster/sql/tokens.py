@@ -1,0 +1,134 @@
+"""Splits the text of a statement into tokens."""
+
+import re
+from collections.abc import Iterator
+from functools import cache
+from typing import NamedTuple
+
+from iotdb_cluster.sql import v2020
+from iotdb_cluster.sql.limits import MAX_TOKENS, MAX_TOKENS_OF_ROWS, MAX_WORD_CHARACTERS
+from iotdb_cluster.sql.names import WORD, name_around, quotes_hint
+from iotdb_cluster.sql.parse_error import SHOWN_CHARACTERS, ParseError, shown
+from iotdb_cluster.sql.rules import Rules
+
+_NAME = rf"{WORD}:@\#$\u2e80-\u9fff"
+_CURRENT = rf"""
+      (?P<timestamp> [0-9]++ (?P<between>[-/.]) [0-9]++ (?P=between) [0-9]++
+                     (?: (?:T|\s++) [0-9]+:[0-9]+ (?: :[0-9]+ (?:\.[0-9]+)? )? (?: [+-][0-9]+:[0-9]+ | Z )? )? )
+    | (?P<duration>  (?: [0-9]++ (?:mo|ms|us|ns|[ywdhms]) )+ (?![{_NAME}]) )
+    | (?P<real>      (?: (?<![{WORD}`*]) (?: [0-9]++\.[0-9]*+ | \.[0-9]++ ) | (?<=\*) [0-9]++\.[0-9]++ )
+                     (?:E[+-]?[0-9]++)? (?![{WORD}])
+                   | [0-9]++E[+-]?[0-9]++ (?![{WORD}]) )
+    | (?P<integer>   [0-9]++ (?![{_NAME}]) )
+    | (?P<binary>    X'[^']*+' )
+    | (?P<word>      (?! :: | [{WORD}]*+\$\{{ ) [{_NAME}]++ )
+    | (?P<string>    '[^']*+(?:''[^']*+)*' | "[^"]*+(?:""[^"]*+)*" )
+    | (?P<quoted>    `[^`]*+(?:``[^`]*+)*` )
+"""
+# `a--1` and `a --1` are differences, and `a/*` is a quotient.
+_COMMENT = rf"(?P<comment> (?: (?<!\S)--(?![0-9.(]) | --(?!\S) ) [^\n]*+ | (?<![{WORD}`)*])/\* .*? (?:\*/|\Z) )"
+_SHARED = rf"""
+      (?P<placeholder> :: | [{WORD}]*+ (?: \$\{{[0-9]++\}} [{WORD}]*+ )+ )
+    | (?P<sign>        <= | >= | <> | != | == | && | \|\| | \*\* | [=<>&|!(),\[\]+*/%.-] )
+    | (?P<semicolon>   ;[\s;]*+ )
+    | (?P<unknown>     [{WORD}]++ | . )
+    | (?P<end>         \Z )
+"""
+_SYNONYMS = {"==": "=", "<>": "!=", "&": "AND", "&&": "AND", "|": "OR", "||": "OR", "!": "NOT"}
+_OF_LIMITED_LENGTH = frozenset({"word", "quoted", "integer", "duration"})
+
+
+class Token(NamedTuple):
+    """A token. `kind` is the name of its group in the regular expression. A path has the stored form as `text`.
+
+    `key` is a word in capitals, or a sign in its usual spelling: `AND` for `&&`. It is empty for other tokens.
+    """
+
+    kind: str
+    text: str
+    key: str
+    start_pos: int
+    end_pos: int
+
+    @property
+    def content(self) -> str:
+        """The text without its quotes. A doubled quote in it means a single one."""
+        if self.kind not in ("string", "quoted"):
+            return self.text
+        quote = self.text[0]
+        return self.text[1:-1].replace(quote * 2, quote)
+
+
+def pieces(text: str, rules: Rules, start: int = 0) -> Iterator[tuple[str, int, int]]:
+    """The kind, start and end of each token and comment. It accepts any text; the last kind is `end`."""
+    for found in _expression(is_2020=rules.has_2020_syntax).finditer(text, start):
+        kind = found.lastgroup or ""
+        yield kind, *found.span(kind)
+        if kind == "end":
+            return
+
+
+def split(text: str, rules: Rules, *, is_strict: bool) -> tuple[list[Token], ParseError | None]:
+    """The tokens of one statement, without comments. The last one has the kind `end`.
+
+    If a token is invalid, it is the last one, has the kind `invalid`, and comes with its error. The parser raises that
+    when it gets there, so the user learns of the first mistake.
+    """
+    tokens: list[Token] = []
+    try:
+        _read(text, rules, tokens, is_strict=is_strict)
+    except ParseError as error:
+        return [*tokens, Token("invalid", "", "", error.start, error.end)], error
+    while tokens and tokens[-1].kind == "semicolon":
+        tokens.pop()
+    end = tokens[-1].end_pos if tokens else 0
+    return [*tokens, Token("end", "", "", end, end)], None
+
+
+def _read(text: str, rules: Rules, tokens: list[Token], *, is_strict: bool) -> None:
+    is_2020 = rules.has_2020_syntax
+    if is_2020:
+        v2020.check_characters(text)
+    limit = MAX_TOKENS
+    for count, (kind, start, end) in enumerate(pieces(text, rules)):
+        word, key = text[start:end], ""
+        if count > limit:
+            raise ParseError(f"the statement has more than {limit} parts: send it in several", start, end)
+        if end - start > MAX_WORD_CHARACTERS and kind in _OF_LIMITED_LENGTH:
+            raise ParseError(f"longer than {MAX_WORD_CHARACTERS} characters: {shown(word)}", start, end)
+        if kind == "sign":
+            key = _SYNONYMS.get(word, word)
+        elif kind == "word":
+            # `upper` turns some other letters into ASCII, such as the long s.
+            key = word.upper() if word.isascii() else word
+            if key == "ROOT" and is_2020:
+                v2020.check_root(word, start)
+            elif key == "VALUES" and tokens and tokens[0].key == "INSERT" and not is_strict:
+                limit = MAX_TOKENS_OF_ROWS
+        elif kind == "path":
+            word = v2020.stored_path(word, start)
+        elif kind == "end":
+            break
+        elif kind == "comment" and not is_strict and (word[0] == "-" or word[2:].endswith("*/")):
+            continue
+        elif kind in ("unknown", "comment") or word == "``":
+            raise _unexpected(text, word, start)
+        tokens.append(Token(kind, word, key, start, end))
+
+
+@cache
+def _expression(*, is_2020: bool) -> re.Pattern[str]:
+    """Compiled at the first use, because the classes of letters make that slow."""
+    alternatives = f"{_COMMENT} | {v2020.TOKENS if is_2020 else _CURRENT} | {_SHARED}"
+    return re.compile(rf"\s*+ (?: {alternatives} )", re.VERBOSE | re.DOTALL | re.IGNORECASE)
+
+
+def _unexpected(text: str, word: str, start: int) -> ParseError:
+    if word in ("'", '"', "`") or word[:2] == "/*":
+        opening, closing = (word, word) if len(word) == 1 else ("/*", "*/")
+        return ParseError(
+            f"the closing {closing} is missing for the text that begins here", start, start + len(opening)
+        )
+    name = name_around(text, start) or (word if word[0].isdigit() and len(word) <= SHOWN_CHARACTERS else None)
+    hint = f"; {quotes_hint(name)}" if name else ""
+    return ParseError(f"unexpected {shown(word)}{hint}", start, start + len(word))

@@ -1,0 +1,130 @@
+"""The tokens of the dialect of 2020, and the queries that its plain clients may not send.
+
+Unlike in the current dialect, a path is one token, any quotes make a name in it, and a backslash escapes a quote.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from itertools import islice
+
+from iotdb_cluster.sql.expressions import Call, Expression, paths_in
+from iotdb_cluster.sql.limits import MAX_PATHS
+from iotdb_cluster.sql.names import LETTER, WORD, is_plain, quotes_hint
+from iotdb_cluster.sql.parse_error import HasPosition, ParseError, shown
+from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
+from iotdb_cluster.sql.tree import Item, Query
+from iotdb_cluster.types.node_patterns import ANY_NODES, WILDCARDS
+from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, name_of, node_of, nodes_of
+
+_RESERVED = """
+ADD ALIGN ALL ALTER AND BITMAP BOOLEAN BY CHILD COMPRESSION COMPRESSOR CONFIGURATION COUNT CREATE DATATYPE DELETE
+DESCRIBE DEVICE DEVICES DIFF DISABLE DOUBLE DROP DYNAMIC ENCODING FILL FLOAT FLUSH FROM GORILLA GRANT GROUP INDEX
+INFO INSERT INT32 INT64 INTO LABEL LEVEL LIMIT LINEAR LINK LIST LOAD MERGE METADATA MOVE NODES NOT NOW OF OFFSET ON
+OR PARAMETER PASSWORD PATHS PLAIN PLAIN_DICTIONARY PREVIOUS PRIVILEGES PROPERTY REGULAR REMOVE REVOKE RLE ROLE ROOT
+SELECT SET SHOW SLIMIT SOFFSET STORAGE TASK TEXT TIMESERIES TIMESTAMP TO TS_2DIFF TTL UNLINK UNSET UPDATE USER
+USING VALUE VALUES VERSION WATERMARK_EMBEDDING WHERE WITH
+"""
+RESERVED = frozenset(_RESERVED.split())
+"""These words are neither values nor names of users. They can be nodes of a path, and most can be measurements."""
+
+FUNCTIONS = (
+    "count", "sum", "avg", "min_time", "max_time", "min_value", "max_value", "first_value", "last_value", "extreme",
+)  # fmt: skip
+
+# ---- tokens
+
+# If a string has no end with escapes, its backslashes are ordinary characters, as in 'C:\'.
+STRING = r""" "[^"\\]*+(?:\\.[^"\\]*+)*+" | '[^'\\]*+(?:\\.[^'\\]*+)*+' | "[^"]*+" | '[^']*+' """
+_QUOTED = r" `[^`]*+(?:``[^`]*+)*` "
+_NODE = rf"(?: \*\*?+ | [{WORD}]++ (?!\$\{{) | {STRING} | {_QUOTED} )"
+_NOT_IN_PATH = rf"(?! [{WORD}.\"'`] | (?<=\.)\* )"
+
+# Groups are greedy, not possessive: before Python 3.11.5 a possessive group could end in the middle of a repetition.
+TOKENS = rf"""
+      (?P<timestamp> [0-9]++[-/][0-9]++[-/][0-9]++
+                     (?: (?:T|\s++) [0-9]+:[0-9]+ (?: :[0-9]+ (?:\.[0-9]+)? )? (?: [+-][0-9]+:[0-9]+ | Z )? )? )
+    | (?P<real>      (?: (?: [0-9]++\.[0-9]*+ | \.[0-9]++ ) (?:E[+-]?[0-9]++)? | [0-9]++E[+-]?[0-9]++ ) {_NOT_IN_PATH} )
+    | (?P<path>      {_NODE} (?: \s*+\.\s*+ {_NODE} ){{1,{MAX_LEVELS}}} )
+    | (?P<duration>  (?: [0-9]++ (?:mo|ms|us|ns|[ywdhms]) )+ (?![{WORD}]) )
+    | (?P<integer>   [0-9]++ (?![{WORD}]) )
+    | (?P<word>      [{LETTER}][{WORD}]*+ (?!\$\{{) )
+    | (?P<string>    {STRING} )
+    | (?P<quoted>    {_QUOTED} )
+"""
+"""Alternatives for the regular expression of `tokens.py`."""
+
+EXACT_TIME = re.compile(r"\d{4}([-/])\d\d\1\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.(?:\d{3}){1,3})?)?(?:[+-]\d\d:\d\d|Z)?)?")
+"""The only spelling of a time that plain clients may use."""
+
+_NODES = re.compile(_NODE, re.VERBOSE | re.DOTALL)
+_NOT_JUST_DOTS = re.compile(r"[\s`\"']")
+_SURROGATE = re.compile("[\ud800-\udfff]")
+
+
+def check_characters(text: str) -> None:
+    """Raise `ParseError` for a statement that was not valid UTF-8."""
+    found = None if text.isascii() else _SURROGATE.search(text)
+    if found:
+        raise ParseError(f"{shown(found.group())} is half a character (a surrogate): send valid UTF-8", *found.span())
+
+
+def stored_path(text: str, start: int) -> str:
+    """The stored form of the path token that begins at `start`."""
+    nodes = _NODES.findall(text) if _NOT_JUST_DOTS.search(text) else text.split(".")
+    if len(nodes) > MAX_LEVELS:
+        raise ParseError(f"the path has more than {MAX_LEVELS} levels", start, start + len(text))
+    check_root(nodes[0], start)
+    for index, node in enumerate(nodes):
+        if node in WILDCARDS or is_plain(node):
+            continue
+        is_quoted = node[0] in "\"'`"
+        if not is_quoted or len(node) == len("``"):
+            place = start + next(islice(_NODES.finditer(text), index, None)).start()
+            problem = "an empty name" if is_quoted else f"unexpected {shown(node)}; {quotes_hint(node)}"
+            raise ParseError(problem, place, place + len(node))
+        nodes[index] = node_of(name_of(node) if node[0] == "`" else node[1:-1])
+    return ".".join(nodes)
+
+
+def check_root(word: str, start: int) -> None:
+    """Raise `ParseError` for `ROOT` or `Root`."""
+    if word != ROOT and word.lower() == ROOT:
+        raise ParseError(f"{shown(word)}: paths begin with 'root', in lower case", start, start + len(word))
+
+
+# ---- refusals
+
+
+def check_items(items: Sequence[Item], starts: Sequence[HasPosition]) -> None:
+    """Raise `ParseError` for a list after SELECT that 2020 does not allow. `starts` are the items' first tokens."""
+    if len(items) > MAX_PATHS:
+        raise ParseError.at(starts[MAX_PATHS], f"the list has more than {MAX_PATHS} items")
+    for item, token in zip(items, starts, strict=True):
+        if type(item.expression) is not type(items[0].expression):
+            raise ParseError.at(token, "plain paths and functions cannot be selected together")
+
+
+def check_query(query: Query, items: Sequence[HasPosition], clauses: Mapping[str, HasPosition]) -> None:
+    """Raise `ParseError` for clauses that do not go together in 2020. The tokens are those where each part begins."""
+    has_functions = isinstance(query.items[0].expression, Call)
+    for item, token in zip(query.items, items, strict=True):
+        if query.by_device and len(nodes_of(paths_in(item.expression)[0])) != 1:
+            raise ParseError.at(token, "with GROUP BY DEVICE, select measurements: a name without dots")
+    if query.grouping and not has_functions:
+        raise ParseError.at(items[0], "GROUP BY needs functions, such as count(...)")
+    if query.fill and not query.grouping:
+        problem = "FILL needs GROUP BY, or WHERE time = ... and a type, as in FILL(double[linear])"
+        raise ParseError.at(clauses["FILL"], problem)
+    if query.last and (has_functions or query.by_device):
+        raise ParseError.at(clauses["LAST"], "SELECT LAST does not go with functions or GROUP BY")
+    if query.last and query.where and time_span(query.where) is None:
+        raise ParseError.at(clauses["WHERE"], f"the condition of SELECT LAST {TIME_SPAN_ONLY}")
+    expressions: list[Expression | None] = [query.where, *[item.expression for item in query.items]]
+    check_patterns([*query.prefixes, *paths_in(*expressions)], items[0])
+
+
+def check_patterns(patterns: Sequence[str], token: HasPosition) -> None:
+    """Raise `ParseError` for the wildcard `**`."""
+    for pattern in patterns:
+        if ANY_NODES in nodes_of(pattern):
+            raise ParseError.at(token, f"{shown(pattern)}: leave out '**'; a path also matches all series below it")

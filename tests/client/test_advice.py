@@ -1,0 +1,71 @@
+"""What the prompt and the console tell people before and after a statement."""
+
+import pytest
+
+from iotdb_cluster.client.advice import confirmation_for, hints_for
+from iotdb_cluster.client.session import Session
+
+
+@pytest.fixture(scope="module")
+def sessions(node):
+    """A session in each dialect. No test here runs a statement that changes something."""
+    with Session([node.client_address]) as old, Session([node.client_address], dialect="current") as current:
+        old.insert_row("root.works.line", 1, ["oee"], [0.5])
+        old.insert_row("root.works.line.press", 1, ["temperature"], [1.5])
+        old.insert_row("root.works.line.oven-1", 1, ["temperature"], [1.5])
+        yield {"2020": old, "current": current}
+
+
+@pytest.mark.parametrize(
+    ("statement", "in_current", "in_2020"),
+    [
+        ("DELETE TIMESERIES root.works.line.*", 1, 3),
+        ("DELETE FROM root.works.line.press WHERE time < now()", 0, 1),
+        ("/* twice */ DELETE FROM root.works.**.temperature, root.works.line.`oven-1`.*", 2, 2),
+        ("DROP DATABASE root.works", 3, 3),
+        ("DROP DATABASE root.works.line", 0, 0),
+        ("SET TTL TO root.works 1d", 3, 3),
+    ],
+)
+def test_the_series_that_a_statement_would_delete_are_counted(sessions, statement, in_current, in_2020):
+    for dialect, series in (("current", in_current), ("2020", in_2020)):
+        found = confirmation_for(sessions[dialect], statement)
+        assert series == found.series
+        assert f" {series} series" in found.message
+
+
+@pytest.mark.parametrize("statement", ["SELECT * FROM root.works.**", "UNSET TTL TO root.works", "DELETE FROM"])
+def test_other_statements_need_no_confirmation(sessions, statement):
+    assert [None, None] == [confirmation_for(session, statement) for session in sessions.values()]
+
+
+@pytest.mark.parametrize(
+    ("dialect", "statement", "hint"),
+    [
+        ("current", "SELECT * FROM root.works", "root.works.* matches no series; try root.works.**,"),
+        ("current", "SHOW TIMESERIES root.works", "root.works matches no series; try root.works.**,"),
+        ("current", "DELETE FROM root.works.line.`oven-1`", "; try root.works.line.`oven-1`.**,"),
+        ("current", "SELECT temp* FROM root.works.*", "root.works.*.temp* matches no series; try root.works.**,"),
+        ("2020", "SELECT temperature FROM root.works", "root.works.temperature matches no series; try root.works.**,"),
+        ("current", "SELECT temprature FROM root.works.Line.press", "; try root.works.line.press.temperature."),
+        ("2020", "SELECT temprature FROM root.works.line.press", "; try root.works.line.press.temperature."),
+        ("2020", "SELECT x FROM root.works.line.oee", "root.works.line.oee.x matches no series."),
+        ("current", "SELECT oee FROM root.works.line GROUP BY DEVICE", "valid in the dialect '2020'"),
+        ("2020", "SELECT count(oee) FROM root.works.line GROUP BY([0, 5), 1mo)", "1mo is 30 days"),
+    ],
+)
+def test_a_hint_says_why_nothing_was_found(sessions, dialect, statement, hint):
+    (found,) = hints_for(sessions[dialect], statement, found_nothing=True)
+    assert hint in found
+
+
+def test_a_missing_column_has_a_hint_although_there_are_rows(sessions):
+    statement = "SELECT oee, speed FROM root.works.line"
+    assert ["root.works.line.speed matches no series."] == hints_for(
+        sessions["current"], statement, found_nothing=False, columns=1
+    )
+
+
+@pytest.mark.parametrize("statement", ["SELECT oee FROM root.works.line WHERE time > now() - 1mo", "SELEC", "FLUSH"])
+def test_there_is_no_hint_without_a_reason(sessions, statement):
+    assert [] == hints_for(sessions["current"], statement, found_nothing=True)
