@@ -203,7 +203,7 @@ log_keep_mb: 32
 # Additional log that a group keeps while a follower copies a snapshot.
 catch_up_keep_mb: 256
 
-# Maximum rate at which this node copies data when nodes are added or removed.
+# Maximum rate at which this node copies files from other nodes.
 slot_move_mb_per_second: 64
 
 # When data moves to this node: maximum time to wait for a source before another one is asked.

@@ -359,7 +359,7 @@ class Settings:
         "storage", 256, "Additional log that a group keeps while a follower copies a snapshot.", SIZE_MB
     )
     slot_move_mb_per_second: int = _setting(
-        "storage", 64, "Maximum rate at which this node copies data when nodes are added or removed.", SIZE_MB
+        "storage", 64, "Maximum rate at which this node copies files from other nodes.", SIZE_MB
     )
     slot_move_call_timeout_ms: int = _setting(
         "storage",

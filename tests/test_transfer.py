@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.errors import FileDamaged, PathNotFound, StorageFailure
 from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.transfer import OFFER_MAX_COUNT, OfferedFiles
+from iotdb_cluster.transfer.offers import OFFER_MAX_COUNT, OfferedFiles
 from tests.nodes.clocks import HandClock
 
 IDLE_MS = 1_000

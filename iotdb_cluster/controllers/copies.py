@@ -12,7 +12,7 @@ from typing import Any
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.move_files import CopyProgress, MovePuller, MoveSettings, MoveSource, Pace
+from iotdb_cluster.controllers.move_files import CopyProgress, MoveCopier, MoveSettings, MoveSource, Pace
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, Corruption, MalformedInput, RequestError, UnknownGroup
@@ -22,7 +22,8 @@ from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.timeseries.move_content import MoveContent
-from iotdb_cluster.transfer import OfferedFiles
+from iotdb_cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.transfer.pull import discard_if_damaged
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 log = structlog.get_logger()
@@ -53,7 +54,7 @@ class CopyController:
         self._cluster = cluster
         self._groups = groups
         self._is_ending = False
-        self._puller = MovePuller(context, offered_files, settings, self._yield_to_urgent)
+        self._copier = MoveCopier(context, offered_files, settings, self._yield_to_urgent)
         self.progress: dict[int, CopyProgress] = {}
         """Moves into groups of this node, by number."""
         self._wanted_installs: dict[int, tuple[GroupId, GroupStep]] = {}
@@ -225,7 +226,7 @@ class CopyController:
     ) -> MoveSource:
         """The first of these members of a group that offers the files."""
         context = self._context
-        timeout_ms = timeout_ms or self._puller.call_timeout_ms
+        timeout_ms = timeout_ms or self._copier.call_timeout_ms
         refusal: RequestError = RequestError(f"group {group} has no members")
         for node in nodes:
             try:
@@ -251,7 +252,7 @@ class CopyController:
         self._staged.add((member.group, move))
         self._pulling.add(move)
         try:
-            await self._puller.pull_missing(member, move, source, self.progress[move], pace)
+            await self._copier.pull_missing(member, move, source, self.progress[move], pace)
             member.store.prepare_move(move, source.content)
         except (FileNotFoundError, Corruption) as error:
             # The background deletes staged files when a move ends, or with the replica.
@@ -261,7 +262,9 @@ class CopyController:
             if not any(other.move.number == move and here is member for other, here in self._incoming()):
                 raise
             # The move is not installed here, so these files can be pulled again.
-            member.store.staging(move).discard_damaged(source.content)
+            staging = member.store.staging(move)
+            for file in source.content.files:
+                discard_if_damaged(staging.disk, file, staging.path_of(file))
             raise Busy(f"{error}: the damaged file is pulled again") from error
         finally:
             self._pulling.discard(move)

@@ -27,7 +27,7 @@ from iotdb_cluster.raft.events import ChangeMembership, TransferLeadership
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import ProposalBatch
-from iotdb_cluster.transfer import OfferedFiles
+from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership
 

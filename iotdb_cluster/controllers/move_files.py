@@ -3,20 +3,19 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import partial
 
 import structlog
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.datagroup.snapshots import PULL_BYTES
 from iotdb_cluster.errors import DiskNearlyFull
-from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.manifest import SealedFile
 from iotdb_cluster.timeseries.move_content import MoveContent
 from iotdb_cluster.timeseries.move_staging import MoveStaging
-from iotdb_cluster.transfer import OfferedFiles
+from iotdb_cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.transfer.pull import PULL_BYTES, RateLimit, pull_file, pulled_bytes
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 log = structlog.get_logger()
@@ -79,7 +78,7 @@ class MoveSource:
     paths: tuple[str, ...]
 
 
-class MovePuller:
+class MoveCopier:
     """Pulls files into the staging directory of a move.
 
     After each piece that is not urgent it awaits `yield_to_urgent(move, is_named_by_install)`, which may raise `Busy`
@@ -110,7 +109,12 @@ class MovePuller:
         if staging.content() != content:
             staging.begin(content)
         missing = set(staging.missing(content))
-        _check_room(member, move, sum(file.size - staging.pulled_bytes(file) for file in missing), progress)
+        _check_room(
+            member,
+            move,
+            sum(file.size - pulled_bytes(staging.disk, staging.path_of(file)) for file in missing),
+            progress,
+        )
         progress.total_bytes = content.size_bytes
         progress.pulled_bytes = sum(file.size for file in content.files if file not in missing)
         progress.started_ms, progress.started_bytes = self._context.clock.now_ms(), progress.pulled_bytes
@@ -118,7 +122,7 @@ class MovePuller:
         try:
             for file, path in zip(content.files, source.paths, strict=True):
                 if file in missing:
-                    await self._pull_file(staging, source, file, path, progress, pace)
+                    await self._pull(staging, source, file, path, progress, pace)
         finally:
             progress.is_pulling = False
         if missing:
@@ -126,37 +130,26 @@ class MovePuller:
             count = progress.pulled_bytes - progress.started_bytes
             log.info("move_copied", group=member.group, move=move, bytes=count, ms=took_ms, source=str(source.node))
 
-    async def _pull_file(
+    async def _pull(
         self, staging: MoveStaging, source: MoveSource, file: SealedFile, path: str, progress: CopyProgress, pace: Pace
     ) -> None:
-        offset = staging.pulled_bytes(file)
-        part = staging.open_part(file)
-        try:
-            while offset < file.size:
-                started_ms = self._context.clock.now_ms()
-                chunk = await self._read_chunk(source, path, offset)
-                if not chunk:
-                    break
-                part.write(chunk)
-                offset += len(chunk)
-                progress.pulled_bytes += len(chunk)
-                if pace is not Pace.AT_ONCE:
-                    await self._limit_rate(len(chunk), started_ms)
-                    await self._yield_to_urgent(staging.move, pace is Pace.LATE)
-        finally:
-            part.close()
-        staging.complete(file)
-
-    async def _read_chunk(self, source: MoveSource, path: str, offset: int) -> bytes:
         context = self._context
-        if source.node.identifier == context.me.identifier:
-            return self._offered_files.read(path, offset, PULL_BYTES)
-        return await context.peers.read_file(source.node, source.group, path, offset, PULL_BYTES, self.call_timeout_ms)
 
-    async def _limit_rate(self, count: int, started_ms: int) -> None:
-        ends_at_ms = started_ms + 1_000 * count // (self._settings.mb_per_second * MIB)
-        if ends_at_ms > self._context.clock.now_ms():
-            await pause(Deadline(ends_at_ms))
+        async def read(offset: int) -> bytes:
+            if source.node.identifier == context.me.identifier:
+                chunk = self._offered_files.read(path, offset, PULL_BYTES)
+            else:
+                timeout_ms = self.call_timeout_ms
+                chunk = await context.peers.read_file(source.node, source.group, path, offset, PULL_BYTES, timeout_ms)
+            progress.pulled_bytes += len(chunk)
+            return chunk
+
+        if pace is Pace.AT_ONCE:
+            await pull_file(staging.disk, file, staging.path_of(file), read)
+            return
+        limited = RateLimit(context.clock, self._settings.mb_per_second).applied_to(read)
+        give_way = partial(self._yield_to_urgent, staging.move, pace is Pace.LATE)
+        await pull_file(staging.disk, file, staging.path_of(file), limited, give_way)
 
 
 def _check_room(member: DataGroupMember, move: int, needed: int, progress: CopyProgress) -> None:

@@ -14,7 +14,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.group_maker import GroupMaker, log_of, store_folder
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.moves import last_install
-from iotdb_cluster.datagroup.snapshots import SnapshotPuller, make_room
+from iotdb_cluster.datagroup.snapshots import discarding_damage, pull_snapshot
 from iotdb_cluster.errors import Busy, Corruption, DiskNearlyFull, MalformedInput, RequestError, UnknownGroup
 from iotdb_cluster.partition.moves import GroupSlots
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot
@@ -81,8 +81,6 @@ class RepairController:
         self._damaged: dict[GroupId, DamagedGroup] = {}
         self._hopeless: set[str] = set()
         """Damaged files of which there is no other copy. Each is logged once."""
-        self._complete: set[str] = set()
-        """The paths of pulled files that are whole."""
 
     def add(self, group: GroupId, recovered: RecoveredGroup, damage: Corruption) -> bool:
         """Repair this group, whose files could not be opened; False if no other node has its content."""
@@ -166,8 +164,6 @@ class RepairController:
                 await self._repair(source, group)
             except RequestError as error:
                 log.info("data_group_not_repaired_yet", group=group, source=str(source), reason=str(error))
-                if isinstance(error, MalformedInput):
-                    self._complete.clear()  # a file may have changed on the disk
                 if isinstance(error, DiskNearlyFull):
                     self._remove_pulled(group, kept=source)
                 if isinstance(error, NotClosed):
@@ -199,11 +195,11 @@ class RepairController:
             member.sealing.needed_from = image.last_index
         # Members have different files, so what was pulled from another one stays until the repair is over.
         folder = f"{PULLED_FOLDER}/{group}/{source.identifier}"
-        make_room(context, manifest, folder)
-        staged = await SnapshotPuller(context, group, self._complete).pull(image, manifest, folder)
+        staged = await pull_snapshot(context, group, image, manifest, folder)
         await self._close_replica(group, image.last_index)
         store = self._store_without_damage(group)
-        store.install(manifest, staged)
+        with discarding_damage(context, manifest, staged):
+            store.install(manifest, staged)
         await context.runtime.run_in_turn(lambda: self._add(group, store))
         log.info("data_group_repaired", group=group, source=str(source), index=image.last_index)
 

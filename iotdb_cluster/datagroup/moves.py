@@ -17,7 +17,7 @@ from iotdb_cluster.raft.messages import AppendRequest
 from iotdb_cluster.timeseries.move_content import MoveContent
 from iotdb_cluster.timeseries.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.transfer import Offer
+from iotdb_cluster.transfer.offers import Offer
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, LogIndex
 

@@ -6,14 +6,16 @@ bytes, so a snapshot contains the whole state of the group, and the checksums of
 
 import hashlib
 import threading
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Protocol
 
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.errors import Busy, DiskNearlyFull, MalformedInput, OutcomeUnknown, RequestError, UnknownGroup
+from iotdb_cluster.errors import Busy, DiskNearlyFull, MalformedInput, OutcomeUnknown, UnknownGroup
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
 from iotdb_cluster.pending import Pending, backoff_ms
@@ -22,18 +24,15 @@ from iotdb_cluster.raft.events import SnapshotSent
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.manifest import Manifest, SealedFile
-from iotdb_cluster.timeseries.sealed_writer import Checksums, checksums_of
 from iotdb_cluster.timeseries.snapshots import StoreSnapshot, decode_snapshot
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.transfer import Offer, OfferedFiles
+from iotdb_cluster.transfer.offers import Offer, OfferedFiles
+from iotdb_cluster.transfer.pull import PART_SUFFIX, PULL_BYTES, RateLimit, discard_if_damaged, pull_file
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, RemoteFile
 
 log = structlog.get_logger()
-
-PULL_BYTES = 1024 * 1024
-"""Size of one `readFile`. It is small, so that a heartbeat never waits long for it."""
 
 REFUSED_PAUSE_MS = 500
 """The first pause after a follower did not take a snapshot. Later pauses are longer."""
@@ -48,7 +47,8 @@ STAGED_SNAPSHOT = "snapshot"
 def staged_name(file: SealedFile) -> str:
     """The name of a pulled file until the snapshot is installed. It is the same in the next snapshot."""
     text = f"{file.storage_group} {file.version} {file.digest.hex()}"
-    return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest()
+    # Format 2 had no suffix, and gave this name to incomplete files, too.
+    return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest() + ".parquet"
 
 
 class Member(Protocol):
@@ -196,8 +196,6 @@ class SnapshotReceiver:
         """Groups whose files are being pulled or removed. Both at once would stop the node."""
         self._tidy: set[GroupId] = set()
         """Groups without pulled files. At a start, no group is known to be one."""
-        self._complete: set[str] = set()
-        """The paths of pulled files that are whole. So a later attempt need not read them."""
 
     def is_receiving(self, group: GroupId) -> bool:
         """True while files are pulled into the group's folder, or removed from it."""
@@ -247,10 +245,8 @@ class SnapshotReceiver:
             installed: Pending[None] = Pending()
             self._context.runtime.call_soon(lambda: member.begin_install(manifest, staged, installed))
             deadline = Deadline.after(self._context.clock, self._context.settings.snapshot_timeout_ms)
-            await installed.within(deadline, OutcomeUnknown("the snapshot was not installed in time"))
-        except MalformedInput:
-            self._complete.clear()  # a file has changed on the disk
-            raise
+            with discarding_damage(self._context, manifest, staged):
+                await installed.within(deadline, OutcomeUnknown("the snapshot was not installed in time"))
         finally:
             self._busy.discard(member.group)
             if image.last_index <= member.raft.commit_index:
@@ -265,8 +261,7 @@ class SnapshotReceiver:
             if other != STAGED_SNAPSHOT:
                 member.store.discard_staged(other)
         folder = member.store.stage_folder(STAGED_SNAPSHOT)
-        make_room(self._context, manifest, folder)
-        return await SnapshotPuller(self._context, member.group, self._complete).pull(image, manifest, folder)
+        return await pull_snapshot(self._context, member.group, image, manifest, folder)
 
 
 def make_room(context: Context, manifest: Manifest, folder: str) -> None:
@@ -278,7 +273,7 @@ def make_room(context: Context, manifest: Manifest, folder: str) -> None:
     needed_names = {staged_name(file) for file in manifest.files}
     here = 0
     for name in disk.list_folder(folder):
-        if name in needed_names:
+        if name.removesuffix(PART_SUFFIX) in needed_names:
             here += disk.size(f"{folder}/{name}")
         else:
             disk.remove(f"{folder}/{name}")
@@ -290,60 +285,38 @@ def make_room(context: Context, manifest: Manifest, folder: str) -> None:
         )
 
 
-class SnapshotPuller:
-    """Pulls the files of a snapshot. Whole files are added to `complete`, and those that are in it are not read."""
+async def pull_snapshot(
+    context: Context, group: GroupId, image: DataSnapshot, manifest: Manifest, folder: str
+) -> Mapping[str, str]:
+    """Pull the files that are not in `folder` yet. Return the path of each by storage group and name."""
+    make_room(context, manifest, folder)
+    expected = {file.folder_path: file for file in manifest.files}
+    paths = {name: f"{folder}/{staged_name(file)}" for name, file in expected.items()}
+    if len(set(paths.values())) < len(paths):
+        raise MalformedInput("a data snapshot names one file twice")
+    limit = RateLimit(context.clock, context.settings.slot_move_mb_per_second)
 
-    def __init__(self, context: Context, group: GroupId, complete: set[str] | None = None) -> None:
-        self._context = context
-        self._group = group
-        self._complete: set[str] = set() if complete is None else complete
+    async def read(remote: RemoteFile, offset: int) -> bytes:
+        timeout_ms = context.settings.connection_time_out_ms
+        return await context.peers.read_file(remote.source, group, remote.path, offset, PULL_BYTES, timeout_ms)
 
-    async def pull(self, image: DataSnapshot, manifest: Manifest, folder: str) -> Mapping[str, str]:
-        """Pull the files that are not in `folder` yet. Return the path of each by storage group and name."""
-        expected = {file.folder_path: file for file in manifest.files}
-        paths = {name: f"{folder}/{staged_name(file)}" for name, file in expected.items()}
-        if len(set(paths.values())) < len(paths):
-            raise MalformedInput("a data snapshot names one file twice")
-        staged: dict[str, str] = {}
-        for remote in [file for _, slot in image.slots for file in slot.files]:
-            folder_path = "/".join(remote.path.split("/")[-2:])
-            if folder_path not in expected:
-                raise MalformedInput(f"a data snapshot offers {remote.path}, which its manifest does not name")
-            staged[folder_path] = path = paths[folder_path]
-            await self._pull_file(remote, expected[folder_path], path)
-        return staged
+    staged: dict[str, str] = {}
+    for remote in [file for _, slot in image.slots for file in slot.files]:
+        folder_path = "/".join(remote.path.split("/")[-2:])
+        if folder_path not in expected:
+            raise MalformedInput(f"a data snapshot offers {remote.path}, which its manifest does not name")
+        staged[folder_path] = path = paths[folder_path]
+        await pull_file(context.disk, expected[folder_path], path, limit.applied_to(partial(read, remote)))
+    return staged
 
-    async def _pull_file(self, remote: RemoteFile, file: SealedFile, path: str) -> None:
-        disk = self._context.disk
-        if disk.exists(path) and path in self._complete:
-            return
-        if disk.exists(path) and checksums_of(disk, path).match(file):
-            # The earlier attempt may have ended before the sync.
-            disk.append(path, truncate_to=disk.size(path)).close()
-            self._complete.add(path)
-            return
-        self._complete.discard(path)
-        checks = Checksums()
-        target = disk.append(path, truncate_to=0)
-        try:
-            async for chunk in self._chunks(remote):
-                checks.add(chunk)
-                target.write(chunk)
-            target.sync()
-        finally:
-            target.close()
-        if not checks.match(file):
-            raise RequestError(f"{remote.path} of {remote.source} arrived damaged and will be pulled again")
-        self._complete.add(path)
 
-    async def _chunks(self, file: RemoteFile) -> AsyncIterator[bytes]:
-        timeout_ms = self._context.settings.connection_time_out_ms
-        offset = 0
-        while True:
-            chunk = await self._context.peers.read_file(
-                file.source, self._group, file.path, offset, PULL_BYTES, timeout_ms
-            )
-            if not chunk:
-                return
-            offset += len(chunk)
-            yield chunk
+@contextmanager
+def discarding_damage(context: Context, manifest: Manifest, staged: Mapping[str, str]) -> Iterator[None]:
+    """Around an install. If it finds a pulled file damaged, remove that one, so that it is pulled again."""
+    try:
+        yield
+    except MalformedInput:
+        for file in manifest.files:
+            if file.folder_path in staged:
+                discard_if_damaged(context.disk, file, staged[file.folder_path])
+        raise

@@ -53,7 +53,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.group_log import RecoveredGroup
 from iotdb_cluster.storage.identity import Identity, IdentityStore, LocalAddress, Tombstone
 from iotdb_cluster.timeseries.settings import StoreSettings
-from iotdb_cluster.transfer import OfferedFiles
+from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import FORMAT_3, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId

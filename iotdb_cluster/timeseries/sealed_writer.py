@@ -10,7 +10,6 @@ import pyarrow as pa
 from numpy.typing import NDArray
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.errors import MalformedInput, StorageFailure
 from iotdb_cluster.timeseries.arrow_arrays import NotUtf8, column_to_arrow, devices_to_arrow, times_to_arrow
 from iotdb_cluster.timeseries.blocks import DeviceRows, Ends
 from iotdb_cluster.timeseries.frames import Column
@@ -84,34 +83,6 @@ class Checksums:
     @property
     def blocks(self) -> tuple[int, ...]:
         return tuple(self._blocks)
-
-    def match(self, file: SealedFile) -> bool:
-        """True if these are the checksums of this file."""
-        return (self.size, self.blocks) == (file.size, file.block_checks)
-
-
-def checksums_of(disk: Disk, path: str) -> Checksums:
-    """Read a whole file and compute its checksums. They end before a bad sector, so they match no file then."""
-    checks = Checksums()
-    # A bad sector under a memory-mapped file would kill the process.
-    for start in range(0, disk.size(path), CHECK_BLOCK_BYTES):
-        try:
-            checks.add(disk.read(path, start, CHECK_BLOCK_BYTES))
-        except StorageFailure as failure:
-            if failure.is_bad_sector:
-                break
-            raise
-    return checks
-
-
-def check_copy(disk: Disk, path: str, file: SealedFile) -> None:
-    """Raise `MalformedInput` if the file at `path` is not a copy of the sealed file."""
-    checks = checksums_of(disk, path)
-    if not checks.match(file):
-        raise MalformedInput(
-            f"{path} has {checks.size} bytes with the checksums {checks.blocks}, but the offered file has {file.size} "
-            f"bytes with {file.block_checks}"
-        )
 
 
 def row_groups(ends: Ends, row_target: int) -> Iterator[tuple[int, int]]:

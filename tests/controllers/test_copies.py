@@ -7,7 +7,6 @@ import pytest
 
 from iotdb_cluster.controllers.copies import SAME_SOURCE_MS, CopyController
 from iotdb_cluster.controllers.move_files import MoveSettings
-from iotdb_cluster.datagroup.snapshots import PULL_BYTES
 from iotdb_cluster.errors import Busy, OutcomeUnknown, Unreachable
 from iotdb_cluster.partition.moves import Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.payloads.moves import GroupStep
@@ -16,6 +15,7 @@ from iotdb_cluster.timeseries.manifest import SealedFile, StorageGroupContent
 from iotdb_cluster.timeseries.move_content import MoveContent
 from iotdb_cluster.timeseries.move_staging import MoveStaging
 from iotdb_cluster.timeseries.sealed_writer import Checksums
+from iotdb_cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 

@@ -11,15 +11,16 @@ import pytest
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.datagroup.snapshots import (
     STAGED_SNAPSHOT,
-    SnapshotPuller,
     SnapshotReceiver,
     SnapshotSender,
+    pull_snapshot,
     staged_name,
 )
 from iotdb_cluster.errors import Busy, DiskNearlyFull, MalformedInput, OutcomeUnknown, RequestError
 from iotdb_cluster.payloads.snapshots import encode_data_snapshot
 from iotdb_cluster.pending import drive
 from iotdb_cluster.raft.events import SnapshotSent
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.timeseries.manifest import Manifest, SealedFile, StorageGroupContent
 from iotdb_cluster.timeseries.sealed_writer import Checksums
 from iotdb_cluster.timeseries.snapshots import StoreSnapshot
@@ -32,6 +33,7 @@ SOURCE = Node("10.0.0.2", 9003, NodeId(2), 40010)
 CONTENT = bytes(range(200)) * 5
 FILE = RemoteFile(SOURCE, b"", "data/2/root.a/0000000001.parquet")
 FOLDER = "data/2/staged/1-1"
+SETTINGS = Settings(disk_reserve_mb=1, snapshot_timeout_ms=1_000)
 
 
 class Source:
@@ -63,20 +65,21 @@ STAGED = f"{FOLDER}/{staged_name(manifest().files[0])}"
 
 
 def pull(disk: SimDisk, source: Source, named: Manifest | None = None) -> str:
-    context: Any = SimpleNamespace(disk=disk, peers=source, settings=SimpleNamespace(connection_time_out_ms=1_000))
+    context: Any = SimpleNamespace(disk=disk, peers=source, settings=SETTINGS, clock=MonotonicClock())
     image = DataSnapshot(slots=((0, FileSnapshot(files=(FILE,))),), last_index=1, last_term=1)
-    staged = drive(SnapshotPuller(context, GroupId(2)).pull(image, named or manifest(), FOLDER), MonotonicClock())
+    staged = drive(pull_snapshot(context, GroupId(2), image, named or manifest(), FOLDER), MonotonicClock())
     return staged["root.a/0000000001.parquet"]
 
 
-@pytest.mark.parametrize("cut_off_at", [1, 2, 4, 5])
+@pytest.mark.parametrize("cut_off_at", [1, 2, 4])
 def test_a_pulled_file_survives_a_power_cut_however_often_the_pull_was_cut_off(cut_off_at: int) -> None:
-    # The fifth call only says that there is no more: then everything is written and nothing synced.
     for seed in range(10):
         disk = SimDisk(Random(seed))
         with pytest.raises(OutcomeUnknown):
             pull(disk, Source({cut_off_at}))
-        assert STAGED == pull(disk, Source(set()))
+        rest = Source(set())
+        assert STAGED == pull(disk, rest)
+        assert 5 - cut_off_at == rest.calls
         disk.crash()
         assert CONTENT == disk.read(STAGED)
 
@@ -116,8 +119,7 @@ def test_the_next_snapshot_continues_with_the_files_that_are_there() -> None:
     store = staging_on(disk)
     disk.write_durably("staged/1-7/0", b"of an earlier version")
     disk.write_durably(f"staged/{STAGED_SNAPSHOT}/0", b"a file that was merged since")
-    settings = SimpleNamespace(connection_time_out_ms=1_000, disk_reserve_mb=0)
-    context: Any = SimpleNamespace(disk=disk, peers=source, settings=settings)
+    context: Any = SimpleNamespace(disk=disk, peers=source, settings=SETTINGS, clock=MonotonicClock())
     receiver, member = SnapshotReceiver(context), SimpleNamespace(store=store, group=GroupId(2))
     for index in (1, 2):
         image = DataSnapshot(slots=((0, FileSnapshot(files=(FILE,))),), last_index=index, last_term=1)
@@ -125,7 +127,7 @@ def test_the_next_snapshot_continues_with_the_files_that_are_there() -> None:
         assert CONTENT == disk.read(staged["root.a/0000000001.parquet"])
         assert [STAGED_SNAPSHOT] == disk.list_folder("staged")
         assert 1 == len(disk.list_folder(f"staged/{STAGED_SNAPSHOT}"))
-    assert len(CONTENT) // 300 + 2 == source.calls
+    assert len(CONTENT) // 300 + 1 == source.calls
 
 
 class Follower:
@@ -134,7 +136,7 @@ class Follower:
     def __init__(self, source: Source) -> None:
         self.disk = SimDisk(Random(1))
         self.background: list[Callable[[], None]] = []
-        settings = SimpleNamespace(connection_time_out_ms=1_000, disk_reserve_mb=0, snapshot_timeout_ms=1_000)
+        settings = SETTINGS
         context: Any = SimpleNamespace(
             disk=self.disk,
             peers=source,

@@ -8,10 +8,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
+from iotdb_cluster.pending import drive
 from iotdb_cluster.timeseries.move_content import MoveContent, narrowed
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.transfer.pull import PART_SUFFIX, pull_file, pulled_bytes
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
@@ -115,6 +118,13 @@ class Side:
         return {file.folder_path for file in snapshot.files}
 
 
+def copy(staging: Any, file: Any, data: bytes, piece: int = 1 << 20) -> None:
+    async def read(offset: int) -> bytes:
+        return data[offset : offset + piece]
+
+    drive(pull_file(staging.disk, file, staging.path_of(file), read), MonotonicClock())
+
+
 def pull(source: Side, target: Side, content: MoveContent, piece: int = 1 << 20) -> int:
     """Bring the files of a content over, in pieces; returns how many bytes that took."""
     staging = target.store.staging(MOVE)
@@ -122,14 +132,10 @@ def pull(source: Side, target: Side, content: MoveContent, piece: int = 1 << 20)
     pulled = 0
     while files := staging.missing(content):
         data = source.disk.read(f"{source.folder}/{files[0].folder_path}")
-        part = staging.open_part(files[0])
-        for at in range(staging.pulled_bytes(files[0]), len(data), piece):
-            part.write(data[at : at + piece])
-            pulled += len(data[at : at + piece])
-        part.close()
+        pulled += len(data) - pulled_bytes(staging.disk, staging.path_of(files[0]))
         # What a power cut tore is pulled from its beginning.
         with contextlib.suppress(MalformedInput):
-            staging.complete(files[0])
+            copy(staging, files[0], data, piece)
     assert staging.is_complete(content)
     return pulled
 
@@ -258,15 +264,14 @@ def test_a_file_is_pulled_further_behind_a_restart_and_a_damaged_part_from_its_b
     staging.begin(content)
     file = content.files[0]
     data = source.disk.read(f"{source.folder}/{file.folder_path}")
-    staging.open_part(file).write(data[:100])
+    staging.disk.append(staging.path_of(file) + PART_SUFFIX).write(data[:100])
     target.disk.durable = {path: bytes(found) for path, found in target.disk.files.items()}
     target.restart()
     staging = target.store.staging(MOVE)
-    assert (100, content) == (staging.pulled_bytes(file), staging.content())
-    staging.open_part(file).write(b"x" + data[101:])
+    assert (100, content) == (pulled_bytes(staging.disk, staging.path_of(file)), staging.content())
     with pytest.raises(MalformedInput, match="checksums"):
-        staging.complete(file)
-    assert 0 == staging.pulled_bytes(file)
+        copy(staging, file, data[:100] + b"x" + data[101:])
+    assert 0 == pulled_bytes(staging.disk, staging.path_of(file))
     assert file in staging.missing(content)
     pull(source, target, content, piece=50)
 
