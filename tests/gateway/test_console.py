@@ -274,6 +274,27 @@ def test_a_large_result_shows_its_first_rows_and_offers_the_rest(visit: Visit, h
     expect(page.get_by_role("status")).to_contain_text("6,000 rows in")
 
 
+def test_a_delete_says_what_it_touches_in_the_chosen_dialect_and_asks(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    line = f"root.{database}.line1"
+    session.insert_rows([(device, 1, ["s"], [1.5]) for device in (line, f"{line}.press", f"{line}.oven")])
+    page = visit(http, "/#sql")
+    run(page, f"SELECT * FROM root.{database}")
+    expect(page.locator(".note")).to_contain_text(f"root.{database}.**")
+    page.get_by_label("Dialect").select_option("2020")
+    run(page, f"DELETE TIMESERIES {line}.*")
+    expect(page.get_by_role("dialog")).to_contain_text("3 series")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    page.get_by_label("Dialect").select_option("current")
+    run(page, f"DELETE TIMESERIES {line}.*")
+    expect(page.get_by_role("dialog")).to_contain_text("1 series")
+    page.get_by_role("button", name="Run it").click()
+    expect(page.get_by_role("status")).to_contain_text("Done")
+    assert [f"{line}.oven.s", f"{line}.press.s"] == sorted(session.paths(line))
+
+
 def test_a_link_changes_no_data(visit: Visit, http: Http, machine: str, database: str) -> None:
     page = visit(http, "/#sql")
     for sql in (f"CREATE DATABASE root.{database}", f"SELECT oil INTO root.{database}.d(oil) FROM {machine}"):

@@ -7,8 +7,12 @@ from typing import Any
 import pyarrow as pa
 from starlette.responses import JSONResponse, Response
 
+from iotdb_cluster.client.advice import confirmation_for, hints_for
 from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.session import FETCH_ROWS, Session
+from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.client.tables import TYPE_NAME
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.gateway.console.parameters import number_of
 from iotdb_cluster.gateway.requests import Call, HttpRefused
 from iotdb_cluster.gateway.result_formats import JSON_MAX_BYTES
@@ -19,7 +23,11 @@ SAFE_INTEGER = 2**53 - 1
 
 
 def run(call: Call) -> Response:
-    """POST `/api/sql?limit=`, with any statement as the body. The response has `columns` if it is a query."""
+    """POST `/api/sql?limit=`, with any statement as the body. The response has `columns` if it is a query.
+
+    With `advice=true`, it has `hints`, and a statement that destroys data only returns `confirm` until the request
+    has `confirmed=true`.
+    """
     limit = number_of(call, "limit", ROW_LIMIT)
     # SET TIME_ZONE changes the session. Other requests must not get it.
     with call.session(for_user_sql=True, reusable=b"TIME_ZONE" not in call.received.upper()) as session:
@@ -27,11 +35,31 @@ def run(call: Call) -> Response:
             sql = call.body.decode()
         except UnicodeDecodeError as error:
             raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the statement is not UTF-8: {error}") from None
-        result = session.execute(sql, fetch_size=min(limit + 1, 10_000))
-        if result is None:
-            return JSONResponse({})
-        with result:
-            return JSONResponse(_first_rows(result, limit))
+        if call.parameter("advice") != "true":
+            return JSONResponse(_execute(session, sql, limit))
+        return JSONResponse(_advised(session, sql, limit, is_confirmed=call.parameter("confirmed") == "true"))
+
+
+def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> dict[str, Any]:
+    question = None if is_confirmed else confirmation_for(session, sql)
+    if question is not None and question.series:
+        return {"confirm": question.message}
+    try:
+        found = _execute(session, sql, limit)
+    except RequestError as error:
+        if is_transient(error) or not (hints := hints_for(session, sql, found_nothing=True)):
+            raise
+        raise RequestError("\n".join([error.message, *hints]), code=error.code) from error
+    is_empty = not any(found["columns"]) if found else question is not None
+    return {**found, "hints": hints_for(session, sql, found_nothing=is_empty, columns=len(found.get("names", ())))}
+
+
+def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
+    result = session.execute(sql, fetch_size=min(limit + 1, FETCH_ROWS))
+    if result is None:
+        return {}
+    with result:
+        return _first_rows(result, limit)
 
 
 def _first_rows(result: Result, limit: int) -> dict[str, Any]:

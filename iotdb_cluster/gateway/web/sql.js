@@ -66,7 +66,7 @@ export function sqlPage(place, signal) {
     remember("sql", HAS_PASSWORD.test(sql) ? [] : pairs, isStep);
   }
 
-  async function execute(statement = typed(), limit = FIRST_ROWS) {
+  async function execute(statement = typed(), { limit = FIRST_ROWS, confirmed = false } = {}) {
     if (!statement.sql.trim()) return;
     running?.abort();
     const mine = new AbortController();
@@ -77,21 +77,38 @@ export function sqlPage(place, signal) {
     save(statement, true);
     try {
       const begun = performance.now();
-      const result = await run(statement.sql, { dialect: statement.dialect, limit, signal: AbortSignal.any([signal, mine.signal]) });
-      const took = `${Math.max(1, Math.round(performance.now() - begun)).toLocaleString("en")} ms`;
-      const rows = result.columns && counted(rowCount(result), "row");
-      say(!rows ? `Done in ${took}` : result.is_cut ? `The first ${rows}, in ${took}. The result has more.` : `${rows} in ${took}`);
-      if (rows && rowCount(result)) showResult(statement, result, limit);
-      if (!onlyReads(statement.sql)) tree.reload();
-      const all = [statement, ...history().filter(({ sql }) => sql !== statement.sql)];
-      localStorage.setItem("sql-history", JSON.stringify(all.filter(({ sql }) => !HAS_PASSWORD.test(sql)).slice(0, HISTORY_MAX)));
-      drawHistory();
+      const result = await run(statement.sql, { dialect: statement.dialect, limit, advice: true, confirmed, signal: AbortSignal.any([signal, mine.signal]) });
+      if (result.confirm) ask(statement, result.confirm);
+      else finish(statement, result, limit, performance.now() - begun);
     } catch (error) {
       if (running === mine) showError(statement, error);
     }
     if (running !== mine) return;
     running = null;
     button.textContent = "Run";
+  }
+
+  function finish(statement, result, limit, ms) {
+    const took = `${Math.ceil(ms).toLocaleString("en")} ms`;
+    const rows = result.columns && counted(rowCount(result), "row");
+    say(!rows ? `Done in ${took}` : result.is_cut ? `The first ${rows}, in ${took}. The result has more.` : `${rows} in ${took}`);
+    message.append(...result.hints.map((hint) => h("p", { class: "note" }, hint)));
+    if (rows && rowCount(result)) showResult(statement, result, limit);
+    if (!onlyReads(statement.sql)) tree.reload();
+    const all = [statement, ...history().filter(({ sql }) => sql !== statement.sql)];
+    localStorage.setItem("sql-history", JSON.stringify(all.filter(({ sql }) => !HAS_PASSWORD.test(sql)).slice(0, HISTORY_MAX)));
+    drawHistory();
+  }
+
+  // Asks before a statement destroys data. Enter and Escape cancel.
+  function ask(statement, question) {
+    const dialog = h("dialog", { class: "card", "aria-label": "Confirm", onclose: () => { dialog.remove(); if (dialog.returnValue === "run") execute(statement, { confirmed: true }); } },
+      h("form", { method: "dialog" },
+        h("h2", {}, question), h("pre", {}, statement.sql), h("p", { class: "hint" }, `${DIALECTS[statement.dialect]}. This cannot be undone.`),
+        h("div", { class: "bar" }, h("span", { class: "gap" }), h("button", { autofocus: true }, "Cancel"), h("button", { class: "primary danger", value: "run" }, "Run it"))));
+    say("The statement has not run.");
+    place.append(dialog);
+    dialog.showModal();
   }
 
   function say(text) { message.replaceChildren(h("p", { role: "status" }, text)); }
@@ -120,7 +137,7 @@ export function sqlPage(place, signal) {
     answer.append(h("div", { class: "bar" },
       tracks.length > 0 && [tab("Table", false), tab("Chart", true)],
       h("span", { class: "gap" }),
-      mayRepeat && result.is_cut && rowCount(result) === limit && limit < ROWS_MAX && h("button", { onclick: () => execute(statement, limit * 10) }, `Show up to ${counted(limit * 10, "row")}`),
+      mayRepeat && result.is_cut && rowCount(result) === limit && limit < ROWS_MAX && h("button", { onclick: () => execute(statement, { limit: limit * 10 }) }, `Show up to ${counted(limit * 10, "row")}`),
       mayRepeat && h("button", { onclick: saveCsv }, icon("download"), result.is_cut ? "Download all rows as CSV" : "Download CSV")), body);
     if (!asChart) return body.append(table(result));
     const shown = tracks.slice(0, COLORS.length).map((track, at) => ({ ...track, color: COLORS[at] }));
