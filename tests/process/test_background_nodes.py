@@ -41,7 +41,7 @@ def test_the_first_of_two_nodes_says_for_whom_it_waits_and_the_second_serves(con
     assert f"it waits for {LOOPBACK}:{other_meta}" in begun.stdout
     shown = run_command("status", "--meta", f"{LOOPBACK}:{meta}").stdout
     assert f"waits for {LOOPBACK}:{other_meta}" in " ".join(shown.split())
-    refused = run_command("sql", "--node", f"{LOOPBACK}:{client}", "-e", "SHOW TIMESERIES", timeout_s=15)
+    refused = run_command("sql", "--node", f"{LOOPBACK}:{client}", "-e", "SHOW TIMESERIES")
     assert 1 == refused.returncode
     assert f"this node has no cluster yet: it waits for {LOOPBACK}:{other_meta}" in refused.stderr
     begun = script("start-node.sh", "-c", str(second), "-d")

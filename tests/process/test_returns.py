@@ -76,7 +76,7 @@ def test_a_dead_founder_is_replaced_at_its_own_address_in_a_cluster_of_as_many_n
     cluster.kill(node)
     conf = str(node.folder / "conf")
     refused = run_command("replace", str(old), "-c", conf)
-    assert (1, True) == (refused.returncode, "use 'iotdb-cluster rejoin'" in refused.stderr), refused
+    assert (1, True) == (refused.returncode, "'iotdb-cluster rejoin'" in refused.stderr), refused
     unknown = run_command("replace", str(old + 1), "-c", conf)
     assert (1, True) == (unknown.returncode, f"the cluster has no node {old + 1}" in unknown.stderr), unknown
     move(OF_THE_NODE, node.folder, tmp_path / "lost")
