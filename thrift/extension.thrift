@@ -278,6 +278,13 @@ struct TagKeysAnswer {
   2: required list<PathKeys> found  // of the path and all paths below it
 }
 
+struct ClaimedTagKeys {
+  1: required rpc.TSStatus status
+  2: required i64 version  // changes whenever any tag keys change; never 0
+  3: optional list<PathKeys> found  // of the database; left out if the caller has this version
+  4: required bool separatesPolicies  // false for a database of a release in which retention policies shared their series
+}
+
 // Served on the client port.
 service ClientExtension extends rpc.TSIService {
   // Lets a client that knows one client port find the cluster's other ports; needs a session.
@@ -295,6 +302,10 @@ service ClientExtension extends rpc.TSIService {
 
   // The tag keys that are known. With `keys`, the devices below the path get them first, unless there are as many.
   TagKeysAnswer tagKeys(1: i64 sessionId, 2: string path, 3: list<string> keys)
+
+  // As tagKeys, for many paths in a database. Claims that tagKeys would refuse are ignored. Asks no other node unless a
+  // claim is new, so a gateway can check its cache before each write.
+  ClaimedTagKeys claimTagKeys(1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion)
 }
 
 // What tells clients apart in their openSession: with a client_protocol of 0 they speak rpc.thrift, else client.thrift.

@@ -46,46 +46,6 @@ class DeviceColumns:
     """By measurement, in stored form: booleans, integers, floats or texts. New series get these types."""
 
 
-def calls_of(groups: Sequence[DeviceColumns]) -> Iterator[list[TableBlock]]:
-    """Convert rows to blocks. Each list of blocks is small enough for one call."""
-    call: list[TableBlock] = []
-    free = BLOCK_BYTES
-    first = 0
-    for group in groups:
-        columns = {_key_of(name, values): _column_of(values) for name, values in group.columns.items()}
-        size = 8 * len(group.times) + sum(_size(column) for column in columns.values())
-        rows_max = max(1, BLOCK_BYTES * len(group.times) // max(1, size))
-        for low in range(0, len(group.times), rows_max):
-            if call and size > free:
-                yield call
-                call, free = [], BLOCK_BYTES
-            high = low + rows_max
-            paths = sorted(set(group.devices[low:high]))
-            places = {path: place for place, path in enumerate(paths)}
-            codes = np.fromiter(map(places.__getitem__, group.devices[low:high]), np.intp)
-            part = {key: column.slice(low, high) for key, column in columns.items()}
-            call.append(_sorted_block(first + low, paths, codes, group.times[low:high], part))
-            free -= size
-        first += len(group.times)
-    if call:
-        yield call
-
-
-def _key_of(name: str, values: NDArray[Any] | Sequence[str]) -> ColumnKey:
-    return name, _TYPES[values.dtype] if isinstance(values, np.ndarray) else DataType.TEXT
-
-
-def _column_of(values: NDArray[Any] | Sequence[str]) -> Column:
-    return Column(values if isinstance(values, np.ndarray) else object_array([text.encode() for text in values]))
-
-
-def _size(column: Column) -> int:
-    return sum(map(len, column.values)) if column.values.dtype == object else column.values.nbytes
-
-
-_TYPES = {dtype: data_type for data_type, dtype in NATIVE.items()}
-
-
 def blocks_of(
     table: Table,
     device: str,

@@ -114,6 +114,8 @@ class Result:
         self.types: tuple[DataType, ...] = tuple(map(DataType.__members__.__getitem__, answer.dataTypeList))
         if len(self.types) != len(self.columns):
             raise MalformedInput(f"{len(self.columns)} columns and {len(self.types)} types")
+        self.type_names: tuple[str, ...] = tuple(opened.type_names)
+        """The types as current clients know them, such as BLOB."""
         self.has_time: bool = not answer.ignoreTimeStamp
         self.operation: str = answer.operationType or ""
         distinct = dict(zip(self.columns, self.types, strict=True))
@@ -165,7 +167,7 @@ class Result:
         """
         fields = [
             pa.field(label, self._arrow_type(label, kind), metadata={TYPE_NAME: name})
-            for label, kind, name in zip(self.columns, self.types, self._opened.type_names, strict=True)
+            for label, kind, name in zip(self.columns, self.types, self.type_names, strict=True)
         ]
         return pa.schema([pa.field(TIME, self._time, nullable=False), *fields] if self.has_time else fields)
 

@@ -11,10 +11,11 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import ArrayLike
 
-from iotdb_cluster.client.device_tables import DeviceColumns, blocks_of, calls_of
+from iotdb_cluster.client.device_tables import DeviceColumns, blocks_of
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.client.logins import Account, Login, Logins
+from iotdb_cluster.client.mixed_rows import MixedRows, calls_of, rows_of_columns
 from iotdb_cluster.client.repeated_hours import utc_times_in_order
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.row_calls import Refused, RowCalls, TextRow, check_all_written
@@ -22,13 +23,14 @@ from iotdb_cluster.client.sql_calls import SqlCalls
 from iotdb_cluster.client.statuses import check, check_tablet
 from iotdb_cluster.client.tables import Table, arrow_table, is_table, times_of
 from iotdb_cluster.client.values import packed_column, packed_times, text_of, time_of, type_of
-from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.errors import RemoteError, ValueRefused
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
 from iotdb_cluster.types.time_zones import normalised, zone_of
 from iotdb_cluster.wire import structs
+from iotdb_cluster.wire.codec import ApplicationError
 
 FETCH_ROWS = 10_000
 
@@ -169,6 +171,21 @@ class Session:
             found.setdefault(each.path, []).append(tuple(each.keys))
         return found
 
+    def claim_tag_keys(
+        self, database: str, claims: Sequence[tuple[str, Sequence[str]]], known_version: int
+    ) -> structs.ClaimedTagKeys:
+        """`tag_keys` for many paths of a database, for writers of line protocol. See `claimTagKeys` in the IDL."""
+        wanted = [structs.PathKeys(path=path, keys=keys) for path, keys in claims]
+        answer: structs.ClaimedTagKeys
+        try:
+            answer = self._call("claimTagKeys", lambda session_id: (session_id, database, wanted, known_version))
+        except RemoteError as error:
+            if error.type != ApplicationError.UNKNOWN_METHOD:
+                raise
+            old = self._call("tagKeys", lambda session_id: (session_id, database, []))
+            answer = structs.ClaimedTagKeys(status=old.status, version=0, found=old.found, separatesPolicies=False)
+        return answer
+
     # -- data ----------------------------------------------------------------------------------------------------------
 
     def insert_row(self, device: str, time: Time, measurements: Sequence[str], values: Sequence[object]) -> None:
@@ -304,16 +321,19 @@ class Session:
         check_all_written(refused, done)
         return points
 
-    def insert_columns(self, groups: Sequence[DeviceColumns]) -> None:
+    def insert_columns(self, groups: Sequence[DeviceColumns] | MixedRows) -> None:
         """Write rows of many devices that are in columns already, in as few calls as possible.
 
-        Rows of a device keep their order only within a group. Raises `RowsRefused` with the rows that were not written.
-        Rows are numbered across all groups.
+        For each series and time, the last row counts. Raises `RowsRefused` with the rows that were not written, or only
+        in part. Rows are numbered across all groups.
         """
+        if not len(groups):
+            return
+        rows = groups if isinstance(groups, MixedRows) else rows_of_columns(groups)
         refused: Refused = {}
-        for parts in calls_of(groups):
+        for parts in calls_of(rows):
             refused |= self._rows.insert_blocks(parts)
-        check_all_written(refused, sum(len(group.times) for group in groups))
+        check_all_written(refused, len(rows))
 
     def delete_data(self, paths: Sequence[str] | str, time: Time) -> None:
         """Delete the points up to `time`, included, of all series that the paths or patterns match."""

@@ -3,8 +3,9 @@
 from starlette.applications import Starlette
 from starlette.routing import Mount, Route
 
-from iotdb_cluster.gateway import collectors, monitoring, rest
+from iotdb_cluster.gateway import monitoring, rest
 from iotdb_cluster.gateway.console import Console, cluster, statements, tree
+from iotdb_cluster.gateway.influx import calls as collectors
 from iotdb_cluster.gateway.requests import AnswerError, Gateway, Handler
 
 READS = ("GET",)

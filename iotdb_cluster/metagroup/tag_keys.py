@@ -3,19 +3,27 @@
 Collectors identify a device by tags, such as `press,line=a,site=ulm`. Its path only has the values:
 `root.plant.press.a.ulm`. Here, `root.plant.press` has the keys `line` and `site`. If several key sets of the same size
 are proposed for a path, the first one is kept, so two tags never share a level.
+
+An entry without keys, such as `root.plant`, marks a database whose retention policies have databases of their own.
+Databases of earlier releases lack it.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from functools import cached_property
+from hashlib import blake2b
 
 from iotdb_cluster.payloads.reader import PayloadReader, read_all
 from iotdb_cluster.payloads.writer import Writer
-from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of
+from iotdb_cluster.types.schema import TAG
+from iotdb_cluster.types.tag_paths import split_keyed_name
 
 PathKeys = tuple[str, tuple[str, ...]]
 """A path, and the tag key of each level below it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class TagKeys:
     """The tag keys of all paths that have some, sorted."""
 
@@ -29,8 +37,35 @@ class TagKeys:
         return replace(self, entries=tuple(sorted((*self.entries, new))))
 
     def below(self, path: str) -> tuple[PathKeys, ...]:
-        """The entries of a path and of all paths below it."""
-        return tuple(entry for entry in self.entries if is_prefix(path, entry[0]))
+        """The entries with keys of a path and of all paths below it."""
+        return tuple(entry for entry in self.entries if entry[1] and is_prefix(path, entry[0]))
+
+    @cached_property
+    def owners(self) -> Mapping[tuple[str, int], tuple[str, ...]]:
+        """The keys by their path and their number."""
+        return {(path, len(keys)): keys for path, keys in self.entries}
+
+    @cached_property
+    def version(self) -> int:
+        """A positive number that differs for other keys, and is the same on all nodes."""
+        return int.from_bytes(blake2b(self.encode(), digest_size=7).digest()) + 1
+
+    def tags_of(self, series: str) -> dict[str, str]:
+        """The tags that the levels of a series' path stand for, as properties.
+
+        They are not stored with the series, so that similar devices still share their measurements.
+        """
+        nodes = nodes_of(series) if self.entries else ()
+        values = nodes[3:-1]
+        if not values:
+            return {}
+        database, name = ".".join(nodes[:2]), name_of(nodes[2])
+        keys = self.owners.get((f"{database}.{nodes[2]}", len(values)))
+        if keys is None and (keyed := split_keyed_name(name, len(values))):
+            # A measurement with a comma is never an owner.
+            is_of_lines = "," in keyed[0] or (f"{database}.{node_of(keyed[0])}", len(values)) in self.owners
+            keys = keyed[1] if is_of_lines else None
+        return {TAG + key: name_of(value) for key, value in zip(keys or (), values, strict=False)}
 
     def without(self, path: str) -> "TagKeys":
         """Remove a path and everything below it."""

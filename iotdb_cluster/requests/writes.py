@@ -19,7 +19,9 @@ from iotdb_cluster.errors import (
     SlotMoving,
     StorageGroupUnknown,
 )
+from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.metagroup.tag_keys import PathKeys, encode_path_keys
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan, target_of
 from iotdb_cluster.replication.context import Context
@@ -29,6 +31,7 @@ from iotdb_cluster.requests.row_blocks import RowBlocks
 from iotdb_cluster.requests.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
@@ -140,7 +143,30 @@ class Writes:
 
     async def set_storage_group(self, path: str, deadline: Deadline) -> None:
         """Create a storage group; does nothing if it exists."""
-        await self._reach.one(META_GROUP, encode_plan(SetStorageGroupPlan(path)), deadline)
+        state, database = self._cluster.ready_state(), ".".join(paths.nodes_of(path)[:2])
+        plans = [encode_plan(SetStorageGroupPlan(path))]
+        if state.storage_group_error(path) is None and not _has_database(state, database):
+            plans.insert(0, _tag_keys_plan((database, ())))
+        for outcome in await self._reach.leader(META_GROUP, plans, deadline):
+            if outcome is not None:
+                raise outcome
+
+    def separates_policies(self, database: str) -> bool:
+        """False for a database of a release in which all retention policies shared their series."""
+        state = self._cluster.ready_state()
+        return (database, 0) in state.tag_keys.owners or not _has_database(state, database)
+
+    async def claim_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
+        """Give paths their tag keys, unless they have as many. This node knows all owners afterwards."""
+        owners = self._cluster.ready_state().tag_keys.owners
+        new: dict[tuple[str, int], bytes] = {}
+        for path, keys in claims:
+            if (path, len(keys)) not in owners:
+                new.setdefault((path, len(keys)), _tag_keys_plan((path, keys)))
+        for outcome in await self._reach.leader(META_GROUP, list(new.values()), deadline) if new else ():
+            if outcome is not None:
+                raise outcome
+        await self._cluster.catch_up(deadline)
 
     async def group_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> GroupId:
         """The data group that owns the storage group of `path`.
@@ -316,6 +342,14 @@ def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequen
     if not measurements:
         raise MalformedInput("a row without values")
     return InsertPlan(time, device, paths.stored_nodes(measurements), tuple(values))
+
+
+def _has_database(state: MetaState, path: str) -> bool:
+    return state.storage_group_of(path) is not None or bool(state.storage_groups_below(path))
+
+
+def _tag_keys_plan(claim: PathKeys) -> bytes:
+    return plan_of(Payload(EntryKind.TAG_KEYS, encode_path_keys(claim)))
 
 
 def _checked(patterns: Sequence[str]) -> Sequence[str]:

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 import numpy as np
@@ -12,8 +13,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode
-from iotdb_cluster.metagroup.member import plan_of
-from iotdb_cluster.metagroup.tag_keys import encode_path_keys
+from iotdb_cluster.metagroup.tag_keys import PathKeys
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.query.show.metadata import MetadataQueries
 from iotdb_cluster.requests.clients import Clients
@@ -35,8 +35,6 @@ from iotdb_cluster.services.values_v0 import first_reply, next_reply, tablet_of
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.dialect import SQL, Dialect, SqlDialect
-from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import BlockPlan, CreateTimeseriesPlan, PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
@@ -156,18 +154,35 @@ class ClientService:
         self, session_id: int, path: str, keys: Sequence[str], session: Session
     ) -> structs.TagKeysAnswer:
         """Extension: the tag keys of the levels of device paths. `keys` are added if the path has none of this size."""
-        deadline = self._deadline()
         path = paths.stored_path(path)
-        if keys:
-            Permissions(self._node, session).require(INSERT_TIMESERIES, [path])
-            paths.check_device(".".join((path, *map(paths.node_of, keys))))
-            plan = plan_of(Payload(EntryKind.TAG_KEYS, encode_path_keys((path, tuple(keys)))))
-            await self._node.reach.one(META_GROUP, plan, deadline)
-        await self._node.cluster.catch_up(deadline)
+        await self._writes.claim_tag_keys([self._claim(path, keys, session)] if keys else [], self._deadline())
         found = self._node.cluster.ready_state().tag_keys.below(path)
-        return structs.TagKeysAnswer(
-            status=self._done, found=[structs.PathKeys(path=each, keys=of_path) for each, of_path in found]
+        return structs.TagKeysAnswer(status=self._done, found=_path_keys(found))
+
+    async def claim_tag_keys(
+        self, session_id: int, database: str, claims: Sequence[structs.PathKeys], known_version: int, session: Session
+    ) -> structs.ClaimedTagKeys:
+        """Extension: `tag_keys` for many paths. Without claims, it asks no other node."""
+        database, allowed = paths.stored_path(database), []
+        for each in claims:
+            # The client sees that the claim had no effect, and gets the reason from `tag_keys`.
+            with suppress(RequestError):
+                allowed += [self._claim(paths.stored_path(each.path), each.keys, session)] if each.keys else []
+        if allowed:
+            await self._writes.claim_tag_keys(allowed, self._deadline())
+        known = self._node.cluster.ready_state().tag_keys
+        return structs.ClaimedTagKeys(
+            status=self._done,
+            version=known.version,
+            found=None if known.version == known_version else _path_keys(known.below(database)),
+            separatesPolicies=self._writes.separates_policies(database),
         )
+
+    def _claim(self, path: str, keys: Sequence[str], session: Session) -> PathKeys:
+        """Raises the error that refuses tag keys for a path."""
+        Permissions(self._node, session).require(INSERT_TIMESERIES, [path])
+        paths.check_device(".".join((path, *map(paths.node_of, keys))))
+        return path, tuple(keys)
 
     async def delete_timeseries(self, session_id: int, patterns: Sequence[str], session: Session) -> structs.TSStatus:
         """Delete series with their points. If one of them has no match, nothing is deleted."""
@@ -379,3 +394,7 @@ class ClientService:
 
 def _stored(given: Sequence[str]) -> tuple[str, ...]:
     return tuple(map(paths.stored_path, given))
+
+
+def _path_keys(found: Sequence[PathKeys]) -> list[structs.PathKeys]:
+    return [structs.PathKeys(path=path, keys=keys) for path, keys in found]

@@ -129,6 +129,9 @@ def client_service(service: ClientService) -> Service:
         "health": Method(service.health, ANYONE),
         "insertBlocks": Method(service.insert_blocks, SESSION, _in_answer(structs.InsertBlocksAnswer, refused=[])),
         "tagKeys": Method(service.tag_keys, SESSION, _in_answer(structs.TagKeysAnswer, found=[])),
+        "claimTagKeys": Method(
+            service.claim_tag_keys, SESSION, _in_answer(structs.ClaimedTagKeys, version=0, separatesPolicies=False)
+        ),
     }
     return Service("ClientExtension", methods, partial(_admit_client, service.sessions))
 

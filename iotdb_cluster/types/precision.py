@@ -41,3 +41,10 @@ class Precision(StrEnum):
     def from_ns(self, time_ns: int) -> int:
         """A time in nanoseconds in this unit. What is finer is cut off."""
         return time_ns * self.per_second // 10**9
+
+
+def wrong_unit(time: int, unit: str) -> str:
+    """Say that a time is far too large for `unit`, and name the unit in which it would be a time of these years."""
+    units = (("seconds", 10), ("milliseconds", 13), ("microseconds", 16), ("nanoseconds", 19))
+    likely = next((f"it looks like {name}" for name, digits in units if abs(time) < 10**digits), "no unit fits it")
+    return f"the time {time} is centuries away with {unit}; {likely}"

@@ -71,6 +71,9 @@ WIDTH_BYTES = {
 """Bytes of a value on the wire. TEXT values carry their length."""
 
 
+EXACT_IN_DOUBLE = 1 << 53
+"""A DOUBLE holds every whole number up to this size."""
+
 _STORED_AS = {
     LogicalType.TIMESTAMP: DataType.INT64,
     LogicalType.DATE: DataType.INT32,

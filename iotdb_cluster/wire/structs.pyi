@@ -19,6 +19,12 @@ class AppendEntryRequest(_Struct):
     entry: bytes
     header: Node | None = ...
 
+class ClaimedTagKeys(_Struct):
+    status: TSStatus
+    version: int
+    found: Sequence[PathKeys] | None = ...
+    separatesPolicies: bool
+
 class ElectionRequest(_Struct):
     term: int
     lastLogTerm: int

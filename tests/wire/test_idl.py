@@ -134,7 +134,7 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
 
 
 def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() -> None:
-    assert {"report", "health", "query", "insertBlocks", "tagKeys"} == set(
+    assert {"report", "health", "query", "insertBlocks", "tagKeys", "claimTagKeys"} == set(
         described_service(EXTENSION.ClientExtension)["methods"]
     )
 

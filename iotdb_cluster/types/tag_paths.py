@@ -1,0 +1,28 @@
+r"""How the node of a measurement names its tag keys, if the plain name is taken: `press,line,site`.
+
+Line protocol cannot end a name with a backslash. So a comma after one is always part of a key, and no measurement is
+called like a node with backslashes at its end.
+"""
+
+import re
+from collections.abc import Sequence
+
+_SEPARATOR = re.compile(r"(?<!\\),")
+
+
+def keyed_name(measurement: str, keys: Sequence[str]) -> str:
+    """The name with the keys. A measurement with a comma may be called the same."""
+    return ",".join([measurement, *[key.replace(",", "\\,") for key in keys]])
+
+
+def reserved_name(measurement: str, keys: Sequence[str]) -> str:
+    """A name that no other measurement, and no other set of keys, can have."""
+    return keyed_name(measurement, keys) + "\\" * (len(keys) + 1)
+
+
+def split_keyed_name(name: str, count: int) -> tuple[str, tuple[str, ...]] | None:
+    """The measurement and the `count` keys in either kind of name. None if it has fewer keys."""
+    parts = _SEPARATOR.split(name.rstrip("\\"))
+    if not 0 < count < len(parts):
+        return None
+    return ",".join(parts[:-count]), tuple([key.replace("\\,", ",") for key in parts[-count:]])
