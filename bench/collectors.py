@@ -61,6 +61,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--seconds", type=float, default=4.0, help="length of each burst")
     parser.add_argument("--rounds", type=int, default=3, help="bursts for each server; the median counts")
     parser.add_argument("--clients", type=int, default=1)
+    parser.add_argument("--measurements", type=int, default=1, help="in each request, with different fields")
     parser.add_argument("--only", help="measure only this server: one_node, three_nodes or influxdb")
     options = parser.parse_args(arguments)
     servers = {"one_node": lambda path: gateway(path, 1), "three_nodes": lambda path: gateway(path, 3)}
@@ -72,8 +73,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
             for name, bursts in results.items():
                 with servers[name](Path(folder, name)) as server:
                     # The first second creates the series, or warms up.
-                    burst_of(server, options.clients, 1.0, 2 * burst)
-                    bursts.append(burst_of(server, options.clients, options.seconds, 2 * burst + 1))
+                    burst_of(server, options.clients, 1.0, 2 * burst, options.measurements)
+                    bursts.append(
+                        burst_of(server, options.clients, options.seconds, 2 * burst + 1, options.measurements)
+                    )
     print(json.dumps({name: _figures(bursts) for name, bursts in results.items()}, indent=2))
     return 0
 
@@ -151,9 +154,9 @@ def _wait_for(url: str) -> None:
             time.sleep(0.1)
 
 
-def burst_of(server: Server, clients: int, seconds: float, number: int) -> Burst:
+def burst_of(server: Server, clients: int, seconds: float, number: int, measurements: int = 1) -> Burst:
     """Let so many clients write, each one request after the other."""
-    senders = [_Sender(server.port, client, number) for client in range(clients)]
+    senders = [_Sender(server.port, client, number, measurements) for client in range(clients)]
     cpu_s = server.cpu_s()
     begun_at_s = time.monotonic()
     threads = [threading.Thread(target=sender.run, args=(begun_at_s + seconds,)) for sender in senders]
@@ -170,12 +173,12 @@ def burst_of(server: Server, clients: int, seconds: float, number: int) -> Burst
 class _Sender:
     """A client. Its requests are put together before; only their times change."""
 
-    def __init__(self, port: int, number: int, burst: int) -> None:
+    def __init__(self, port: int, number: int, burst: int, measurements: int) -> None:
         self.requests = 0
         self.error = ""
         self._port = port
         self._time_ns = BEGIN_NS + burst * BURST_NS + number * CLIENT_NS
-        self._bodies = [_body(fleet) for fleet in range(FLEETS)]
+        self._bodies = [_body(fleet, measurements) for fleet in range(FLEETS)]
 
     def run(self, until_s: float) -> None:
         """Write until that monotonic second."""
@@ -200,12 +203,18 @@ class _Sender:
 _TIME = b"T" * 19
 
 
-def _body(fleet: int) -> bytes:
+def _body(fleet: int, measurements: int) -> bytes:
+    """With several measurements, every second field is an integer, as in Telegraf's system metrics."""
     lines = []
     for row in range(ROWS):
         machine = fleet * ROWS + row
-        fields = ",".join(f"s{field}={(machine * 7 + field * 13) % 9_973 / 97:.4f}" for field in range(FIELDS))
-        lines.append(f"machines,hall=h{machine % 16},machine=m{machine} {fields} ".encode() + _TIME)
+        own = f"_{machine % measurements}" if measurements > 1 else ""
+        values = [(machine * 7 + field * 13) % 9_973 for field in range(FIELDS)]
+        fields = ",".join(
+            f"s{field}{own}={value}i" if own and field % 2 else f"s{field}{own}={value / 97:.4f}"
+            for field, value in enumerate(values)
+        )
+        lines.append(f"machines{own},hall=h{machine % 16},machine=m{machine} {fields} ".encode() + _TIME)
     return b"\n".join(lines)
 
 
