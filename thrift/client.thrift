@@ -194,7 +194,9 @@ struct TSInsertTabletReq {
   8: optional bool isAligned
   9: optional bool writeToTable
   10: optional list<i8> columnCategories
-  11: optional bool isCompressed
+  11: optional bool isCompressed  // times and values are encoded
+  12: optional list<i8> encodingTypes  // of the times, then of each column
+  13: optional i8 compressType
 }
 
 struct TSInsertTabletsReq {
@@ -259,6 +261,16 @@ struct TSLastDataQueryReq {
 }
 
 // The newest points of one device.
+struct TSFastLastDataQueryForOnePrefixPathReq {
+  1: required i64 sessionId
+  2: required list<string> prefixes
+  3: optional i32 fetchSize
+  4: required i64 statementId
+  5: optional bool enableRedirectQuery
+  6: optional bool jdbcQuery
+  7: optional i64 timeout
+}
+
 struct TSFastLastDataQueryForOneDeviceReq {
   1: required i64 sessionId
   2: required string db
@@ -378,6 +390,7 @@ service IClientRPCService {
   TSExecuteStatementResp executeRawDataQueryV2(1: TSRawDataQueryReq req)
   TSExecuteStatementResp executeLastDataQuery(1: TSLastDataQueryReq req)
   TSExecuteStatementResp executeLastDataQueryV2(1: TSLastDataQueryReq req)
+  TSExecuteStatementResp executeFastLastDataQueryForOnePrefixPath(1: TSFastLastDataQueryForOnePrefixPathReq req)
   TSExecuteStatementResp executeFastLastDataQueryForOneDeviceV2(1: TSFastLastDataQueryForOneDeviceReq req)
   TSExecuteStatementResp executeAggregationQuery(1: TSAggregationQueryReq req)
   TSExecuteStatementResp executeAggregationQueryV2(1: TSAggregationQueryReq req)

@@ -197,7 +197,8 @@ class _BlockMaker:
             values = packed_texts([texts[place] if place >= 0 else b"" for place in places.tolist()])
         else:
             wide = numbers.view(np.float64) if data_type is DataType.FLOAT else numbers
-            values = packed(wide.astype(NATIVE[data_type]))
+            with np.errstate(over="ignore"):  # A FLOAT beyond the range is infinite, as in IoTDB.
+                values = packed(wide.astype(NATIVE[data_type]))
         present = None if valid is None else np.packbits(valid, bitorder="little").tobytes()
         return BlockColumn(name, data_type, values, present, props)
 

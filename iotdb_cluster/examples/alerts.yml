@@ -29,12 +29,38 @@ groups:
         annotations:
           summary: "the group {{ $labels.group }} elected {{ $value }} leaders in 15 minutes"
           description: "The network or a disk is slow: look at iotdb_peer_round_trip_seconds and iotdb_log_sync_seconds."
+      # A counter appears with its first count, which increase() would miss. So a new counter counts in full.
       - alert: UnknownOutcomes
-        expr: sum by (instance) (increase(iotdb_calls_refused_total{service="ClientExtension", code="701"}[15m])) > 5
+        expr: >-
+          sum by (instance) (
+            (iotdb_calls_refused_total{service=~"ClientExtension|IClientRPCService", code="701"}
+              unless iotdb_calls_refused_total offset 15m)
+            or increase(iotdb_calls_refused_total{service=~"ClientExtension|IClientRPCService", code="701"}[15m])
+          ) > 5
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} calls at {{ $labels.instance }} were not answered in time"
           description: "The writes among them may have taken effect or not."
+      - alert: WritesRefused
+        expr: >-
+          sum by (instance) (
+            (iotdb_calls_refused_total{method=~"insert.*", code!="701"} unless iotdb_calls_refused_total offset 15m)
+            or increase(iotdb_calls_refused_total{method=~"insert.*", code!="701"}[15m])
+          ) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refused {{ $value | humanize }} writes, wholly or in part"
+          description: "The clients were told why. The label code of iotdb_calls_refused_total has the kind of error."
+      - alert: HttpWritesRefused
+        expr: >-
+          sum by (instance, status) (
+            (iotdb_http_refused_total{path=~".*(write|insert).*"} unless iotdb_http_refused_total offset 15m)
+            or increase(iotdb_http_refused_total{path=~".*(write|insert).*"}[15m])
+          ) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refused {{ $value | humanize }} HTTP writes with the status {{ $labels.status }}"
+          description: "Collectors send a batch again after 503, and drop it after most other errors. Their logs say why."
       - alert: SlowLogSync
         expr: histogram_quantile(0.99, rate(iotdb_log_sync_seconds_bucket[5m])) > 0.5
         for: 10m

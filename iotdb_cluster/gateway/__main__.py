@@ -12,7 +12,7 @@ import typer
 from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess, run_gateway
-from iotdb_cluster.gateway.settings import MIB, GatewaySettings
+from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, MIB, GatewaySettings
 
 DEFAULT_NODE = "127.0.0.1:55560"
 
@@ -57,6 +57,7 @@ def gateway(
             tls_cert=tls_cert,
             tls_key=tls_key,
             body_max_bytes=body_max_mb * MIB,
+            bodies_max_bytes=max(BODIES_MAX_BYTES, 2 * body_max_mb * MIB),
         )
         process = GatewayProcess(settings)
         if until_input_ends:

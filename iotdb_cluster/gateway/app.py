@@ -3,10 +3,12 @@
 from starlette.applications import Starlette
 from starlette.routing import Mount, Route
 
-from iotdb_cluster.gateway import monitoring, rest
+from iotdb_cluster.gateway import monitoring
 from iotdb_cluster.gateway.console import Console, cluster, statements, tree
 from iotdb_cluster.gateway.influx import calls as collectors
 from iotdb_cluster.gateway.requests import AnswerError, Gateway, Handler
+from iotdb_cluster.gateway.rest import calls as rest
+from iotdb_cluster.gateway.rest.grafana import Grafana
 
 READS = ("GET",)
 WRITES = ("POST",)
@@ -31,7 +33,7 @@ def application(gateway: Gateway) -> Starlette:
 
     watch = monitoring.Monitoring(gateway.settings.nodes, gateway.registry)
     influx = collectors.Collectors()
-    grafana = rest.Grafana()
+    grafana = Grafana()
     return Starlette(
         routes=[
             route("/ping", READS, collectors.ping, collectors.answer_error),

@@ -1,6 +1,7 @@
 """Runs the handler of an HTTP request in a thread, within the limits of the gateway, and answers its errors."""
 
 import base64
+import threading
 import time
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -14,9 +15,9 @@ from urllib.parse import parse_qsl, urlsplit
 import anyio
 import anyio.to_thread
 import structlog
-from prometheus_client import CollectorRegistry, Histogram
+from prometheus_client import CollectorRegistry, Counter, Histogram
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import Response
+from starlette.responses import JSONResponse, Response
 from starlette.types import Receive, Scope, Send
 
 from iotdb_cluster.client.session import Session
@@ -43,6 +44,10 @@ class HttpRefused(Exception):
         self.message = message
 
 
+class ErrorResponse(JSONResponse):
+    """The response to a refused request. Its status may be 200, as in IoTDB's REST interface."""
+
+
 @dataclass(frozen=True)
 class Call:
     """A request with its whole body."""
@@ -51,12 +56,14 @@ class Call:
     received: bytes
     """The body as it came, perhaps compressed."""
     gateway: "Gateway"
+    hold: Callable[[int], None]
+    """Counts more bytes of bodies until the request ends; raises `Busy` if there is no room for them."""
 
     @cached_property
     def body(self) -> bytes:
         """The decompressed body. Handlers use it after the login, so that strangers cannot cause this work."""
         encoding = self.request.headers.get("content-encoding", "identity").strip().lower()
-        return decompressed(self.received, encoding, self.gateway.settings.body_max_bytes)
+        return decompressed(self.received, encoding, self.gateway.settings.body_max_bytes, self.hold)
 
     def parameter(self, name: str, default: str = "") -> str:
         """A query parameter of the URL."""
@@ -115,8 +122,15 @@ class Gateway:
             registry=self.registry,
             buckets=SECONDS,
         )
+        self._refusals = Counter(
+            "iotdb_http_refused",
+            "HTTP requests that were refused, wholly or in part. The status 503 tells the client to try again.",
+            ("path", "status"),
+            registry=self.registry,
+        )
         self._threads = anyio.CapacityLimiter(settings.threads)
         self._held_bytes = 0
+        self._held_guard = threading.Lock()
 
     def endpoint(self, path: str, handler: Handler, answer_error: AnswerError) -> Callable[[Request], Any]:
         """An endpoint that runs `handler` in a thread. `answer_error` makes responses of its errors."""
@@ -126,6 +140,8 @@ class Gateway:
             begun_at_s = time.perf_counter()
             response = await answer(request)
             self._requests.labels(path, str(response.status_code)).observe(time.perf_counter() - begun_at_s)
+            if isinstance(response, ErrorResponse):
+                self._refusals.labels(path, str(response.status_code)).inc()
             return response
 
         return endpoint
@@ -135,16 +151,20 @@ class Gateway:
     ) -> Callable[[Request], Awaitable[Response]]:
         async def answer(request: Request) -> Response:
             held = 0
+
+            def hold(size: int) -> None:
+                nonlocal held
+                with self._held_guard:
+                    if self._held_bytes + size > self.settings.bodies_max_bytes:
+                        limit = self.settings.bodies_max_bytes
+                        raise Busy(f"other requests fill the {limit} bytes for bodies: try again soon")
+                    self._held_bytes += size
+                    held += size
+
             try:
                 refuse_other_sites(request)
-                parts = []
-                async for part in self._body(request):
-                    held += len(part)
-                    self._held_bytes += len(part)
-                    parts.append(part)
-                body = b"".join(parts)
-                del parts
-                return await self.in_thread(partial(handler, Call(request, body, self)))
+                body = b"".join([part async for part in self._body(request, hold)])
+                return await self.in_thread(partial(handler, Call(request, body, self, hold)))
             except (HttpRefused, RequestError) as error:
                 return answer_error(error)
             except ClientDisconnect:
@@ -159,7 +179,8 @@ class Gateway:
                     )
                 )
             finally:
-                self._held_bytes -= held
+                with self._held_guard:
+                    self._held_bytes -= held
 
         return answer
 
@@ -169,7 +190,7 @@ class Gateway:
             raise Busy(f"{self.settings.queue_max_count} other requests are waiting: try again soon")
         return await anyio.to_thread.run_sync(function, limiter=self._threads)
 
-    async def _body(self, request: Request) -> AsyncIterator[bytes]:
+    async def _body(self, request: Request, hold: Callable[[int], None]) -> AsyncIterator[bytes]:
         limit = self.settings.body_max_bytes
         length = request.headers.get("content-length", "0")
         if length.isdigit() and int(length) > limit:
@@ -189,8 +210,7 @@ class Gateway:
             size += len(part)
             if size > limit:
                 raise _too_large(limit)
-            if self._held_bytes + len(part) > self.settings.bodies_max_bytes:
-                raise Busy(f"other requests fill the {self.settings.bodies_max_bytes} bytes for bodies: try again soon")
+            hold(len(part))
             yield part
 
 
@@ -243,7 +263,7 @@ async def _cancel_on_disconnect(receive: Receive, scope: anyio.CancelScope) -> N
     scope.cancel()
 
 
-def decompressed(body: bytes, encoding: str, limit: int) -> bytes:
+def decompressed(body: bytes, encoding: str, limit: int, hold: Callable[[int], None] = lambda size: None) -> bytes:
     """The body without its compression; raises `HttpRefused` for more than `limit` bytes, and if it is not gzip."""
     if encoding in ("", "identity") or not body:
         return body
@@ -262,6 +282,7 @@ def decompressed(body: bytes, encoding: str, limit: int) -> bytes:
         size += len(part)
         if size > limit:
             raise _too_large(limit)
+        hold(len(part))
         at += len(given) - len(member.unused_data)
         is_complete = member.eof
         if is_complete:

@@ -3,21 +3,24 @@
 import io
 import json
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.csv
-from numpy.typing import NDArray
 
 from iotdb_cluster.client.pages import Column
 from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.datetimes import date_text
 
 CSV = "text/csv"
 ARROW = "application/vnd.apache.arrow.stream"
+BLOB, DATE = "BLOB", "DATE"
+AS_STRINGS = ("TEXT", "STRING", BLOB, DATE)
+"""The types whose values are strings in JSON: a BLOB is `0xcafe`, and a DATE `2024-01-31`."""
 JSON_MAX_BYTES = 16 * 1024 * 1024
 
 
@@ -33,6 +36,7 @@ def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
     times: list[str] = []
     columns: list[list[str]] = [[] for _ in result.columns]
     row_count = size = 0
+    result.keeps_bytes = BLOB in result.type_names
     for page in result.pages():
         row_count += len(page)
         if row_count > row_limit:
@@ -43,8 +47,8 @@ def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
         if result.has_time:
             times.append(_json_items(page.times.tolist()))
             size += len(times[-1])
-        for texts, column, kind in zip(columns, page.columns, result.types, strict=True):
-            texts.append(_json_items(json_values(column, kind)))
+        for texts, column, type_name in zip(columns, page.columns, result.type_names, strict=True):
+            texts.append(_json_items(_json_values(column, type_name, has_bytes=result.keeps_bytes)))
             size += len(texts[-1])
         if size > JSON_MAX_BYTES:
             raise TooManyRows(
@@ -54,43 +58,69 @@ def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
     return _json_list(times), _json_list(list(map(_json_list, columns)) if row_count else [])
 
 
-def json_values(column: Column, kind: DataType) -> list[Any]:
-    """The values of a column for `json.dumps`. Missing values, NaN and infinities are None."""
-    values: NDArray[Any] = column.values
-    if kind is DataType.FLOAT:
-        # The shortest text that reads back to the same FLOAT: 4.4, not 4.400000095367432.
-        values = values.astype(str).astype(float)
-    found = Column(values, column.valid).to_list()
-    if kind in (DataType.FLOAT, DataType.DOUBLE):
-        return [value if value is not None and math.isfinite(value) else None for value in found]
-    return found
+def _json_values(column: Column, type_name: str, *, has_bytes: bool) -> list[Any]:
+    """The values of a column for `json.dumps`. Missing values, NaN and infinities are None.
+
+    With `has_bytes`, strings have surrogates for their bytes that are not UTF-8.
+    """
+    values = column.to_list()
+    if column.values.dtype.kind == "f":
+        return [value if value is not None and math.isfinite(value) else None for value in values]
+    if type_name == DATE:
+        return [None if value is None else date_text(value) for value in values]
+    if has_bytes and type_name in AS_STRINGS:
+        stored = [value and value.encode(errors="surrogateescape") for value in values]
+        if type_name == BLOB:
+            return [None if value is None else f"0x{(value or b'').hex()}" for value in stored]
+        return [value and value.decode(errors="replace") for value in stored]
+    return values
 
 
 def csv_parts(result: Result) -> Iterator[bytes]:
     """The result as CSV, page by page. Times are in ISO 8601, so that `iotdb-cluster import` can read them."""
-    schema = result.schema
+    schema, tables = _tables(result, {BLOB: pa.string(), DATE: pa.string()})
     if result.has_time:
         schema = schema.set(0, pa.field(TIME, pa.string()))
-    out = _PartBuffer()
-    with pyarrow.csv.CSVWriter(out, schema) as writer:
-        yield out.take()
-        for table in result.tables():
-            if result.has_time:
-                table = table.set_column(0, schema.field(0), time_texts(table.column(0)))
-            writer.write_table(table)
-            yield out.take()
-    yield out.take()
+        tables = (table.set_column(0, schema.field(0), time_texts(table.column(0))) for table in tables)
+    return _parts(pyarrow.csv.CSVWriter, schema, tables)
 
 
 def arrow_parts(result: Result) -> Iterator[bytes]:
     """The result in Arrow's stream format, with one record batch for each page."""
+    return _parts(pa.ipc.new_stream, *_tables(result, {BLOB: pa.binary()}))
+
+
+def _parts(writer_of: Callable[..., Any], schema: pa.Schema, tables: Iterator[pa.Table]) -> Iterator[bytes]:
     out = _PartBuffer()
-    with pa.ipc.new_stream(out, result.schema) as writer:
+    with writer_of(out, schema) as writer:
         yield out.take()
-        for table in result.tables():
+        for table in tables:
             writer.write_table(table)
             yield out.take()
     yield out.take()
+
+
+def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schema, Iterator[pa.Table]]:
+    """The schema and the pages. `wanted` has other Arrow types for some names of types."""
+    result.keeps_bytes = BLOB in result.type_names
+    names = [""] * result.has_time + list(result.type_names)
+    schema = pa.schema(
+        [field.with_type(wanted.get(name, field.type)) for field, name in zip(result.schema, names, strict=True)]
+    )
+
+    def converted(column: pa.ChunkedArray, field: pa.Field, name: str) -> Any:
+        if field.type == pa.binary():
+            return column.cast(pa.binary())
+        if name not in wanted and column.type == field.type:
+            return column
+        values = column.to_pylist()
+        if column.type == pa.binary():
+            values = [value if value is None else value.decode(errors="surrogateescape") for value in values]
+        return pa.array(_json_values(Column(np.array(values, object)), name, has_bytes=True), pa.string())
+
+    return schema, (
+        pa.table(list(map(converted, each.columns, schema, names)), schema=schema) for each in result.tables()
+    )
 
 
 class _PartBuffer(io.BytesIO):

@@ -6,6 +6,7 @@ from pathlib import Path
 from iotdb_cluster.client.failover import Address
 
 MIB = 1024 * 1024
+BODIES_MAX_BYTES = 256 * MIB
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,8 +22,8 @@ class GatewaySettings:
 
     body_max_bytes: int = 32 * MIB
     """Largest body, also after decompression."""
-    bodies_max_bytes: int = 256 * MIB
-    """All bodies in memory at one time. Further requests are answered 503."""
+    bodies_max_bytes: int = BODIES_MAX_BYTES
+    """All bodies in memory at one time, as they came and decompressed. Further requests are answered 503."""
     connections_max_count: int = 8_000
     threads: int = 32
     """Requests that run at one time. The others wait in the queue."""

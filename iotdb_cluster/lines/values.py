@@ -14,7 +14,7 @@ from iotdb_cluster.client.mixed_rows import Field, Shape
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.schema import LOGICAL_TYPE, DataType, LogicalType, Properties
+from iotdb_cluster.types.schema import DataType, LogicalType, Properties, properties_of
 
 INT64 = range(-(1 << 63), 1 << 63)
 HIDDEN = str.maketrans(",=", "\udcfe\udcff")
@@ -28,7 +28,7 @@ _TYPES: dict[int, tuple[DataType, Properties]] = {
     _INTEGER: (DataType.INT64, ()),
     _BOOLEAN: (DataType.BOOLEAN, ()),
     _STRING: (DataType.TEXT, ()),
-    _TIMESTAMP: (DataType.INT64, ((LOGICAL_TYPE, LogicalType.TIMESTAMP.name),)),
+    _TIMESTAMP: (DataType.INT64, properties_of(LogicalType.TIMESTAMP, aligned=False)),
 }
 _BITS = struct.Struct("d"), struct.Struct("q")
 

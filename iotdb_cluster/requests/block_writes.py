@@ -13,13 +13,32 @@ from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.ttl_refusals import with_ttl
+from iotdb_cluster.timeseries.blocks import chosen_rows
+from iotdb_cluster.timeseries.values import TIME
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import BlockPlan
+from iotdb_cluster.types.precision import Precision
 
 NewStorageGroup = Callable[[str, bytes, Deadline], Awaitable[str]]
 """Creates the storage group of a path for a plan, and returns it."""
+
+
+def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
+    """Refuse the rows of the current dialect whose time is in the wrong unit; a tablet as a whole."""
+    wrong: dict[int, int] = {}
+    for each in rows.blocks:
+        if each.block.is_current:
+            times = np.frombuffer(each.block.times, TIME)
+            if (times[0] if len(times) == 1 else times.max()) > precision.latest:
+                late = times > precision.latest
+                wrong |= zip(each.rows[late].tolist(), times[late].tolist(), strict=True)
+    if not wrong:
+        return rows
+    kept = [(each, np.flatnonzero(~np.isin(each.rows, list(wrong)))) for each in rows.blocks]
+    blocks = [PlacedBlock(chosen_rows(each.block, at), each.rows[at]) for each, at in kept if len(at)]
+    return RowBlocks(rows.count, blocks, [*rows.refusals, *[(precision.refusal(wrong[row]), [row]) for row in wrong]])
 
 
 class BlockWrites:

@@ -12,6 +12,7 @@ from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotReady, RequestError
 from iotdb_cluster.metagroup.passwords import matches_secret
 from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.requests.block_writes import with_likely_times
 from iotdb_cluster.requests.permissions import Permissions, permitted_rows
 from iotdb_cluster.requests.row_blocks import RowBlocks
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions, WrongLogin
@@ -96,7 +97,7 @@ class Clients:
 
     async def insert_rows(self, rows: RowBlocks, session: Session) -> dict[int, RequestError]:
         """Write the rows that the user may write. Returns the errors of the others, and of values that did not fit."""
-        permitted = permitted_rows(rows, Permissions(self.node, session))
+        permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
         return await self.writes.insert_rows(permitted, self.write_deadline())
 
     def other_leaders(self, rows: RowBlocks) -> list[Address | None]:

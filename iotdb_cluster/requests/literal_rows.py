@@ -1,9 +1,9 @@
 """Rows of INSERT statements of today's clients: constants become values of their series."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import date
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -15,17 +15,16 @@ from iotdb_cluster.requests.row_blocks import RowBlocks, RowColumn, layout_of
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import InsertRows
 from iotdb_cluster.timeseries.values import TIME, array_of
+from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import check_device, series_path, split_series
-from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, DataType, LogicalType
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, WIDTH_BYTES, DataType, LogicalType, properties_of
 
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63, LogicalType.TIMESTAMP: 1 << 63}
 _TEXTS = (DataType.TEXT, LogicalType.STRING)
-_PREFIX = 4
-"""The bytes before a text that tell its length."""
 
 
 class LiteralRow(NamedTuple):
-    """One row; `device` has the stored form. A value has the bytes of a record, and a text its length before it."""
+    """One row; `device` has the stored form. A number has the bytes of a record."""
 
     device: str
     time: int
@@ -54,21 +53,31 @@ class LiteralRows:
         """The rows of a statement; raises what refuses it."""
         device = statement.device
         check_device(device)
+        columns: list[RowColumn] = []
+        cells: list[list[bytes | None]] = []
+        for written, constants in zip(statement.measurements, zip(*statement.rows, strict=True), strict=True):
+            given = [constant for constant in constants if constant.value is not None]
+            if not given:
+                continue
+            name = self.names.get(series_path(device, written), written)
+            if (path := series_path(device, name)) not in self.kinds:
+                self.kinds[path] = kind_of_new(given)
+            kind = self.kinds[path]
+            columns.append(RowColumn(name, stored_as(kind), properties_of(kind, aligned=statement.aligned)))
+            packed = iter(_packed([value_of(constant, kind, name) for constant in given], stored_as(kind)))
+            cells.append([None if constant.value is None else next(packed) for constant in constants])
         rows: list[LiteralRow] = []
-        for number, constants in enumerate(statement.rows):
-            columns: list[RowColumn] = []
-            values: list[bytes] = []
-            for written, constant in zip(statement.measurements, constants, strict=True):
-                if constant.value is None:
-                    continue
-                name = self.names.get(series_path(device, written), written)
-                kind = self.kinds.setdefault(series_path(device, name), kind_of_new(constant))
-                data_type = stored_as(kind)
-                columns.append(RowColumn(name, data_type, _props(kind, aligned=statement.aligned)))
-                values.append(packed_values(array_of([value_of(constant, kind, name)], data_type), data_type))
-            time = statement.times[number] if statement.times else self.now
-            rows.append(LiteralRow(device, time, tuple(columns), values))
+        for time, *row in zip(statement.times or [self.now] * len(statement.rows), *cells, strict=True):
+            own = tuple([column for column, value in zip(columns, row, strict=True) if value is not None])
+            rows.append(LiteralRow(device, time, own, [value for value in row if value is not None]))
         return rows
+
+
+def _packed(values: list[Any], data_type: DataType) -> list[bytes]:
+    if data_type is DataType.TEXT:
+        return values
+    data, width = packed_values(array_of(values, data_type), data_type), WIDTH_BYTES[data_type]
+    return [data[at : at + width] for at in range(0, len(data), width)]
 
 
 def blocks_of_literals(rows: Sequence[LiteralRow]) -> RowBlocks:
@@ -78,21 +87,22 @@ def blocks_of_literals(rows: Sequence[LiteralRow]) -> RowBlocks:
     kind_of = [kinds.setdefault(row.columns, len(kinds)) for row in rows]
     layout = layout_of([row.device for row in rows], counts, kind_of, list(kinds))
     values = [value for row in rows for value in row.values]
-    types = [column.data_type for row in rows for column in row.columns]
     lengths = np.fromiter(map(len, values), np.int64, len(values))
-    prefixes = np.fromiter([_PREFIX if each is DataType.TEXT else 0 for each in types], np.int64, len(values))
-    starts = np.cumsum(lengths) - lengths + prefixes
     data = np.frombuffer(b"".join(values), np.uint8)
-    return layout.filled(np.array([row.time for row in rows], TIME), data, starts, lengths - prefixes)
+    return layout.filled(np.array([row.time for row in rows], TIME), data, np.cumsum(lengths) - lengths, lengths)
 
 
-def _props(kind: SqlType, *, aligned: bool) -> tuple[tuple[str, str], ...]:
-    logical = ((LOGICAL_TYPE, kind.name),) if isinstance(kind, LogicalType) else ()
-    return (((ALIGNED, "true"),) if aligned else ()) + logical
+def needs_int64(values: Sequence[object]) -> bool:
+    """True if all values are whole numbers, and a DOUBLE series would round one of them."""
+    whole = [value for value in values if type(value) is int and -(1 << 63) <= value < 1 << 63]
+    return len(whole) == len(values) and max(map(abs, whole)) > EXACT_IN_DOUBLE
 
 
-def kind_of_new(constant: Constant) -> SqlType:
-    """The type of a new series: whole numbers are DOUBLE, so that 21 can be followed by 21.5."""
+def kind_of_new(constants: Sequence[Constant]) -> SqlType:
+    """The type of a new series, by its first value. Whole numbers are DOUBLE, so that 21 can be followed by 21.5."""
+    constant = constants[0]
+    if needs_int64([each.value for each in constants]):
+        return DataType.INT64
     match constant.value:
         case bool():
             return DataType.BOOLEAN
@@ -103,14 +113,6 @@ def kind_of_new(constant: Constant) -> SqlType:
         case bytes():
             return LogicalType.BLOB
     return DataType.TEXT
-
-
-def _is_date(text: str) -> bool:
-    """True for a day such as `2024-02-29`."""
-    try:
-        return len(text) == len("2024-02-29") and bool(date.fromisoformat(text))
-    except ValueError:
-        return False
 
 
 def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float | bytes:
@@ -124,8 +126,9 @@ def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float
                 return value
         case ((DataType.FLOAT | DataType.DOUBLE), (int() | float())) if not isinstance(value, bool):
             return float(value)
-        case LogicalType.DATE, str() if _is_date(value):
-            return int(value.replace("-", ""))
+        case LogicalType.DATE, str():
+            with suppress(ValueError):
+                return date_number(value)
         case LogicalType.BLOB, (str() | bytes()):
             return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
         case _ if kind in _TEXTS and value is not None:

@@ -1,17 +1,22 @@
 """Converts rows of texts from current clients to typed values. A new series gets the type that fits its text."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
+from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.timeseries.values import array_of, converted
+from iotdb_cluster.requests.literal_rows import needs_int64
+from iotdb_cluster.timeseries.values import Value, array_of, converted
+from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import series_path, stored_nodes
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import DataType, LogicalType
 
 _NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?|NaN|[+-]?Infinity", re.ASCII)
+_WHOLE = re.compile("[+-]?[0-9]{1,19}")
+_BLOB = re.compile("[xX]'(?:[0-9a-fA-F]{2})*+'")
 
 
 class TextRow(NamedTuple):
@@ -35,39 +40,55 @@ class TypedRow(NamedTuple):
 async def typed_rows(rows: Sequence[TextRow], finder: CatalogReader) -> list[TypedRow]:
     """The rows with typed values. Texts that do not fit the type of their series are left out."""
     names = [stored_nodes(row.measurements) for row in rows]
-    series = {series_path(row.device, name) for row, own in zip(rows, names, strict=True) for name in own}
-    catalog = await finder.find(sorted(series))
-    types = {known.path: known.data_type for found in catalog.values() for known in found}
-    return [
-        _typed(row, own, [types.get(series_path(row.device, name)) for name in own])
-        for row, own in zip(rows, names, strict=True)
-    ]
+    paths = [[series_path(row.device, name) for name in own] for row, own in zip(rows, names, strict=True)]
+    catalog = await finder.find(sorted({path for own in paths for path in own}))
+    types = {known.path: known.schema.logical_type or known.data_type for found in catalog.values() for known in found}
+    new: dict[str, list[str]] = {}
+    for row, own in zip(rows, paths, strict=True):
+        for path, text in zip(own, row.values, strict=False):
+            if path not in types:
+                new.setdefault(path, []).append(text)
+    types |= {path: _type_of_new(texts) for path, texts in new.items()}
+    return list(map(_typed, rows, names, paths, [types] * len(rows)))
 
 
-def _typed(row: TextRow, names: Sequence[str], known: Sequence[DataType | None]) -> TypedRow:
+def _typed(row: TextRow, names: Sequence[str], paths: Sequence[str], types: Mapping[str, SqlType]) -> TypedRow:
     if len(names) != len(row.values):
         return TypedRow((), b"", MalformedInput(f"{len(names)} measurements and {len(row.values)} values"))
     left: list[str] = []
     values: list[bytes] = []
     refusal: RequestError | None = None
-    for name, text, series_type in zip(names, row.values, known, strict=True):
-        data_type = series_type or inferred_type(text)
+    for name, text, path in zip(names, row.values, paths, strict=True):
         try:
-            values += (bytes((data_type,)), _packed(text, data_type, name))
+            values += (bytes((types[path],)), _packed(text, types[path], name))
             left.append(name)
         except ValueRefused as error:
             refusal = refusal or WrongType(error.message)
     return TypedRow(left, b"".join(values), refusal)
 
 
-def inferred_type(text: str) -> DataType:
-    """The type of a new series: all numbers are DOUBLE, so that 21 can be followed by 21.5."""
-    if text.lower() in ("true", "false"):
+def _type_of_new(texts: Sequence[str]) -> SqlType:
+    """The type of a new series, by its first value. Numbers are DOUBLE, so that 21 can be followed by 21.5."""
+    if texts[0].lower() in ("true", "false"):
         return DataType.BOOLEAN
-    return DataType.DOUBLE if _NUMBER.fullmatch(text) else DataType.TEXT
+    if all(map(_WHOLE.fullmatch, texts)) and needs_int64(list(map(int, texts))):
+        return DataType.INT64
+    if _BLOB.fullmatch(texts[0]):
+        return LogicalType.BLOB
+    return DataType.DOUBLE if _NUMBER.fullmatch(texts[0]) else DataType.TEXT
 
 
-def _packed(text: str, data_type: DataType, name: str) -> bytes:
-    if data_type is DataType.TEXT and not (len(text) >= 2 and text[0] in "'\"" and text[-1] == text[0]):
-        text = f"'{text}'"
-    return packed_values(array_of([converted(text, data_type, name)], data_type), data_type)
+def _packed(text: str, kind: SqlType, name: str) -> bytes:
+    data_type = stored_as(kind)
+    value: Value
+    if kind is LogicalType.BLOB and _BLOB.fullmatch(text):
+        value = bytes.fromhex(text[2:-1])
+    elif kind is LogicalType.DATE and "-" in text:
+        try:
+            value = date_number(text.strip("'\""))
+        except ValueError:
+            raise ValueRefused(f"{name}: {text[:60]!r} is not a DATE value such as 2024-01-31") from None
+    else:
+        is_bare = data_type is DataType.TEXT and not (len(text) >= 2 and text[0] in "'\"" and text[-1] == text[0])
+        value = converted(f"'{text}'" if is_bare else text, data_type, name)
+    return packed_values(array_of([value], data_type), data_type)

@@ -1,7 +1,7 @@
 """Decodes a call, runs its handler and encodes the answer. Errors are answered, too."""
 
 import secrets
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from time import perf_counter
@@ -54,6 +54,18 @@ OnRefusal = Callable[[str, RequestError], None]
 """Called with the method and the error when a handler refuses a call."""
 
 
+class PartsRefused(RequestError):
+    """An async handler raises this with its own answer, which has a status for each row or statement.
+
+    So the call is counted like any other refused one. An unknown outcome counts before all other errors.
+    """
+
+    def __init__(self, errors: Iterable[RequestError | None], answer: Any) -> None:
+        worst = max(filter(None, errors), key=lambda error: error.code == StatusCode.TIME_OUT)
+        super().__init__(worst.message, code=worst.code)
+        self.answer = answer
+
+
 @dataclass(frozen=True, slots=True)
 class Service:
     """The methods of one port."""
@@ -89,7 +101,7 @@ async def _refusals_answered(
         return await result
     except RequestError as error:
         on_refusal(method, error)
-        return refused(error)
+        return error.answer if isinstance(error, PartsRefused) else refused(error)
 
 
 @value

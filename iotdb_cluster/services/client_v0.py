@@ -28,6 +28,7 @@ from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.rpc.caller import shared_codec
+from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.convert import refused_rows, status, status_of_error
 from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.services.row_batches import RowBatch, answer_to_rows, rows_of_request
@@ -221,7 +222,8 @@ class ClientService:
                 for row in positions:
                     codes[row] = int(error.code)
             refused = status(StatusCode.INTERNAL_SERVER_ERROR, partly.message)
-            return structs.TSExecuteBatchStatementResp(status=refused, result=codes)
+            answer = structs.TSExecuteBatchStatementResp(status=refused, result=codes)
+            raise PartsRefused([error for error, _ in partly.refusals], answer) from partly
         return structs.TSExecuteBatchStatementResp(status=self._done, result=codes)
 
     async def insert_row_in_batch(
@@ -230,6 +232,8 @@ class ClientService:
         """Write rows of any devices, with a status for each. Rows of the same device take effect in their order."""
         rows = request.rows if isinstance(request, RowBatch) else rows_of_request(request)
         refused = await self._clients.insert_rows(rows, session)
+        if refused:
+            raise PartsRefused(refused.values(), answer_to_rows(rows.count, refused))
         return answer_to_rows(rows.count, refused)
 
     async def insert_blocks(self, request: structs.InsertBlocksRequest, session: Session) -> structs.InsertBlocksAnswer:
@@ -244,9 +248,12 @@ class ClientService:
             count += plan.block.rows
         rows = RowBlocks(count, blocks, [])
         refused = await self._clients.insert_rows(rows, session)
-        return structs.InsertBlocksAnswer(
-            status=status_of_error(refused[min(refused)]) if refused else self._done, refused=refused_rows(0, refused)
-        )
+        if refused:
+            first = status_of_error(refused[min(refused)])
+            raise PartsRefused(
+                refused.values(), structs.InsertBlocksAnswer(status=first, refused=refused_rows(0, refused))
+            )
+        return structs.InsertBlocksAnswer(status=self._done, refused=[])
 
     async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
         """Delete points up to a time, included. Patterns without a match are ignored if others have one."""
@@ -322,7 +329,7 @@ class ClientService:
             return structs.TSExecuteBatchStatementResp(status=done, result=result)
         lines = [f"{int(outcome.code)}: statement {number}: {outcome.message}" for number, outcome in failed]
         refused = status(StatusCode.EXECUTE_STATEMENT_ERROR, "\n".join(lines))
-        return structs.TSExecuteBatchStatementResp(status=refused, result=result)
+        raise PartsRefused(outcomes, structs.TSExecuteBatchStatementResp(status=refused, result=result))
 
     def _parsed_query(self, request: structs.TSExecuteStatementReq, session: Session) -> sql.Statement:
         statement = self._statements.parsed(request.statement, session, tree_code=StatusCode.SQL_PARSE_ERROR)
@@ -346,7 +353,8 @@ class ClientService:
         try:
             await change.carry_out(statement)
         except RequestError as error:
-            return structs.TSExecuteStatementResp(status=status_of_error(error), queryId=query_id)
+            answer = structs.TSExecuteStatementResp(status=status_of_error(error), queryId=query_id)
+            raise PartsRefused([error], answer) from error
         return structs.TSExecuteStatementResp(status=self._done, queryId=query_id)
 
     # -- open queries ------------------------------------------------------------------------------------------------

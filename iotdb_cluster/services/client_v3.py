@@ -8,11 +8,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
-from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Caller, Session
+from iotdb_cluster.rpc.dispatch import PartsRefused
+from iotdb_cluster.services.encoded_tablets import GORILLA
 from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.services.status_v3 import SqlDialectRefused, Statuses
 from iotdb_cluster.services.values_v3 import first_reply, next_reply, nothing_found
@@ -40,22 +41,16 @@ from iotdb_cluster.wire import structs_v3 as structs
 
 PROTOCOL_V3 = 2
 TREE = "tree"
-GORILLA = 8
-"""These clients use 8 for the encoding that is 6 in 2020."""
+CAMEL = 14
+"""Another encoding of decimals. Files have encodings of their own, so its series are shown as GORILLA."""
 
 LOGICAL_TYPES = frozenset(LogicalType)
 
 AGGREGATIONS = (
-    Function.COUNT,
-    Function.AVG,
-    Function.SUM,
-    Function.FIRST_VALUE,
-    Function.LAST_VALUE,
-    Function.MAX_TIME,
-    Function.MIN_TIME,
-    Function.MAX_VALUE,
-    Function.MIN_VALUE,
-)
+    "count", "avg", "sum", "first_value", "last_value", "max_time", "min_time", "max_value", "min_value", "extreme",
+    "count_if", "time_duration", "mode", "count_time", "stddev", "stddev_pop", "stddev_samp", "variance", "var_pop",
+    "var_samp", "max_by", "min_by",
+)  # fmt: skip
 """By their ordinals in `executeAggregationQuery`."""
 
 
@@ -216,7 +211,10 @@ class CurrentClientService:
 
     async def execute_batch(self, request: structs.TSExecuteBatchStatementReq, session: Session) -> structs.TSStatus:
         """Run all statements in order, even if some fail."""
-        return self.statuses.of_parts(await self._statements.batch(request.statements, session))
+        outcomes = await self._statements.batch(request.statements, session)
+        if any(outcomes):
+            raise PartsRefused(outcomes, self.statuses.of_parts(outcomes))
+        return self.statuses.of_parts(outcomes)
 
     async def query_raw_data(
         self, request: structs.TSRawDataQueryReq, session: Session, *, as_blocks: bool
@@ -239,6 +237,13 @@ class CurrentClientService:
         series = [f"{request.deviceId}.{measurement}" for measurement in request.sensors]
         return await self._query_series(_SeriesQuery(series, last=True), request, session, as_blocks=True)
 
+    async def query_last_data_below(
+        self, request: structs.TSFastLastDataQueryForOnePrefixPathReq, session: Session
+    ) -> structs.TSExecuteStatementResp:
+        """The newest points of all series below a path, which is given as its nodes."""
+        wanted = _SeriesQuery([".".join([*request.prefixes, "**"])], last=True)
+        return await self._query_series(wanted, request, session, as_blocks=True)
+
     async def query_aggregations(
         self, request: structs.TSAggregationQueryReq, session: Session, *, as_blocks: bool
     ) -> structs.TSExecuteStatementResp:
@@ -252,7 +257,7 @@ class CurrentClientService:
         patterns = _stored(wanted.paths)
         context = self._statements.new_context(session)
         found = await CatalogReader(self._clients.node, context).named(patterns)
-        functions: Sequence[Function | None] = wanted.functions or [None] * len(patterns)
+        functions: Sequence[str | None] = wanted.functions or [None] * len(patterns)
         items: list[Item] = []
         for pattern, function in zip(patterns, functions, strict=True):
             for series in found[pattern]:
@@ -334,7 +339,7 @@ def _creation(
     schema = TimeseriesSchema(
         stored_path(path),
         ordinal(DataType, data_type, "data type"),
-        Encoding.GORILLA if encoding == GORILLA else ordinal(Encoding, encoding, "encoding"),
+        Encoding.GORILLA if encoding in (GORILLA, CAMEL) else ordinal(Encoding, encoding, "encoding"),
         ordinal(Compression, compressor, "compressor"),
         tuple(sorted(properties.items())),
     )
@@ -368,7 +373,7 @@ class _SeriesQuery:
 
     paths: Sequence[str]
     where: Expression | None = None
-    functions: Sequence[Function] = ()
+    functions: Sequence[str] = ()
     windows: TimeGroups | None = None
     last: bool = False
 
@@ -377,6 +382,7 @@ _SeriesRequest = (
     structs.TSRawDataQueryReq
     | structs.TSLastDataQueryReq
     | structs.TSFastLastDataQueryForOneDeviceReq
+    | structs.TSFastLastDataQueryForOnePrefixPathReq
     | structs.TSAggregationQueryReq
 )
 
@@ -402,7 +408,7 @@ def _between(start: int | None, end: int | None) -> Expression | None:
     return Call("and", tuple(bounds)) if len(bounds) > 1 else next(iter(bounds), None)
 
 
-def _function(number: int) -> Function:
+def _function(number: int) -> str:
     if not 0 <= number < len(AGGREGATIONS):
         raise Unsupported(f"aggregation {number} is not supported; there are 0 to {len(AGGREGATIONS) - 1}")
     return AGGREGATIONS[number]

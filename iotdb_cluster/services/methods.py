@@ -205,7 +205,11 @@ def _query_handlers(service: CurrentClientService) -> dict[str, Callable[..., An
         for name, handler in handlers.items()
         for suffix in ("", "V2")
     }
-    return {**in_both_forms, "executeFastLastDataQueryForOneDeviceV2": service.query_last_data_of_device}
+    return {
+        **in_both_forms,
+        "executeFastLastDataQueryForOneDeviceV2": service.query_last_data_of_device,
+        "executeFastLastDataQueryForOnePrefixPath": service.query_last_data_below,
+    }
 
 
 _TEST_INSERTS = (

@@ -2,16 +2,19 @@
 
 from collections.abc import Mapping, Sequence
 
-from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
+from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.records import block_of_record, blocks_of_records
 from iotdb_cluster.requests.row_blocks import RowBlocks
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.text_rows import TextRow, typed_rows
+from iotdb_cluster.rpc.dispatch import PartsRefused
+from iotdb_cluster.services.encoded_tablets import plain_tablet
 from iotdb_cluster.services.record_batches import RecordBatch
 from iotdb_cluster.services.status_v3 import Statuses
 from iotdb_cluster.services.tablets import Tablet, blocks_of_tablets
+from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.wire import structs_v3 as structs
@@ -94,10 +97,11 @@ class CurrentWriteService:
 
     async def insert_tablet(self, request: structs.TSInsertTabletReq, session: Session) -> structs.TSStatus:
         """Many rows of one device, by column."""
-        if request.isCompressed:
-            raise Unsupported("compressed tablets are not supported: switch the compression of the session off")
         columns = request.measurements, request.types, request.size, request.timestamps, request.values
         tablet = Tablet(request.prefixPath, *columns)
+        if request.isCompressed:
+            max_bytes = self._clients.node.context.settings.frame_max_mb * MIB
+            tablet = plain_tablet(tablet, request.encodingTypes or (), request.compressType or 0, max_bytes)
         return await self._insert(blocks_of_tablets([tablet], is_aligned=bool(request.isAligned)), session)
 
     async def insert_tablets(self, request: structs.TSInsertTabletsReq, session: Session) -> structs.TSStatus:
@@ -131,7 +135,7 @@ class CurrentWriteService:
         """
         errors = {**(refused or {}), **await self._clients.insert_rows(rows, session)}
         if errors:
-            return self._statuses.of_parts([errors.get(part) for part in range(rows.count)])
+            raise PartsRefused(errors.values(), self._statuses.of_parts(list(map(errors.get, range(rows.count)))))
         if not session.follows_redirects:
             return self._statuses.success
         leaders = self._clients.other_leaders(rows)

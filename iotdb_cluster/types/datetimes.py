@@ -1,6 +1,7 @@
 """Converts times of points to datetimes and back."""
 
-from datetime import UTC, datetime, timedelta, tzinfo
+import re
+from datetime import UTC, date, datetime, timedelta, tzinfo
 
 from iotdb_cluster.types.precision import Precision
 
@@ -21,3 +22,16 @@ def to_datetime(time: int, zone: tzinfo, precision: Precision) -> tuple[datetime
     """
     seconds, rest = divmod(time, precision.per_second)
     return (_EPOCH + seconds * _SECOND).astimezone(zone), rest
+
+
+def date_number(text: str) -> int:
+    """The stored form of a DATE: `2024-01-31` is 20240131. Raises `ValueError` for any other spelling."""
+    if not re.fullmatch("[0-9]{4}-[0-9]{2}-[0-9]{2}", text):
+        raise ValueError("not a date such as 2024-01-31")
+    date.fromisoformat(text)
+    return int(text.replace("-", ""))
+
+
+def date_text(number: int) -> str:
+    """The counterpart of `date_number`."""
+    return f"{number // 10_000:04}-{number // 100 % 100:02}-{number % 100:02}"

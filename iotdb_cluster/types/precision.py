@@ -2,7 +2,10 @@
 
 from enum import StrEnum
 
+from iotdb_cluster.errors import ValueRefused
+
 _DIGITS = {"ms": 3, "us": 6, "ns": 9}
+_LATEST = {"ms": 10**13, "us": 10**16, "ns": (1 << 63) - 1}
 _SPANS = {"ms": "all years", "us": "all years", "ns": "from September 1677 to April 2262"}
 
 
@@ -37,6 +40,20 @@ class Precision(StrEnum):
     def span(self) -> str:
         """The years that 64 bits can hold."""
         return _SPANS[self]
+
+    @property
+    def latest(self) -> int:
+        """The latest time that the current dialect writes, as in IoTDB: in the year 2286, or the last of 64 bits."""
+        return _LATEST[self]
+
+    def check(self, time: int) -> None:
+        """Raise `ValueRefused` for a time in the wrong unit. It would stay the newest point of its series."""
+        if not -(1 << 63) <= time <= _LATEST[self]:
+            raise self.refusal(time)
+
+    def refusal(self, time: int) -> ValueRefused:
+        """The error for a time after `latest`."""
+        return ValueRefused(f"{wrong_unit(time, f'timestamp_precision {self}')}: send times in {self}")
 
     def from_ns(self, time_ns: int) -> int:
         """A time in nanoseconds in this unit. What is finer is cut off."""

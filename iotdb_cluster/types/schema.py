@@ -103,6 +103,12 @@ Properties = tuple[tuple[str, str], ...]
 """The properties of a series, sorted by key."""
 
 
+def properties_of(kind: DataType | LogicalType, *, aligned: bool) -> Properties:
+    """The properties of a series that an insert of a current client creates."""
+    logical = ((LOGICAL_TYPE, kind.name),) if isinstance(kind, LogicalType) else ()
+    return (((ALIGNED, "true"),) if aligned else ()) + logical
+
+
 @dataclass(frozen=True, slots=True)
 class Measurement:
     """A series without its device. Similar devices share their measurements."""

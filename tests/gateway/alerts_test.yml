@@ -70,6 +70,24 @@ tests:
           - {labels: '{alertname="SlowLogSync"}', value: 1}
           - {labels: '{alertname="SlowNetwork"}', value: 1}
 
+  - name: writes that fail within one scrape, so that their counters appear with all of them
+    interval: 1m
+    input_series:
+      - {series: 'iotdb_calls_refused_total{instance="a", service="IClientRPCService", method="insertRecord", code="701"}', values: _x20 6x30}
+      - {series: 'iotdb_calls_refused_total{instance="a", service="ClientExtension", method="insertBlocks", code="602"}', values: _x20 6x30}
+      - {series: 'iotdb_http_refused_total{instance="a", path="/write", status="503"}', values: _x20 7x30}
+      - {series: 'iotdb_http_refused_total{instance="a", path="/rest/v2/query", status="200"}', values: _x20 7x30}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="UnknownOutcomes"}', value: 1}
+          - {labels: '{alertname="WritesRefused"}', value: 1}
+          - {labels: '{alertname="HttpWritesRefused"}', value: 1}
+      - expr: ALERTS
+        eval_time: 45m
+        exp_samples: []
+
   - name: a disk that fills up
     interval: 1m
     input_series:

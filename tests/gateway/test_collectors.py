@@ -286,6 +286,13 @@ def test_bodies_that_are_too_large_are_refused_before_they_are_read(node: Runnin
         assert 413 == small.post("/write", b"m v=1\n" * 1_000, db="x").status
 
 
+def test_decompressed_bytes_count_towards_the_limit_on_all_bodies(node: RunningNode, database: str) -> None:
+    headers = {**ROOT, "Content-Encoding": "gzip"}
+    with gateway([node.client_address], bodies_max_bytes=1_000) as small:
+        bodies = [gzip.compress(b"m v=1\n" * lines) for lines in (1_000, 100, 100)]
+        assert [503, 204, 204] == [small.post("/write", body, headers=headers, db=database).status for body in bodies]
+
+
 def test_a_stalled_client_is_disconnected_and_others_are_served(node: RunningNode, database: str) -> None:
     with gateway([node.client_address], head_timeout_s=0.2, body_timeout_s=0.2) as quick:
         with closing(socket.create_connection(quick.address)) as silent:

@@ -12,6 +12,7 @@ import pyarrow.csv
 import pytest
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.gateway.rest import grafana
 from tests.gateway.rig import ROOT, Http, gateway
 from tests.nodes.rig import RunningNode, free_ports, wait_for
 
@@ -75,8 +76,53 @@ def test_aggregates_have_no_times_and_lists_have_column_names(http: Http, machin
 
 def test_the_newest_values(http: Http, machine: str) -> None:
     answer = http.post("/rest/v2/fastLastQuery", {"prefix_paths": machine.split(".")}).json
+    assert answer == http.post("/rest/v2/fastLastQuery", {"prefix_paths": machine.split(".")[:2]}).json
     names, values = answer["values"][0], answer["values"][1]
     assert ("2", 2) == (values[names.index(f"{machine}.n")], answer["timestamps"][names.index(f"{machine}.n")])
+
+
+@pytest.mark.parametrize("call", ["insertTablet", "insertRecords"])
+def test_the_types_of_current_clients_and_alignment_are_kept(http: Http, database: str, call: str) -> None:
+    device, types = f"root.{database}.d", ["BLOB", "DATE", "DATE", "STRING", "TIMESTAMP", "TEXT"]
+    names, values = list("abcdef"), ["hi", 20240131, "2024-02-29", "s", 5, 12]
+    body = {
+        "device": device, "measurements": names, "data_types": types, "values": [[value] for value in values],
+        "devices": [device], "measurements_list": [names], "data_types_list": [types], "values_list": [values],
+        "timestamps": [1], "is_aligned": True,
+    }  # fmt: skip
+    assert SUCCESS == http.post(f"/rest/v2/{call}", body).json
+    found = http.post("/rest/v2/query", {"sql": f"select {', '.join(names)} from {device}", "row_limit": 0}).json
+    assert types == found["data_types"]
+    assert [["0x6869"], ["2024-01-31"], ["2024-02-29"], ["s"], [5], ["12"]] == found["values"]
+    assert ["true"] == http.post("/rest/v2/query", {"sql": f"show devices {device}"}).json["values"][1]
+
+
+def test_a_blob_keeps_its_bytes_in_every_format(http: Http, session: Session, database: str) -> None:
+    device = f"root.{database}.d"
+    for sql in (
+        f"create timeseries {device}.d DATE",
+        f"insert into {device}(time, b, d) values (1, X'cafe00', '2024-01-31'), (2, X'', null)",
+        f"insert into {device}(time, d) values (3, '2024-02-01')",
+    ):
+        assert SUCCESS == http.post("/rest/v2/nonQuery", {"sql": sql}).json
+    session.insert_tablet(device, ["t"], ["TEXT"], [1], [[b"\xff"]])
+
+    def query(accept: str) -> bytes:
+        return http.post(
+            "/rest/v2/query", {"sql": f"select b, d, t from {device}"}, headers={**ROOT, "Accept": accept}
+        ).body
+
+    columns = [["0xcafe00", "0x", None], ["2024-01-31", None, "2024-02-01"], ["\ufffd", None, None]]
+    assert columns == json.loads(query("application/json"))["values"]
+    assert '"0xcafe00","2024-01-31","\ufffd"' == query("text/csv").decode().splitlines()[1].partition(",")[2]
+    table = pa.ipc.open_stream(query("application/vnd.apache.arrow.stream")).read_all()
+    assert [b"\xca\xfe\0", b"", None] == table.column(1).to_pylist()
+
+
+def test_a_menu_of_grafana_has_a_limit_on_rows(http: Http, machine: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(grafana, "MENU_ROW_LIMIT", 1)
+    assert 708 == http.post("/grafana/v1/variable", {"sql": f"select n from {machine}"}).json["code"]
+    assert 708 == http.post("/grafana/v1/node", machine.split(".")).json["code"]
 
 
 RECORDS = {
@@ -279,7 +325,7 @@ def test_a_body_that_is_not_a_json_object_is_refused(http: Http, body: Any) -> N
         {"data_types": [1, 2, 3, 4, 5]},
         {"values": [[1, 2], [1.5, 2], ["a", "b"], [1, 0], [1, 2]]},
         {"values": [[1, 2], [2**40, 2], ["a", "b"], [1, 0], [1, 2]]},
-        {"values": [[1, 2], [1, 2], [7, "b"], [1, 0], [1, 2]]},
+        {"values": [[1, 2], [1, 2], [[7], "b"], [1, 0], [1, 2]]},
         {"values": [[1, 2], [1, 2], ["a", "b"], [7, 0], [1, 2]]},
         {"values": [[1, 2], [1, 2], ["a", "b"], [1, 0], ["x", 2]]},
         {"values": [1, 2, 3, 4, 5]},

@@ -104,11 +104,14 @@ CLIENTS = {
     "Python 2.0.11": python("2.0.11"),
     "Java Session 1.3.2": java("iotdb-session", "1.3.2", "Sessions"),
     "Java Session 2.0.5": java("iotdb-session", "2.0.5", "Sessions"),
+    "Java Session 2.0.12": java("iotdb-session", "2.0.12", "Sessions"),
     "Go 1.3.7": go(),
 }
 CLIENTS_OF_ONE_NODE = {
     "JDBC 1.3.4": java("iotdb-jdbc", "1.3.4", "Jdbc"),
     "JDBC 2.0.5": java("iotdb-jdbc", "2.0.5", "Jdbc"),
+    "JDBC 2.0.12": java("iotdb-jdbc", "2.0.12", "Jdbc"),
+    "Java tablets 2.0.12": java("iotdb-session", "2.0.12", "Tablets"),
     "Rust 0.3.12": rust(),
 }
 """They have no way to another node when theirs dies."""

@@ -500,6 +500,25 @@ def test_series_are_read_by_their_paths(current, new_name):
     assert [[1, 2, 0.75], [2, 2, 1.25], [3, 1, 1.5]] == [row for block in windows.queryResult for row in rows_of(block)]
 
 
+def test_further_aggregations_the_encoding_camel_and_the_newest_points_below_a_prefix(current, new_name):
+    name = new_name()
+    request = IDL.TSCreateTimeseriesReq(sessionId=0, path=f"{name}.d.s", dataType=DOUBLE, encoding=14, compressor=7)
+    assert 200 == code(current.client.createTimeseries(request))
+    assert 200 == code(current.run(f"CREATE TIMESERIES {name}.e.s DOUBLE encoding=CAMEL"))
+    assert [200, 200] == [code(current.insert(f"{name}.d", time, s=(DOUBLE, 3.0 - 2 * time))) for time in (1, 3)]
+
+    def aggregated(*numbers):
+        paths = [f"{name}.d.s"] * len(numbers)
+        request = IDL.TSAggregationQueryReq(sessionId=0, statementId=1, paths=paths, aggregations=numbers)
+        return current.client.executeAggregationQueryV2(request)
+
+    assert [-3, 2, 4] == rows_of(aggregated(9, 11, 18).queryResult[0])[0][1:]
+    assert [701, 701, 300] == [code(aggregated(number)) for number in (10, 20, 22)]
+    request = IDL.TSFastLastDataQueryForOnePrefixPathReq(sessionId=0, statementId=1, prefixes=name.split("."))
+    (block,) = current.client.executeFastLastDataQueryForOnePrefixPath(request).queryResult
+    assert [[3, f"{name}.d.s".encode(), b"-3.0", b"DOUBLE"]] == rows_of(block)
+
+
 def test_statements_in_a_batch_are_judged_one_by_one(current, new_name):
     name = new_name()
     statements = [f"CREATE DATABASE {name}", "nonsense", f"CREATE DATABASE {name}"]

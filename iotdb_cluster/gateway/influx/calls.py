@@ -12,7 +12,7 @@ from starlette.responses import JSONResponse, Response
 from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.gateway.influx.influxql import InfluxQL
-from iotdb_cluster.gateway.requests import Call, HttpRefused
+from iotdb_cluster.gateway.requests import Call, ErrorResponse, HttpRefused
 from iotdb_cluster.lines.parser import PRECISIONS
 from iotdb_cluster.lines.writer import LineWriter
 
@@ -51,7 +51,7 @@ def answer_error(error: HttpRefused | RequestError, lines: object = None) -> Res
     # A header has printable characters only. A line that ends with CR LF would break the answer.
     headers["X-Influxdb-Error"] = _UNPRINTABLE.sub("?", error.message[:500])
     body = {"error": error.message, "code": _CODES.get(status, "internal error"), "message": error.message}
-    return JSONResponse({**body, "data": lines} if lines else body, status, headers)
+    return ErrorResponse({**body, "data": lines} if lines else body, status, headers)
 
 
 def ping(call: Call) -> Response:

@@ -23,6 +23,7 @@ from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
+from iotdb_cluster.requests.block_writes import with_likely_times
 from iotdb_cluster.requests.literal_rows import LiteralRows, blocks_of_literals
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.row_blocks import RowBlocks, blocks_of_plans
@@ -149,7 +150,8 @@ class Change:
             except RequestError as refusal:
                 outcomes[number] = refusal
             owners += [number] * (len(rows) - len(owners))
-        refused = await self._writes.insert_rows(blocks_of(rows), self._deadline)
+        blocks = with_likely_times(blocks_of(rows), self._node.precision)
+        refused = await self._writes.insert_rows(blocks, self._deadline)
         for row, error in refused.items():
             outcomes[owners[row]] = outcomes[owners[row]] or error
         return outcomes

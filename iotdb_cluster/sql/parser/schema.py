@@ -25,15 +25,15 @@ _FOR_FLOATS = _FOR_INTEGERS - {"ZIGZAG"}
 _FOR_TEXTS = frozenset({"PLAIN", "DICTIONARY"})
 _ENCODINGS = {
     "BOOLEAN": frozenset({"PLAIN", "RLE"}), "INT32": _FOR_INTEGERS, "INT64": _FOR_INTEGERS, "DATE": _FOR_INTEGERS,
-    "TIMESTAMP": _FOR_INTEGERS, "FLOAT": _FOR_FLOATS, "DOUBLE": _FOR_FLOATS, "TEXT": _FOR_TEXTS, "STRING": _FOR_TEXTS,
-    "BLOB": frozenset({"PLAIN"}),
+    "TIMESTAMP": _FOR_INTEGERS, "FLOAT": _FOR_FLOATS, "DOUBLE": _FOR_FLOATS | {"CAMEL"}, "TEXT": _FOR_TEXTS,
+    "STRING": _FOR_TEXTS, "BLOB": frozenset({"PLAIN"}),
 }  # fmt: skip
 """The types, with the encodings that each one allows."""
 _ABANDONED = frozenset({"BITMAP", "DIFF", "FREQ", "GORILLA_V1", "REGULAR"})
 """Encodings that Apache IoTDB still knows. It allows them for no type, or hardly any."""
 _DEFAULT_ENCODING = {"BOOLEAN": "RLE", "FLOAT": "GORILLA", "DOUBLE": "GORILLA"}
 _LABELS = {"TAGS": TAG, "ATTRIBUTES": ATTRIBUTE}
-_SHOWN_AS = {"DICTIONARY": "PLAIN_DICTIONARY"}
+_SHOWN_AS = {"DICTIONARY": "PLAIN_DICTIONARY", "CAMEL": "GORILLA"}
 _ENCODINGS_2020 = ("PLAIN", "PLAIN_DICTIONARY", "RLE", "DIFF", "TS_2DIFF", "GORILLA", "REGULAR")
 
 

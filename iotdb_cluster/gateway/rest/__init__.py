@@ -1,0 +1,1 @@
+"""The REST interface of Apache IoTDB, and the calls of its Grafana plugin."""

@@ -1,0 +1,134 @@
+"""Converts the JSON values of tablets and records to rows."""
+
+import json
+import struct
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.client.mixed_rows import Field, MixedRows, Shape
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.types.datetimes import date_number, date_text
+from iotdb_cluster.types.paths import check_device, stored_node, stored_path
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
+
+_KINDS: dict[str, DataType | LogicalType] = {**DataType.__members__, **LogicalType.__members__}
+
+
+class _Form(NamedTuple):
+    """What follows from the measurements and types of a row."""
+
+    number: int
+    converters: Sequence[Callable[[Any], float]]
+    pack: Callable[..., bytes]
+
+
+class JsonRows:
+    """Collects the rows of one request."""
+
+    def __init__(self, precision: Precision, *, is_aligned: bool) -> None:
+        self._precision = precision
+        self._is_aligned = is_aligned
+        self._forms: dict[tuple[Sequence[str], Sequence[str]], _Form] = {}
+        self._shapes: list[Shape] = []
+        self._rows: list[tuple[str, int, int, bytes]] = []
+        self._texts: list[bytes] = []
+
+    def __len__(self) -> int:
+        return len(self._rows)
+
+    def add(self, device: str, time: int, names: Sequence[str], kinds: Sequence[str], values: Sequence[Any]) -> None:
+        """Add a row, unless all its values are null. Raises `RequestError`, and adds nothing then."""
+        if None in values:
+            cells = [cell for cell in zip(names, kinds, values, strict=True) if cell[2] is not None]
+            if not cells:
+                return
+            names, kinds, values = zip(*cells, strict=True)
+        check_device(device := stored_path(device))
+        self._precision.check(time)
+        key = tuple(names), tuple(kinds)
+        form = self._forms.get(key) or self._forms.setdefault(key, self._form(names, kinds))
+        numbers: list[float] = []
+        try:
+            for convert, value in zip(form.converters, values, strict=True):
+                numbers.append(convert(value))
+        except (ValueError, OverflowError):
+            at = len(numbers)
+            raise MalformedInput(f"{names[at]}: {str(values[at])[:80]!r} is not a value of type {kinds[at]}") from None
+        self._rows.append((device, time, form.number, form.pack(*numbers)))
+
+    def rows(self) -> MixedRows:
+        """There must be at least one."""
+        devices, times, shape_of, packed = zip(*self._rows, strict=True)
+        counts = np.fromiter(map(len, packed), np.intp, len(packed)) // 8
+        numbers = np.frombuffer(b"".join(packed), np.int64)
+        starts = np.cumsum(counts) - counts
+        return MixedRows(devices, np.array(times), self._shapes, np.array(shape_of), starts, numbers, self._texts)
+
+    def _form(self, names: Sequence[str], kinds: Sequence[str]) -> _Form:
+        found = list(map(kind_of, names, kinds))
+        types = [kind.stored_as if isinstance(kind, LogicalType) else kind for kind in found]
+        stored = list(map(stored_node, names))
+        last = {name: at for at, name in enumerate(stored)}
+        self._shapes.append(
+            tuple(
+                Field(name, types[at], properties_of(found[at], aligned=self._is_aligned)) if last[name] == at else None
+                for at, name in enumerate(stored)
+            )
+        )
+        pack = struct.Struct("".join(["d" if _CONVERTERS.get(kind) is _decimal else "q" for kind in found])).pack
+        return _Form(len(self._shapes) - 1, [_CONVERTERS.get(kind, self._text) for kind in found], pack)
+
+    def _text(self, value: Any) -> int:
+        """Numbers and booleans become their JSON. A BLOB gets the UTF-8 of the string, as in IoTDB."""
+        if isinstance(value, list | dict):
+            raise ValueError(value)  # noqa: TRY004 - all converters raise this
+        self._texts.append((value if isinstance(value, str) else json.dumps(value)).encode())
+        return len(self._texts) - 1
+
+
+def kind_of(name: str, kind: str) -> DataType | LogicalType:
+    """The type called `kind` of a measurement; raises `MalformedInput`."""
+    if kind.upper() not in _KINDS:
+        raise MalformedInput(f"{name}: unknown type {kind[:80]!r}, expected one of {', '.join(_KINDS)}")
+    return _KINDS[kind.upper()]
+
+
+def _boolean(value: Any) -> int:
+    return (0, 1).index(value)
+
+
+def _integer(bits: int) -> Callable[[Any], int]:
+    allowed = range(-(1 << bits - 1), 1 << bits - 1)
+
+    def convert(value: Any) -> int:
+        if type(value) is not int or value not in allowed:
+            raise ValueError(value)
+        return value
+
+    return convert
+
+
+def _decimal(value: Any) -> float:
+    if type(value) not in (float, int, str):
+        raise ValueError(value)
+    return float(value)
+
+
+def _date(value: Any) -> int:
+    """From 20240131, as in IoTDB, or from the `2024-01-31` that queries return."""
+    return date_number(date_text(value) if type(value) is int else str(value))
+
+
+_CONVERTERS: dict[DataType | LogicalType, Callable[[Any], float]] = {
+    DataType.BOOLEAN: _boolean,
+    DataType.INT32: _integer(32),
+    DataType.INT64: _integer(64),
+    DataType.FLOAT: _decimal,
+    DataType.DOUBLE: _decimal,
+    LogicalType.TIMESTAMP: _integer(64),
+    LogicalType.DATE: _date,
+}
+"""For all types but strings. Each raises `ValueError` for a value that does not fit."""
