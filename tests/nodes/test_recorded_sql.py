@@ -19,7 +19,7 @@ OWN_WORDS = (
     "Error occurred while parsing SQL",  # lists the tokens of a grammar
     "Error occurred during inferring UDF data type",  # names Java classes
     # Cannot say why as well, or says it of a case that is refused for another reason here:
-    "Error size of input expressions", "Cannot cast", "Invalid text input", "Double value",
+    "Error size of input expressions", "Cannot cast", "Invalid text input", "Double value", "Text value",
     "Fail to insert measurements [b] caused by [The BOOLEAN", "Fail to insert measurements [y]", "Out of range. LIMIT",
     "Path [root.schema.a.d1] already", "Path [root.schema.a.d1.i] already", "root is not a legal path",
     "The database name can only", "Database root.schema does not exist", "The second parameter time interval",

@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from iotdb_cluster.query.functions.calendar import RUN_MAX_WINDOWS, Calendar
-from iotdb_cluster.query.functions.sql_types import ExpressionRefused
+from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.sql.times import timestamp_of, window_length
 from iotdb_cluster.sql.tree import TimeGroups

@@ -15,10 +15,9 @@ from iotdb_cluster.query.aggregate.aggregators import aggregate_all
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.aggregates import accumulator, arguments_of, prefer_numbers
 from iotdb_cluster.query.functions.evaluation import Batch, Layout
-from iotdb_cluster.query.functions.groups import Groups
 from iotdb_cluster.query.functions.partial_aggregates import merged
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as, stored_type
-from iotdb_cluster.query.functions.windows import Grid
+from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.query.operators.streams import RowStream
 from iotdb_cluster.query.predicates import Predicate, all_of, value_test
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows

@@ -5,22 +5,17 @@ from typing import Protocol
 
 import numpy as np
 
-from iotdb_cluster.query.functions.groups import Groups, satisfied
-from iotdb_cluster.query.functions.numbers import is_nan, subtract
+from iotdb_cluster.query.functions.groups import satisfied
+from iotdb_cluster.query.functions.numbers import subtract
+from iotdb_cluster.query.functions.options import ExpressionRefused, check_options, flag
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates, result_type
-from iotdb_cluster.query.functions.runs import Positions, Runs
-from iotdb_cluster.query.functions.sql_types import (
-    NUMBERS,
-    ExpressionRefused,
-    SqlType,
-    check_options,
-    kind_of,
-    stored_as,
-)
+from iotdb_cluster.query.functions.runs import best_places, gathered
+from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType, kind_of, stored_as
+from iotdb_cluster.query.functions.windows import Groups
 from iotdb_cluster.query.rows import Rows, concat_rows, empty_column
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text_of
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.timeseries.frames import Column, ranges
+from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import NATIVE, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType
 
@@ -46,10 +41,6 @@ _NEEDS_ORDER = (
     "[INT32, INT64, FLOAT, DOUBLE, STRING, DATE, TIMESTAMP]"
 )
 """The messages are those of Apache IoTDB, which users and their tools know."""
-
-
-_GATHERED_VALUES = 1 << 20
-"""About so many values of groups are copied at once. A value is in many groups if they overlap."""
 
 
 def arguments_of(call: Call) -> Sequence[Expression]:
@@ -163,7 +154,9 @@ class _Moments:
 
     def add(self, rows: Rows, source: Hashable) -> None:
         points = rows.columns[0].present(rows.times)
-        for at, places, runs, counts in _gathered(*self._groups.runs(points.times)):
+        numbers, begins, ends = self._groups.runs(points.times)
+        for some, places, runs, counts in gathered(begins, ends):
+            at = numbers[some]
             values, known = points.values[places], self._counts[at]
             if values.dtype == np.int64:
                 first = runs.reduced("first", values)
@@ -201,40 +194,20 @@ class _PickedBy:
     def add(self, rows: Rows, source: Hashable) -> None:
         valid = rows.columns[1].valid
         rows = rows if valid is None else rows.where(valid)
-        for best in self._best_of(rows, *self._groups.runs(rows.times)):
-            self._best.append(best)
-            self.size_bytes += best.size_bytes
+        at, begins, ends = self._groups.runs(rows.times)
+        best = rows.take(best_places(self._partial, rows.columns[1].values, begins, ends))
+        self._best.append(Rows(best.times, (*best.columns, Column(at))))
+        self.size_bytes += self._best[-1].size_bytes
 
     def result(self) -> Column:
         rows = concat_rows(self._best, self._types)
-        rows = rows.take(np.lexsort((rows.times, rows.columns[2].values)))
-        at, begins, counts = np.unique(rows.columns[2].values, return_index=True, return_counts=True)
+        picked, judged, group = rows.take(np.lexsort((rows.times, rows.columns[2].values))).columns
+        at, begins, counts = np.unique(group.values, return_index=True, return_counts=True)
+        picked = picked.where(best_places(self._partial, judged.values, begins, begins + counts))
         column = empty_column(self._groups.count, self._types[0])
         assert column.valid is not None, "an empty column has a mask"
-        for best in self._best_of(rows, at, begins, begins + counts):
-            picked, _, group = best.columns
-            column.values[group.values] = picked.values
-            column.valid[group.values] = True if picked.valid is None else picked.valid
+        column.values[at], column.valid[at] = picked.values, True if picked.valid is None else picked.valid
         return column
-
-    def _best_of(self, rows: Rows, numbers: Positions, begins: Positions, ends: Positions) -> Iterator[Rows]:
-        for at, places, runs, counts in _gathered(numbers, begins, ends):
-            values = rows.columns[1].values[places]
-            best = runs.reduced(self._partial, values).repeat(counts)
-            hits = np.flatnonzero((values == best) | (is_nan(values) & is_nan(best)))
-            found = rows.take(places[hits[hits.searchsorted(counts.cumsum() - counts)]])
-            yield Rows(found.times, (*found.columns[:2], Column(at)))
-
-
-def _gathered(
-    at: Positions, begins: Positions, ends: Positions
-) -> Iterator[tuple[Positions, Positions, Runs, Positions]]:
-    """Some groups at a time: their numbers, the positions of their rows, the runs among these, and their lengths."""
-    counts = ends - begins
-    cuts = np.flatnonzero(np.diff(counts.cumsum() // _GATHERED_VALUES)) + 1
-    for some in np.split(np.arange(len(at)), cuts) if len(at) else ():
-        after = counts[some].cumsum()
-        yield at[some], ranges(begins[some], counts[some]), Runs(after - counts[some], after), counts[some]
 
 
 class _Collected:
@@ -249,7 +222,7 @@ class _Collected:
 
     def add(self, rows: Rows, source: Hashable) -> None:
         (column,) = rows.columns
-        if column.valid is not None and self._call.option("ignoreNull").lower() == "false":
+        if column.valid is not None and not flag(self._call, "ignoreNull", default=True):
             rows = Rows(rows.times, (Column(column.values & column.valid),))
         elif column.valid is not None:
             rows = rows.where(column.valid)

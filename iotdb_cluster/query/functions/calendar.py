@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from datetime import timedelta, timezone, tzinfo
 from itertools import groupby, pairwise
 
-from iotdb_cluster.query.functions.sql_types import ExpressionRefused
+from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.sql.times import CalendarDuration, add_months
 from iotdb_cluster.sql.tree import TimeGroups

@@ -7,7 +7,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 ARROW_TYPES = {
@@ -29,13 +29,17 @@ def cast_kind(name: str) -> DataType | LogicalType:
         return DataType[name]
     if name in LogicalType.__members__:
         return LogicalType[name]
-    raise RequestError(f"CAST: {name[:40]} is not a type", code=StatusCode.SQL_PARSE_ERROR)
+    raise ExpressionRefused(f"CAST: {name[:40]} is not a type")
 
 
 def cast(array: Any, from_type: DataType, to_type: DataType) -> Any:
     """Convert values. Raises 401 if one cannot be converted."""
     if from_type is to_type:
-        return array
+        return pc.cast(array, pa.float64(), safe=False) if to_type is DataType.DOUBLE else array
+    if to_type is DataType.FLOAT and from_type in (DataType.DOUBLE, DataType.TEXT):
+        wide = cast(array, from_type, DataType.DOUBLE)
+        if pc.any(pc.and_(pc.is_finite(wide), pc.is_inf(pc.cast(wide, pa.float32(), safe=False)))).as_py():
+            raise ExpressionRefused("cannot cast to FLOAT: a value is beyond its range of 3.4E38. Cast to DOUBLE")
     try:
         if to_type is DataType.TEXT:
             return _as_text(array, from_type)
@@ -49,7 +53,7 @@ def cast(array: Any, from_type: DataType, to_type: DataType) -> Any:
         return pc.cast(array, ARROW_TYPES[to_type], safe=to_type in _WHOLE)
     except pa.ArrowInvalid as error:
         message = str(error).splitlines()[0][:200]
-        raise RequestError(f"cannot cast to {to_type.name}: {message}", code=StatusCode.SQL_PARSE_ERROR) from None
+        raise ExpressionRefused(f"cannot cast to {to_type.name}: {message}") from None
 
 
 def _as_text(array: Any, from_type: DataType) -> Any:

@@ -5,25 +5,21 @@ The binder does this once. So a condition means the same where the points are st
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import date
 
 import numpy as np
 
 from iotdb_cluster.query.functions.evaluation import constant_value
-from iotdb_cluster.query.functions.sql_types import (
-    COMPARISONS,
-    ExpressionRefused,
-    SqlType,
-    TypedConstant,
-    kind_of,
-    stored_as,
-)
+from iotdb_cluster.query.functions.options import ExpressionRefused, option
+from iotdb_cluster.query.functions.scalars import SCALARS
+from iotdb_cluster.query.functions.sql_types import COMPARISONS, SqlType, TypedConstant, kind_of, stored_as
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, parts_of, text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.timeseries.values import CONVERTERS, Value
 from iotdb_cluster.types.schema import DataType, LogicalType
 
-COMPARING = COMPARISONS | {"in", "not in", "between", "not between"}
+COMPARING = COMPARISONS | {"in", "not in", "between", "not between", "in_range", "on_off"}
 
 _DATE = re.compile(r"([0-9]{4})(?:([-/.])([0-9]{1,2})\2([0-9]{1,2})|([0-9]{2})([0-9]{2}))")
 _GREATEST_FLOAT = float(np.finfo(np.float32).max)
@@ -31,6 +27,11 @@ _GREATEST_FLOAT = float(np.finfo(np.float32).max)
 
 def with_typed_constants(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Call:
     """A call of `COMPARING` with converted constants. Raises 401 for a constant that cannot be converted."""
+    if call.name in SCALARS:
+        kind_of(call, kinds)
+        limits = [option(call, name, _number, "a number") for name in SCALARS[call.name].options]
+        call = Call("between" if call.name == "in_range" else ">=", (*call.arguments, *limits))
+        rules = replace(rules, converts_constants=False)
     arguments = [_folded(each) for each in call.arguments]
     subject = next((each for each in arguments if not isinstance(each, Constant)), None)
     kind = None if subject is None else kind_of(subject, kinds)
@@ -46,6 +47,11 @@ def date_number(text: str) -> int:
         raise ValueError("not a date")
     day = date(int(found[1]), int(found[3] or found[5]), int(found[4] or found[6]))
     return day.year * 10_000 + day.month * 100 + day.day
+
+
+def _number(text: str) -> Constant:
+    is_integer = text.removeprefix("-").isdecimal() and abs(int(text)) < 2**63
+    return Constant(int(text) if is_integer else float(text), text)
 
 
 def _folded(expression: Expression) -> Expression:

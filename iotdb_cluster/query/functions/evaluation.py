@@ -13,12 +13,14 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.query.functions.cast import ARROW_TYPES, cast
-from iotdb_cluster.query.functions.scalars import SCALARS, Array, as_double, as_text
+from iotdb_cluster.query.functions.numbers import EXACT_IN_DOUBLE
+from iotdb_cluster.query.functions.options import ExpressionRefused, flag
+from iotdb_cluster.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
+from iotdb_cluster.query.functions.series_functions import Series
 from iotdb_cluster.query.functions.sql_types import (
     ARITHMETIC,
     COMPARISONS,
     NUMBERS,
-    ExpressionRefused,
     SqlType,
     kind_of,
     stored_as,
@@ -35,9 +37,6 @@ _OPERATORS = {
     "+": pc.add, "-": pc.subtract, "*": pc.multiply, "/": pc.divide, "negative": pc.negate, "abs": pc.abs,
 }  # fmt: skip
 _SIGNS = ("negative", "abs")
-_TIME_FUNCTIONS = ("min_time", "max_time")
-_EXACT_IN_DOUBLE = 2.0**53
-"""DOUBLE holds all whole numbers below this one exactly."""
 
 
 def needs_all_rows(*expressions: Expression | None) -> bool:
@@ -90,7 +89,7 @@ class Batch:
             return known
         found = self.computed(expression)
         if kind is DataType.DOUBLE and pa.types.is_integer(found.type):
-            self._refuse_rounded_times(expression, found)
+            self._refuse_rounded(expression, found)
         return _column(found, stored_as(kind), len(self.times))
 
     def mask(self, condition: Expression) -> Mask:
@@ -99,17 +98,15 @@ class Batch:
         values: Mask = column.values if column.valid is None else column.values & column.valid
         return values
 
-    def _refuse_rounded_times(self, expression: Expression, found: Array) -> None:
-        """Refuse a time in nanoseconds as the result of arithmetic, because DOUBLE rounds it."""
-        times = [
-            self.computed(part)
-            for part in parts_of(expression)
-            if isinstance(part, Time) or (isinstance(part, Call) and part.name in _TIME_FUNCTIONS)
-        ]
-        if any(_is_rounded(each) for each in times) and _is_rounded(found):
+    def _refuse_rounded(self, expression: Expression, found: Array) -> None:
+        """Refuse a result in which DOUBLE would round a large integer of a series, or a time in nanoseconds."""
+        if not _is_rounded(found):
+            return
+        inputs = [self.computed(part) for part in parts_of(expression) if part in self._columns or part == Time()]
+        if any(pa.types.is_integer(each.type) and _is_rounded(each) for each in inputs):
             raise ExpressionRefused(
-                f"{text_of(expression)[:200]}: the result is DOUBLE, which cannot hold this time exactly. "
-                "Write CAST(... AS INT64) around an expression of whole numbers"
+                f"{text_of(expression)[:200]}: the result is DOUBLE, which cannot hold this time or integer exactly. "
+                "Write CAST(... AS INT64) around an expression of whole numbers, or CAST(... AS DOUBLE) to round it"
             )
 
     def computed(self, expression: Expression) -> Array:
@@ -155,7 +152,7 @@ class Batch:
         first = arguments[0]
         match call.name.removeprefix("not "):
             case "negative":
-                return pc.negate(first)
+                return signed(call, first)
             case "and" | "or" as name:
                 join = pc.and_kleene if name == "and" else pc.or_kleene
                 found = first
@@ -194,10 +191,10 @@ class Batch:
         except pa.ArrowInvalid:
             # One argument is a decimal, and Arrow would have to round the whole numbers of the other one.
             if pa.types.is_floating(one.type):
-                self._refuse_rounded_times(first, one)
+                self._refuse_rounded(first, one)
                 found = compare(0.0, _difference(other, one))
             else:
-                self._refuse_rounded_times(second, other)
+                self._refuse_rounded(second, other)
                 found = compare(_difference(one, other), 0.0)
         if self._nan_is_greatest and (pa.types.is_floating(one.type) or pa.types.is_floating(other.type)):
             are_nan = pc.is_nan(one), pc.is_nan(other)
@@ -207,6 +204,9 @@ class Batch:
     def _case(self, call: Call, arguments: list[Array]) -> Array:
         target = ARROW_TYPES[stored_type(call, self._kinds)]
         pairs = len(arguments) // 2 * 2
+        results = [each for each in (*call.arguments[1:pairs:2], *call.arguments[pairs:]) if each != NULL]
+        if results and all(pa.types.is_integer(self.computed(each).type) for each in results):
+            target = pa.int64()  # As in arithmetic, integers stay exact.
         found: Array = pa.scalar(None, target)
         if len(arguments) > pairs:
             found = pc.cast(arguments[-1], target, safe=False)
@@ -219,8 +219,9 @@ class Batch:
         kind = stored_type(call, self._kinds)
         column = self.column(call.arguments[0])
         places = np.arange(len(self.times)) if column.valid is None else np.flatnonzero(column.valid)
-        chosen, values = SCALARS[call.name].run(call, column.present(self.times))
-        if call.name == "diff" and call.option("ignoreNull").lower() == "false":
+        points = column.present(self.times)
+        chosen, values = SCALARS[call.name].run(call, Series(points.times, points.values, self._nan_is_greatest))
+        if not flag(call, "ignoreNull", default=True):
             # A null in the previous row makes the result null.
             is_next = places[chosen] == places[chosen - 1] + 1
             chosen, values = chosen[is_next], values[is_next]
@@ -264,7 +265,7 @@ def _arithmetic(name: str, numbers: list[Array]) -> Array:
 
 def _is_rounded(numbers: Array) -> bool:
     """True if some numbers are so large that DOUBLE rounds whole numbers of this size."""
-    return bool(pc.any(pc.greater_equal(pc.abs(as_double(numbers)), _EXACT_IN_DOUBLE)).as_py())
+    return bool(pc.any(pc.greater_equal(pc.abs(as_double(numbers)), float(EXACT_IN_DOUBLE))).as_py())
 
 
 def _remainder(one: Array, other: Array) -> Array:

@@ -1,52 +1,18 @@
 """GROUP BY: divides rows into sessions, or into runs of rows with similar values."""
 
 import re
-from dataclasses import dataclass
 
 import numpy as np
 
-from iotdb_cluster.query.functions.runs import Positions
-from iotdb_cluster.query.functions.sql_types import NUMBERS, ExpressionRefused, SqlType
-from iotdb_cluster.query.functions.windows import Grid
+from iotdb_cluster.query.functions.numbers import differ, is_nan
+from iotdb_cluster.query.functions.options import ExpressionRefused
+from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType
+from iotdb_cluster.query.functions.windows import Groups
 from iotdb_cluster.sql.tree import ConditionGroups, CountGroups, Grouping, SessionGroups, TimeGroups, VariationGroups
 from iotdb_cluster.timeseries.frames import Column, Mask
-from iotdb_cluster.timeseries.values import TIME, Times, Values
+from iotdb_cluster.timeseries.values import Times, Values
 
 _KEEP = re.compile(r"keep (>=|<=|>|<|=|!=) (\d+)")
-
-
-@dataclass(frozen=True, slots=True)
-class Groups:
-    """The first and the last time of each group, both included. Both ascend. Groups may overlap."""
-
-    starts: Times
-    lasts: Times
-
-    @classmethod
-    def of(cls, grid: Grid) -> "Groups":
-        """A group for each window."""
-        return cls(np.full(1, grid.first, TIME) if grid.windows is None else grid.starts(), grid.lasts())
-
-    @property
-    def count(self) -> int:
-        return len(self.starts)
-
-    @property
-    def first(self) -> int:
-        return int(self.starts[0])
-
-    @property
-    def last(self) -> int:
-        return int(self.lasts[-1])
-
-    def runs(self, times: Times) -> tuple[Positions, Positions, Positions]:
-        """As `Grid.runs`: the numbers of the groups that contain some of the times, and where each begins and ends."""
-        if not len(times):
-            return times, times, times
-        numbers = np.arange(self.lasts.searchsorted(times[0]), self.starts.searchsorted(times[-1], "right"))
-        begins, ends = times.searchsorted(self.starts[numbers]), times.searchsorted(self.lasts[numbers], "right")
-        filled = ends > begins
-        return numbers[filled], begins[filled], ends[filled]
 
 
 def kept_rows(grouping: Grouping, control: Column | None) -> Mask | None:
@@ -111,12 +77,14 @@ def _variations(control: Column, delta: float) -> Values:
     values, valid = control.values, control.valid
     missing = np.zeros(len(values), np.bool_) if valid is None else ~valid
     if not delta:
-        changed = (values[1:] != values[:-1]) & ~(missing[1:] & missing[:-1]) | (missing[1:] != missing[:-1])
+        changed = differ(values[1:], values[:-1]) & ~(missing[1:] & missing[:-1]) | (missing[1:] != missing[:-1])
         return _begins(changed)
     # Each group compares with its own first value, so a group can only be found after the previous one.
-    begins, head, head_is_missing = [0], values[0].item(), bool(missing[0])
-    for place, (value, is_missing) in enumerate(zip(values.tolist(), missing.tolist(), strict=True)):
-        if is_missing != head_is_missing or (not is_missing and abs(value - head) > delta):
+    # Null and NaN have no distance to a number, so each forms groups of its own.
+    sorts = np.where(missing, 2, is_nan(values)).tolist()
+    begins, head, head_sort = [0], values[0].item(), sorts[0]
+    for place, (value, sort) in enumerate(zip(values.tolist(), sorts, strict=True)):
+        if sort != head_sort or (not sort and abs(value - head) > delta):
             begins.append(place)
-            head, head_is_missing = value, is_missing
+            head, head_sort = value, sort
     return np.array(begins)

@@ -14,6 +14,12 @@ def is_nan(values: Values) -> NDArray[np.bool_]:
     return np.isnan(values) if values.dtype.kind == "f" else np.zeros(len(values), np.bool_)
 
 
+def differ(some: Values, others: Values) -> NDArray[np.bool_]:
+    """True where values are not the same. For runs and groups of values, all NaN are the same."""
+    found: NDArray[np.bool_] = (some != others) & ~(is_nan(some) & is_nan(others))
+    return found
+
+
 def subtract(some: Values, others: Values) -> NDArray[np.float64]:
     """`some - others` as DOUBLE. Integers are subtracted first, because DOUBLE cannot tell large ones apart."""
     if some.dtype != np.int64 or others.dtype != np.int64:

@@ -13,10 +13,8 @@ from typing import Any
 import numpy as np
 
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.query.functions.groups import Groups
-from iotdb_cluster.query.functions.numbers import is_nan
-from iotdb_cluster.query.functions.runs import Positions, Runs
-from iotdb_cluster.query.functions.windows import Grid
+from iotdb_cluster.query.functions.runs import Positions, Runs, farthest
+from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.timeseries.frames import Column, Points
 from iotdb_cluster.timeseries.pieces import KEPT_ROWS, WholePart
 from iotdb_cluster.timeseries.values import TIME, Times, Values, blank
@@ -187,7 +185,7 @@ class PartialAggregates:
             case Function.MAX_TIME:
                 return self.max_time
             case Function.EXTREME:
-                return _farthest(self.partials["least"], self.partials["greatest"])
+                return farthest(self.partials["least"], self.partials["greatest"])
         (name,) = _PARTIALS_OF[function]
         return self.partials[name]
 
@@ -228,11 +226,3 @@ def merged(parts: Sequence[SeriesAggregates]) -> SeriesAggregates:
 def _reduced(name: str, values: Values) -> Any:
     """One partial aggregate of all values."""
     return Runs(_ONE, np.array([len(values)])).reduced(name, values)[0]
-
-
-def _farthest(least: Values, greatest: Values) -> Values:
-    """EXTREME: the value with the greater absolute value. If both are equal, the positive one. NaN is the greatest."""
-    # `abs` of the smallest integer would overflow. The sum only matters if the signs differ, and then it does not.
-    with np.errstate(over="ignore", invalid="ignore"):
-        is_positive = (least >= 0) | ((greatest > 0) & (greatest + least >= 0)) | is_nan(greatest)
-    return np.where(is_positive, greatest, least)

@@ -1,13 +1,19 @@
 """Runs of values, such as the points of each window, and one partial aggregate for each run."""
 
+from collections.abc import Iterator
+
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.query.functions.numbers import differ, is_nan
 from iotdb_cluster.timeseries.frames import ranges
 from iotdb_cluster.timeseries.values import Values
 
 SKIPPED_POINTS = 4_096
 """Runs are copied before they are reduced if this saves so many points, and three quarters of all."""
+
+_GATHERED_VALUES = 1 << 20
+"""About so many values of runs are copied at once. A value is in many runs if they overlap."""
 
 Positions = NDArray[np.int64]
 
@@ -69,3 +75,30 @@ class Runs:
         bounds = np.empty(2 * len(begins), np.int64)
         bounds[::2], bounds[1::2] = begins, ends
         return bounds[:-1] if bounds[-1] == length != ends[-2] else bounds
+
+
+def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Positions, Runs, Positions]]:
+    """Some runs at a time: their numbers, the positions of their values, the runs among these, and their lengths."""
+    counts = ends - begins
+    cuts = np.flatnonzero(np.diff(counts.cumsum() // _GATHERED_VALUES)) + 1
+    for some in np.split(np.arange(len(counts)), cuts) if len(counts) else ():
+        after = counts[some].cumsum()
+        yield some, ranges(begins[some], counts[some]), Runs(after - counts[some], after), counts[some]
+
+
+def best_places(partial: str, values: Values, begins: Positions, ends: Positions) -> Positions:
+    """The first position of the `least` or a greatest value in each run."""
+    found = np.empty(len(begins), np.int64)
+    for some, places, runs, counts in gathered(begins, ends):
+        own = values[places]
+        hits = np.flatnonzero(~differ(own, runs.reduced(partial, own).repeat(counts)))
+        found[some] = places[hits[hits.searchsorted(counts.cumsum() - counts)]]
+    return found
+
+
+def farthest(least: Values, greatest: Values) -> Values:
+    """EXTREME: the value with the greater absolute value. If both are equal, the positive one. NaN is the greatest."""
+    # `abs` of the smallest integer would overflow. The sum only matters if the signs differ, and then it does not.
+    with np.errstate(over="ignore", invalid="ignore"):
+        is_positive = (least >= 0) | ((greatest > 0) & (greatest + least >= 0)) | is_nan(greatest)
+    return np.where(is_positive, greatest, least)

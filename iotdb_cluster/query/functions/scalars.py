@@ -6,20 +6,22 @@ Functions with `is_whole` need other rows, such as the previous one. They get th
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import reduce
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.query.functions import sampling
 from iotdb_cluster.query.functions.cast import cast, cast_kind
+from iotdb_cluster.query.functions.options import choice, flag, option
 from iotdb_cluster.query.functions.series_functions import (
     change_points,
     derivative,
     difference,
-    duration_of_runs,
-    length_of_runs,
+    overflow,
+    runs_of_zeros,
     steps_between,
     top_or_bottom,
 )
@@ -51,6 +53,8 @@ class Scalar:
     is_whole: bool = False
     by_constants: bool = False
     """All arguments but the first one must be constants."""
+    options: tuple[str, ...] = ()
+    """The names of its options. `*` stands for any characters."""
 
 
 def as_double(array: Array) -> Array:
@@ -80,14 +84,39 @@ def _constant(value: float) -> Scalar:
     return Scalar(lambda call, array: pa.repeat(pa.scalar(value), len(array)), takes=None)
 
 
+def _to_integer(function: Callable[[Array], Array]) -> Scalar:
+    """Integers stay what they are, because DOUBLE would round large ones."""
+    return Scalar(lambda call, array: array if pa.types.is_integer(array.type) else function(as_double(array)))
+
+
+def signed(call: Call, array: Array) -> Array:
+    """`abs` and the minus sign. The least integer of a type has no opposite."""
+    try:
+        return pc.abs_checked(array) if call.name == "abs" else pc.negate_checked(array)
+    except pa.ArrowInvalid:
+        raise overflow(call, array.type.bit_width) from None
+
+
 def _round(call: Call, array: Array, places: Array = None) -> Array:
-    factor = 10.0 ** (0 if places is None else int(places.as_py()))
-    return pc.divide(pc.round(pc.multiply(as_double(array), factor), round_mode="half_to_even"), factor)
+    factor = 10.0 ** (0 if places is None else max(-300, min(300, int(places.as_py()))))
+    if factor >= 1 and pa.types.is_integer(array.type):
+        return array
+    scaled = pc.multiply(as_double(array), factor)
+    rounded = pc.divide(pc.round(scaled, round_mode="half_to_even"), factor)
+    return pc.if_else(pc.is_inf(scaled), as_double(array), rounded)
+
+
+def _type_of_const(_: Any, call: Call) -> DataType:
+    return DataType[choice(call, "type", list(DataType.__members__), TEXT.name)]
 
 
 def _const(call: Call, array: Array) -> Array:
-    kind = DataType.__members__.get(call.option("type").upper(), TEXT)
-    return pa.repeat(cast(pa.scalar(call.option("value").encode()), TEXT, kind), len(array))
+    text = pa.scalar(_text_option(call, "value").encode())
+    return pa.repeat(cast(text, TEXT, _type_of_const(None, call)), len(array))
+
+
+def _text_option(call: Call, name: str) -> str:
+    return option(call, name, str, "a string")
 
 
 def _substring(call: Call, array: Array, start: Array, length: Array = None) -> Array:
@@ -97,40 +126,76 @@ def _substring(call: Call, array: Array, start: Array, length: Array = None) -> 
 
 
 def _concat(call: Call, *arrays: Array) -> Array:
+    """Null counts as an empty string, unless all series are null."""
     texts = [pa.scalar(value) for key, value in call.options if key.lower().startswith("target")]
     series = [as_text(array) for array in arrays]
-    in_order = [*texts, *series] if call.option("series_behind") == "true" else [*series, *texts]
-    return pc.binary_join_element_wise(*in_order, "")
+    in_order = [*texts, *series] if flag(call, "series_behind") else [*series, *texts]
+    joined = pc.binary_join_element_wise(*in_order, "", null_handling="replace")
+    return pc.if_else(reduce(pc.or_, map(pc.is_valid, series)), joined, None)
 
 
-def _compared(call: Call, one: Array, other: Array) -> Array:
-    greater, less = pc.greater(one, other), pc.less(one, other)
-    return pc.subtract(pc.cast(greater, pa.int32()), pc.cast(less, pa.int32()))
+def _each_text(function: Callable[..., Any], gives: DataType, *arrays: Array) -> Array:
+    """A function of Python for each row without null. Arrow counts bytes, and lacks the rules of case for `ß`."""
+    count = len(arrays[0])
+    cells = [
+        [each.as_py()] * count if isinstance(each, pa.Scalar) else each.to_pylist() for each in map(_bytes, arrays)
+    ]
+    rows = (
+        None if None in row else [text.decode("utf-8", "surrogateescape") for text in row]
+        for row in zip(*cells, strict=True)
+    )
+    found = [None if row is None else function(*row) for row in rows]
+    if gives is TEXT:
+        return pa.array(
+            [None if text is None else text.encode("utf-8", "surrogateescape") for text in found], pa.binary()
+        )
+    return pa.array(found, pa.int32())
 
 
-def _in_range(call: Call, array: Array) -> Array:
-    low, high = _number(call, "lower"), _number(call, "upper")
-    numbers = as_double(array)
-    return pc.and_(pc.greater_equal(numbers, low), pc.less_equal(numbers, high))
+def _bytes(array: Array) -> Array:
+    return pc.cast(array, pa.binary())
 
 
-def _number(call: Call, option: str) -> float:
-    try:
-        return float(call.option(option))
-    except ValueError:
-        raise RequestError(f"{call.written} needs a number as '{option}'", code=StatusCode.SQL_PARSE_ERROR) from None
+def _with_case(call: Call, array: Array) -> Array:
+    texts = as_text(array)
+    if pc.all(pc.string_is_ascii(texts), min_count=0).as_py():
+        return pc.ascii_upper(texts) if call.name == "upper" else pc.ascii_lower(texts)
+    return _each_text(str.upper if call.name == "upper" else str.lower, TEXT, array)
 
 
-def _regex_matches(call: Call, array: Array) -> Array:
-    return pc.match_substring_regex(as_text(array), f"^(?:{call.option('regex')})$")
+def _compared(one: str, other: str) -> int:
+    """As in Java: the difference of the first characters that differ, or else that of the lengths."""
+    return next((ord(a) - ord(b) for a, b in zip(one, other, strict=False) if a != b), len(one) - len(other))
 
 
-def _text(function: Callable[[Call, Array], Array], gives: Any = TEXT) -> Scalar:
-    return Scalar(function, gives, _TEXTS)
+def _locate(call: Call, array: Array) -> Array:
+    target, find = _text_option(call, "target"), str.rfind if flag(call, "reverse") else str.find
+    return _each_text(lambda text: find(text, target), INT32, array)
 
 
-def _whole(function: Callable[..., Any], gives: Any, takes: frozenset[Any] | None = _NUMBERS) -> Scalar:
-    return Scalar(function, gives, takes, is_whole=True)
+def _matches(function: Callable[[Array, str], Array], name: str, form: str = "{}") -> Scalar:
+    """A test of texts with the string of an option."""
+
+    def run(call: Call, array: Array) -> Array:
+        return function(as_text(array), form.format(_text_option(call, name)))
+
+    return Scalar(run, BOOLEAN, _TEXTS, options=(name,))
+
+
+def _comparison(call: Call, array: Array) -> Array:
+    raise AssertionError("the binder replaces it by a comparison")
+
+
+def _text(function: Callable[[Call, Array], Array], gives: Any = TEXT, *options: str) -> Scalar:
+    return Scalar(function, gives, _TEXTS, options=options)
+
+
+def _whole(function: Callable[..., Any], gives: Any, takes: frozenset[Any] | None, *options: str) -> Scalar:
+    return Scalar(function, gives, takes, is_whole=True, options=options)
+
+
+def _type_of_buckets(kind: Any, call: Call) -> Any:
+    return DOUBLE if sampling.aggregate_of_buckets(call) in ("avg", "variance") else kind
 
 
 def _same(kind: Any, call: Call) -> Any:
@@ -143,17 +208,17 @@ SCALARS: dict[str, Scalar] = {
         for name in ("sin", "cos", "tan", "asin", "acos", "atan", "sqrt", "ln", "log10")
     },
     **{name: _by_numpy(getattr(np, name)) for name in ("sinh", "cosh", "tanh", "degrees", "radians", "exp")},
-    "ceil": _of_double(pc.ceil),
-    "floor": _of_double(pc.floor),
+    "ceil": _to_integer(pc.ceil),
+    "floor": _to_integer(pc.floor),
     "sign": _of_double(pc.sign),
-    "abs": Scalar(lambda call, array: pc.abs(array), _same),
+    "abs": Scalar(signed, _same),
     "round": Scalar(_round, most=2, by_constants=True),
     "pi": _constant(math.pi),
     "e": _constant(math.e),
-    "const": Scalar(_const, lambda _, call: DataType.__members__.get(call.option("type").upper(), TEXT), None),
-    "cast": Scalar(lambda call, array: array, lambda _, call: cast_kind(call.option("type")), None),
-    "upper": _text(lambda call, array: pc.utf8_upper(as_text(array))),
-    "lower": _text(lambda call, array: pc.utf8_lower(as_text(array))),
+    "const": Scalar(_const, _type_of_const, None, options=("value", "type")),
+    "cast": Scalar(lambda call, array: array, lambda _, call: cast_kind(call.option("type")), None, options=("type",)),
+    "upper": _text(_with_case),
+    "lower": _text(_with_case),
     "trim": _text(lambda call, array: pc.utf8_trim_whitespace(as_text(array))),
     "length": _text(lambda call, array: pc.utf8_length(as_text(array)), INT32),
     "replace": Scalar(
@@ -164,29 +229,36 @@ SCALARS: dict[str, Scalar] = {
         3,
         by_constants=True,
     ),
-    "substring": Scalar(_substring, TEXT, _TEXTS, 2, 3, by_constants=True),
-    "concat": Scalar(_concat, TEXT, _TEXTS, 1, 100),
-    "strcmp": Scalar(_compared, INT32, _TEXTS, 2, 2),
-    "locate": _text(lambda call, array: pc.find_substring(as_text(array), call.option("target")), INT32),
-    "string_contains": _text(lambda call, array: pc.match_substring(as_text(array), call.option("s")), BOOLEAN),
-    "string_matches": _text(_regex_matches, BOOLEAN),
-    "startswith": _text(lambda call, array: pc.starts_with(as_text(array), call.option("target")), BOOLEAN),
-    "endswith": _text(lambda call, array: pc.ends_with(as_text(array), call.option("target")), BOOLEAN),
-    "in_range": Scalar(_in_range, BOOLEAN),
-    "on_off": Scalar(lambda call, array: pc.greater_equal(as_double(array), _number(call, "threshold")), BOOLEAN),
-    "diff": _whole(steps_between, DOUBLE),
-    "difference": _whole(difference, _same),
-    "non_negative_difference": _whole(difference, _same),
+    "substring": Scalar(_substring, TEXT, _TEXTS, 2, 3, by_constants=True, options=("words",)),
+    "concat": Scalar(_concat, TEXT, _TEXTS, 1, 100, options=("target*", "series_behind")),
+    "strcmp": Scalar(lambda call, *arrays: _each_text(_compared, INT32, *arrays), INT32, _TEXTS, 2, 2),
+    "locate": _text(_locate, INT32, "target", "reverse"),
+    "string_contains": _matches(pc.match_substring, "s"),
+    "string_matches": _matches(pc.match_substring_regex, "regex", "^(?:{})$"),
+    "startswith": _matches(pc.starts_with, "target"),
+    "endswith": _matches(pc.ends_with, "target"),
+    "in_range": Scalar(_comparison, BOOLEAN, options=("lower", "upper")),
+    "on_off": Scalar(_comparison, BOOLEAN, options=("threshold",)),
+    "diff": _whole(steps_between, DOUBLE, _NUMBERS, "ignoreNull"),
+    "difference": _whole(difference, _same, _NUMBERS),
+    "non_negative_difference": _whole(difference, _same, _NUMBERS),
     "time_difference": _whole(difference, INT64, None),
-    "derivative": _whole(derivative, DOUBLE),
-    "non_negative_derivative": _whole(derivative, DOUBLE),
+    "derivative": _whole(derivative, DOUBLE, _NUMBERS),
+    "non_negative_derivative": _whole(derivative, DOUBLE, _NUMBERS),
     "change_points": _whole(change_points, _same, None),
-    "top_k": _whole(top_or_bottom, _same, None),
-    "bottom_k": _whole(top_or_bottom, _same, None),
-    "zero_count": _whole(length_of_runs, INT64, None),
-    "non_zero_count": _whole(length_of_runs, INT64, None),
-    "zero_duration": _whole(duration_of_runs, INT64, None),
-    "non_zero_duration": _whole(duration_of_runs, INT64, None),
+    "top_k": _whole(top_or_bottom, _same, None, "k"),
+    "bottom_k": _whole(top_or_bottom, _same, None, "k"),
+    **{
+        name: _whole(runs_of_zeros, INT64, None, "min", "max")
+        for name in ("zero_count", "non_zero_count", "zero_duration", "non_zero_duration")
+    },
+    "m4": _whole(sampling.m4, _same, _NUMBERS, *sampling.M4_OPTIONS),
+    "equal_size_bucket_random_sample": _whole(sampling.bucket_random, _same, _NUMBERS, "proportion"),
+    "equal_size_bucket_agg_sample": _whole(sampling.bucket_aggregate, _type_of_buckets, _NUMBERS, "proportion", "type"),
+    "equal_size_bucket_m4_sample": _whole(sampling.bucket_m4, _same, _NUMBERS, "proportion"),
+    "equal_size_bucket_outlier_sample": _whole(
+        sampling.bucket_outliers, _same, _NUMBERS, "proportion", "type", "number"
+    ),
 }
 """The functions by name, in lower case."""
 

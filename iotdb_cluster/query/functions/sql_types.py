@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 
-from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.errors import StatusCode
+from iotdb_cluster.query.functions.options import ExpressionRefused, check_options
 from iotdb_cluster.query.functions.scalars import SCALARS
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text_of
 from iotdb_cluster.types.schema import DataType, LogicalType
@@ -23,25 +23,11 @@ _OF_NUMBERS = frozenset({"diff", "round"})
 COMPARISONS = frozenset({"=", "!=", "<", "<=", ">", ">="})
 
 
-class ExpressionRefused(RequestError):
-    """An invalid expression."""
-
-    code = StatusCode.SQL_PARSE_ERROR
-
-
 @dataclass(frozen=True, slots=True)
 class TypedConstant(Constant):
     """A constant that the binder has converted to the type of the series that it is compared with."""
 
     kind: SqlType
-
-
-def check_options(call: Call, known: Sequence[str]) -> None:
-    """Refuse an option that the function does not have. The case of its name does not matter."""
-    for name, _ in call.options:
-        if not any(fnmatchcase(name.lower(), each.lower()) for each in known):
-            others = f"it has {', '.join(known)}" if known else "it has none"
-            raise ExpressionRefused(f"{call.written} has no option {name[:60]!r}: {others}")
 
 
 def stored_as(kind: SqlType) -> DataType:
@@ -115,6 +101,7 @@ def _kind_of_call(call: Call, kinds: Sequence[SqlType | None]) -> SqlType | None
     scalar = SCALARS.get(name)
     if scalar is None:
         raise ExpressionRefused(f"there is no function {call.written[:60]!r}")
+    check_options(call, scalar.options)
     if not scalar.least <= len(kinds) <= scalar.most:
         raise ExpressionRefused(f"{text_of(call)}: {len(kinds)} arguments, expected {scalar.least}")
     if scalar.by_constants and any(not isinstance(each, Constant) for each in call.arguments[1:]):

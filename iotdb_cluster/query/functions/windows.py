@@ -1,4 +1,4 @@
-"""Windows of equal length, and the points that lie in each. `calendar.py` makes them from GROUP BY."""
+"""Windows of equal length, groups of any length, and the points that lie in each."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -177,6 +177,40 @@ class Grid:
         numbers = of_each[at].astype(np.int64)
         filled = lengths > 0
         return parts[filled], numbers[filled], low[filled], (low + lengths)[filled]
+
+
+@dataclass(frozen=True, slots=True)
+class Groups:
+    """The first and the last time of each group, both included. Both ascend. Groups may overlap."""
+
+    starts: Times
+    lasts: Times
+
+    @classmethod
+    def of(cls, grid: Grid) -> "Groups":
+        """A group for each window."""
+        return cls(np.full(1, grid.first, TIME) if grid.windows is None else grid.starts(), grid.lasts())
+
+    @property
+    def count(self) -> int:
+        return len(self.starts)
+
+    @property
+    def first(self) -> int:
+        return int(self.starts[0])
+
+    @property
+    def last(self) -> int:
+        return int(self.lasts[-1])
+
+    def runs(self, times: Times) -> tuple[Positions, Positions, Positions]:
+        """As `Grid.runs`: the numbers of the groups that contain some of the times, and where each begins and ends."""
+        if not len(times):
+            return times, times, times
+        numbers = np.arange(self.lasts.searchsorted(times[0]), self.starts.searchsorted(times[-1], "right"))
+        begins, ends = times.searchsorted(self.starts[numbers]), times.searchsorted(self.lasts[numbers], "right")
+        filled = ends > begins
+        return numbers[filled], begins[filled], ends[filled]
 
 
 FEW_PARTS = 16

@@ -11,9 +11,9 @@ from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.aggregates import arguments_of
 from iotdb_cluster.query.functions.calendar import Calendar
 from iotdb_cluster.query.functions.evaluation import Batch, needs_all_rows
-from iotdb_cluster.query.functions.groups import Groups, kept_rows, row_groups
+from iotdb_cluster.query.functions.groups import kept_rows, row_groups
 from iotdb_cluster.query.functions.sql_types import ARITHMETIC, kind_of, stored_as
-from iotdb_cluster.query.functions.windows import Grid
+from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.query.operators.evaluate import FilterRows
 from iotdb_cluster.query.operators.sort import Materialize
 from iotdb_cluster.query.operators.streams import Computed, Concat, RowList, RowStream, SharedRows

@@ -8,9 +8,10 @@ from typing import TypeVar
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.query.aggregate.select_last import COLUMNS as LAST_COLUMNS
 from iotdb_cluster.query.functions.aggregates import AGGREGATES
+from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.scalars import SPARSE
-from iotdb_cluster.query.functions.sql_types import ExpressionRefused, SqlType, kind_of, stored_as
+from iotdb_cluster.query.functions.sql_types import SqlType, kind_of, stored_as
 from iotdb_cluster.query.plan.pushdown import without_times
 from iotdb_cluster.query.plan.scope_binder import (
     MAX_MATCHES,

@@ -11,8 +11,9 @@ from iotdb_cluster.query.aggregate.select_last import last_point_rows
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.evaluation import Layout, needs_all_rows
+from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.functions.partial_aggregates import Function
-from iotdb_cluster.query.functions.sql_types import NUMBERS, ExpressionRefused, kind_of, stored_as
+from iotdb_cluster.query.functions.sql_types import NUMBERS, kind_of, stored_as
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.operators.evaluate import Evaluate, FilterRows

@@ -6,7 +6,8 @@ from math import prod
 
 from iotdb_cluster.query.functions.aggregates import AGGREGATES, kind_of_aggregate
 from iotdb_cluster.query.functions.constants import COMPARING, with_typed_constants
-from iotdb_cluster.query.functions.sql_types import NUMBERS, ExpressionRefused, SqlType, kind_of
+from iotdb_cluster.query.functions.options import ExpressionRefused
+from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType, kind_of
 from iotdb_cluster.query.plan.scopes import Scope
 from iotdb_cluster.query.selection import Catalog, KnownSeries
 from iotdb_cluster.sql.expressions import (

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, NoReturn
 
-from iotdb_cluster.query.functions.sql_types import ExpressionRefused
+from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.sql.expressions import Expression, Path, text_of
 from iotdb_cluster.sql.tree import REST, IntoDevice

@@ -9,7 +9,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import Busy, NoLeader, NotReady, OutcomeUnknown
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.context import QueryContext
-from iotdb_cluster.query.functions.sql_types import ExpressionRefused
+from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.plan.scopes import BoundQuery

@@ -1,0 +1,59 @@
+"""The options of functions, such as `'k'='3'`. The case of their names does not matter."""
+
+from collections.abc import Callable, Sequence
+from fnmatch import fnmatchcase
+from typing import TypeVar
+
+from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.sql.expressions import Call
+
+T = TypeVar("T")
+
+
+class ExpressionRefused(RequestError):
+    """An invalid expression."""
+
+    code = StatusCode.SQL_PARSE_ERROR
+
+
+def check_options(call: Call, known: Sequence[str]) -> None:
+    """Refuse an option that the function does not have."""
+    for name, _ in call.options:
+        if not any(fnmatchcase(name.lower(), each.lower()) for each in known):
+            raise ExpressionRefused(f"{call.written} has no option {name[:60]!r}: it has {', '.join(known) or 'none'}")
+
+
+def option(call: Call, name: str, read: Callable[[str], T], what: str, default: T | None = None) -> T:
+    """The value of an option. `read` raises `ValueError` unless it is `what`. Without a default, it must be given."""
+    text = next((value for key, value in call.options if key.lower() == name.lower()), None)
+    if text is None and default is not None:
+        return default
+    try:
+        if text is not None:
+            return read(text)
+    except ValueError:
+        raise ExpressionRefused(f"{call.written} needs {what} as '{name}', not {text and text[:60]!r}") from None
+    raise ExpressionRefused(f"{call.written} needs {what} as '{name}'")
+
+
+def integer(call: Call, name: str, least: int, greatest: int = 2**63 - 1, default: int | None = None) -> int:
+    """An option that is a whole number within limits."""
+
+    def read(text: str) -> int:
+        if not least <= int(text) <= greatest:
+            raise ValueError
+        return int(text)
+
+    limits = f" from {least} to {greatest}" if greatest < 2**63 - 1 else f" from {least} on" if least >= 0 else ""
+    return option(call, name, read, f"a whole number{limits}", default)
+
+
+def choice(call: Call, name: str, choices: Sequence[str], default: str | None = None) -> str:
+    """An option that is one of some words, in any case."""
+    lowered = [each.lower() for each in choices]
+    return option(call, name, lambda text: choices[lowered.index(text.lower())], " or ".join(choices), default)
+
+
+def flag(call: Call, name: str, *, default: bool = False) -> bool:
+    """An option that is true or false."""
+    return choice(call, name, ("true", "false"), str(default).lower()) == "true"
