@@ -58,7 +58,7 @@ class Asker:
 def dialects(node, new_name):
     database = new_name()
     with (
-        Session([node.client_address], time_zone=str(BERLIN), todays_sql=True) as current,
+        Session([node.client_address], time_zone=str(BERLIN), dialect="current") as current,
         Session([node.client_address], time_zone=str(BERLIN)) as old,
     ):
         current.execute(f"CREATE DATABASE {database}")
@@ -71,12 +71,7 @@ def dialects(node, new_name):
         yield {"current": Asker(current, database), "2020": Asker(old, database)}
 
 
-@pytest.fixture
-def current(dialects):
-    return dialects["current"]
-
-
-@pytest.fixture(params=["current"])
+@pytest.fixture(params=["current", "2020"])
 def ask(dialects, request):
     return dialects[request.param]
 
@@ -200,7 +195,7 @@ def test_a_short_statement_that_means_too_many_columns_is_refused(ask):
     ],
 )
 def test_functions_follow_the_rule_for_nan(dialects, selected, in_current, in_2020):
-    assert in_current == dialects["current"](f"SELECT {selected} FROM DB.n")
+    assert [in_current, in_2020] == [ask(f"SELECT {selected} FROM DB.n") for ask in dialects.values()]
 
 
 @pytest.mark.parametrize("value", ["v", "v + 0"])
@@ -216,7 +211,7 @@ def test_functions_follow_the_rule_for_nan(dialects, selected, in_current, in_20
 )
 def test_conditions_follow_the_rule_for_nan(dialects, value, condition, in_current, in_2020):
     select = f"SELECT v FROM DB.n WHERE {condition.format(value)}"
-    assert in_current == dialects["current"].column(select, 0)
+    assert [in_current, in_2020] == [ask.column(select, 0) for ask in dialects.values()]
 
 
 def test_nan_swallows_no_later_rows(ask):

@@ -295,7 +295,7 @@ def test_damage_is_noticed_by_a_query_that_needs_only_the_statistics_of_a_file(b
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     bench.disk.files[path][-1] ^= 4
     with pytest.raises(FileDamaged, match=path):
-        bench.store.open_series("root.sg.d.a").next_piece().partials(["least"])
+        bench.store.open_series("root.sg.d.a").next_piece().partials(["least"], lambda _, values: values.min())
     assert bench.store.damage is not None and path == bench.store.damage.path
 
 

@@ -685,7 +685,7 @@ def test_aggregates_of_large_parts_are_cached_up_to_a_limit(
 
     def sums() -> list[Any]:
         reader = bench.store.open_series("root.sg.d.a")
-        return [piece.partials(["sum"]) for piece in iter(reader.next_piece, None)]
+        return [piece.partials(["sum"], lambda _, values: values.sum()) for piece in iter(reader.next_piece, None)]
 
     assert [{"sum": KEPT_ROWS / 2}] * 4 == sums()
     read: list[Part] = []
