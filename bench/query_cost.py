@@ -75,7 +75,9 @@ class Node:
         for _ in range(case.repeats):
             self._sent += 1
             try:
-                with self._sessions[case.is_current].query(case.sql.format(n=self._sent, d=self._sent % DEVICES)) as found:
+                with self._sessions[case.is_current].query(
+                    case.sql.format(n=self._sent, d=self._sent % DEVICES)
+                ) as found:
                     rows = sum(len(page) for page in found.pages())
             except RequestError:
                 return None
@@ -95,7 +97,9 @@ def loaded_node(folder: Path, tree: Path) -> Iterator[Node]:
         cluster.wait_until_ready()
         (node,) = cluster.nodes
         address = [(node.ip, node.client_port)]
-        sessions = [stack.enter_context(Session(address, timeout_ms=120_000, todays_sql=each)) for each in (False, True)]
+        sessions = [
+            stack.enter_context(Session(address, timeout_ms=120_000, todays_sql=each)) for each in (False, True)
+        ]
         names, times = [f"s{number}" for number in range(FIELDS)], np.arange(START_MS, END_MS, STEP_MS)
         for device in range(DEVICES):
             columns = list(np.random.default_rng(device).normal(20, 2, (FIELDS, ROWS)).round(2))
@@ -113,7 +117,9 @@ def measure(folder: Path, beside: Path | None, only: str) -> dict[str, Any]:
         nodes = {name: stack.enter_context(loaded_node(folder / name, tree)) for name, tree in trees.items()}
         for case in [case for case in CASES if only in case.name]:
             rounds = [[node.cpu_ms(case) for node in nodes.values()] for _ in range(1 + ROUNDS)][1:]
-            medians = [None if None in each else round(statistics.median(each), 3) for each in zip(*rounds, strict=True)]
+            medians = [
+                None if None in each else round(statistics.median(each), 3) for each in zip(*rounds, strict=True)
+            ]
             cpu_ms[case.name] = dict(zip(nodes, medians, strict=True))
     return {"cpu_ms": cpu_ms}
 

@@ -1,5 +1,6 @@
 """The limits of a query: deadline, memory, cancellation."""
 
+from collections.abc import Callable
 from datetime import UTC, tzinfo
 from typing import Protocol
 
@@ -9,6 +10,9 @@ from iotdb_cluster.settings import MIB, Settings
 from iotdb_cluster.types.precision import Precision
 
 CONSISTENCY_STRONG = "strong"
+
+CLIENT_CHECK_MS = 200
+"""A running query looks this often whether its client is still there."""
 
 
 class QueryEnded(RequestError):
@@ -74,6 +78,9 @@ class QueryContext:
         self._ended: RequestError | None = None
         self._held: dict[int, int] = {}
         self._held_bytes = 0
+        self.is_abandoned: Callable[[], bool] = lambda: False
+        """True if the client has disconnected."""
+        self._client_seen_ms = clock.now_ms()
         self.deadline = Deadline(0)
         self.begin_call()
 
@@ -102,9 +109,14 @@ class QueryContext:
 
     def check(self) -> None:
         """Raise `QueryEnded` or `QueryTooLong` if the query must stop."""
+        now_ms = self._clock.now_ms()
+        if now_ms - self._client_seen_ms >= CLIENT_CHECK_MS:
+            self._client_seen_ms = now_ms
+            if self.is_abandoned():
+                self.end("the client has disconnected")
         if self._ended is not None:
             raise self._ended
-        if self.deadline.has_passed(self._clock.now_ms()):
+        if self.deadline.has_passed(now_ms):
             raise QueryTooLong(
                 f"no rows within {self._timeout_ms} ms (query_timeout_ms or the client's timeout): ask for less at once"
             )
@@ -116,5 +128,6 @@ class QueryContext:
         if self._held_bytes > self._limit_mb * MIB:
             raise QueryTooLarge(
                 f"the query holds {self._held_bytes // MIB} MB, query_memory_limit_mb is {self._limit_mb}: "
-                "select fewer series or a shorter time at once, or add GROUP BY DEVICE (ALIGN BY DEVICE in today's SQL)"
+                "select fewer series or a shorter time at once, or add GROUP BY DEVICE "
+                "(ALIGN BY DEVICE in the current dialect)"
             )

@@ -36,6 +36,9 @@ class Caller(Protocol):
     def add_close_callback(self, callback: Callable[[Any], None]) -> None:
         """Call back when it ends."""
 
+    def has_hung_up(self) -> bool:
+        """True if the client has closed it."""
+
 
 @dataclass(slots=True)
 class Session:
@@ -53,6 +56,8 @@ class Session:
     """False if the client must not be redirected to the leaders of its devices."""
     consistency: str | None = None
     """The read consistency; None for the setting `read_consistency`."""
+    is_abandoned: Callable[[], bool] = lambda: False
+    """True if the client has closed the connection with which the session ends."""
     has_chosen_sql: bool = False
     """The client has asked for a dialect at its login, as our own client does."""
 
@@ -103,6 +108,7 @@ class Sessions:
             # Any connection may use a session of 2020 by its id, so nobody must be able to guess one.
             session_id = secrets.randbelow(SESSION_ID_MAX) + 1
             session = Session(session_id, username or "", self._time_zone, dialect, dialect, now_ms)
+            session.is_abandoned = lambda: self._last_of_connection.get(caller) == session_id and caller.has_hung_up()
             self._sessions[session.id] = session
             self._last_of_connection[caller] = session.id
         caller.add_close_callback(self.connection_closed)

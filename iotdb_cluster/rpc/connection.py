@@ -32,7 +32,7 @@ STOPPING = "702 NO_LEADER: this node stops; the call had no effect"
 
 
 class Connection:
-    """One accepted connection, which is the caller to handlers. Only `end` may be called from other threads."""
+    """One accepted connection, which is the caller to handlers. Other threads call only `end` and `has_hung_up`."""
 
     __slots__ = (
         "_is_answering",
@@ -81,6 +81,13 @@ class Connection:
         """Call `callback(connection)` in the connection's thread when it ends. Adding it twice has no effect."""
         if callback not in self._on_close:
             self._on_close.append(callback)
+
+    def has_hung_up(self) -> bool:
+        """True if the caller has closed the connection. Its thread does not notice that while it answers a call."""
+        try:
+            return not self._socket.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+        except OSError as error:
+            return not isinstance(error, BlockingIOError)
 
     def end(self, *, at_once: bool) -> None:
         """Answer no further calls. `at_once` also interrupts the current answer. Callable from any thread."""

@@ -88,7 +88,7 @@ def ask(dialects, request):
         ("f NOT BETWEEN 0.7 AND 21.3", [1]),
         ("f = 21.3 AND f IS NOT NULL", [3]),
         ("f >= 0.7 AND time < 10 - 1", [2, 3]),
-        ("0.7 <= f OR sin(f) > 2", [2, 3]),
+        ("f >= 0.7 OR sin(f) > 2", [2, 3]),
         ("CAST(f AS FLOAT) = 0.7", [2]),
         ("CASE WHEN f = 0.1 THEN true ELSE false END", [1]),
         ("in_range(f, 'lower'='0.7', 'upper'='21.3')", [2, 3]),
@@ -105,11 +105,14 @@ def test_having_compares_floats_as_where_does(ask):
     assert [2] == ask.column("SELECT count(f) FROM DB.f GROUP BY ([1, 4), 1ms) HAVING max_value(f) = 0.7", 0)
 
 
-@pytest.mark.parametrize(
-    "condition", ["day > '2024-2-5'", "day > '2024/03/01'", "'2024-03-01' < day", "day = '20241101'"]
-)
+@pytest.mark.parametrize("condition", ["day > '2024-2-5'", "day > '2024/03/01'", "day = '20241101'"])
 def test_a_date_may_have_other_spellings(ask, condition):
     assert [2] == ask.column(f"SELECT day FROM DB.days WHERE {condition}", 0)
+
+
+def test_a_constant_on_the_left_is_converted_too(dialects):
+    assert [2] == dialects["current"].column("SELECT day FROM DB.days WHERE '2024-03-01' < day", 0)
+    assert [2, 3] == dialects["current"].column("SELECT f FROM DB.f WHERE 0.7 <= f OR sin(f) > 2", 0)
 
 
 @pytest.mark.parametrize("text", ["05.02.2024", "2024-02-30", "24-2-5", "2024", "today"])

@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.query.scan.sources import RemoteRows
 from tests.nodes.asking import ask
-from tests.nodes.current_client import FLOAT, INT32, TEXT, V0_13, CurrentSession, current_session
+from tests.nodes.current_client import FLOAT, IDL, INT32, TEXT, V0_13, CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of
 from tests.nodes.rig import RunningNode, logged_in, wait_for
 
@@ -83,6 +83,16 @@ def test_a_stopped_query_tells_its_client_and_frees_its_readers(desk: Desk, monk
     for client, query in zip(clients, queries, strict=True):
         status = client.fetch(query).status
         assert (WAS_KILLED, "KILL QUERY stopped this query") == (status.code, status.message)
+
+
+@pytest.mark.parametrize("counted", ["s", "s + 1"])
+def test_a_query_stops_when_its_client_disconnects(desk: Desk, counted: str) -> None:
+    endless = f"SELECT count({counted}) FROM root.watched.d0 GROUP BY ([0, {10**18}), 1ms) HAVING count({counted}) > 1"
+    with current_session(desk.nodes[0]) as leaving:
+        request = IDL.TSExecuteStatementReq(sessionId=leaving.id, statement=endless, statementId=1, fetchSize=1)
+        leaving.client._send("executeStatementV2", req=request)
+        wait_for(lambda: endless in listed(desk.root), "the query runs")
+    wait_for(lambda: endless not in listed(desk.root), "the query has stopped, before its own timeout", 30)
 
 
 def test_queries_of_every_client_are_stopped_together(desk: Desk) -> None:

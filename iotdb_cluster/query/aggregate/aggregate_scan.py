@@ -36,7 +36,7 @@ class AggregateScan:
 
     def __init__(self, node: NodeParts, context: QueryContext, sources: Sources, scan: RowScan) -> None:
         self._node = node
-        self._context = context
+        self.context = context
         self._sources = sources
         self._scan = scan
 
@@ -79,12 +79,12 @@ class AggregateScan:
                     )
                     for at in positions
                 ]
-                aggregators.append(RemoteAggregator(self._node, self._context, group, windows, asked))
+                aggregators.append(RemoteAggregator(self._node, self.context, group, windows, asked))
         if local:
             _, series, devices = plan.local_part(local)
             begin = partial(self._sources.open_devices, devices, len(series.positions))
             common = filter_of(condition, series.positions[0])
-            aggregators.append(local_aggregator(series, common, windows, begin, one_by_one, self._context))
+            aggregators.append(local_aggregator(series, common, windows, begin, one_by_one, self.context))
         return aggregators
 
     def _aggregator(self, selection: Selection, windows: Windows | None, wanted: Wanted, position: int) -> Aggregator:
@@ -96,6 +96,6 @@ class AggregateScan:
                 look_up = partial(self._sources.last_point, series, *time_bounds(condition))
                 return LastPointAggregator(look_up, position, series.data_type, functions)
             begin = partial(self._sources.read, series, condition)
-            return SeriesAggregator(begin, position, series.data_type, functions, self._context)
+            return SeriesAggregator(begin, position, series.data_type, functions, self.context)
         stream = Lazy((series.data_type,), lambda: self._scan.rows(selection, [position]))
         return RowAggregator(stream, [position], wanted)

@@ -54,6 +54,7 @@ class CombineAggregates:
 
     async def next_rows(self) -> Rows:
         """The rows of the next windows; none at the end."""
+        self._scan.context.check()
         grid = next(self._grids, None)
         if grid is None:
             return empty_rows(self.data_types)
@@ -118,6 +119,7 @@ class AggregateRows:
 
     async def next_rows(self) -> Rows:
         """The rows of the next groups; none at the end."""
+        self._guard.check()
         groups, times = next(self._blocks, (None, None))
         if groups is None or times is None:
             return empty_rows(self.data_types)

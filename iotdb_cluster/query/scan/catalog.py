@@ -170,6 +170,7 @@ class CatalogReader:
             slots, context = routes.slots[group], self._context
             await check_readable(self._node, member, slots, context.deadline, is_strong=context.is_strong)
             for pattern in patterns:
+                context.check()
                 add(pattern, group, member.store.series(pattern, in_creation_order=True, by_alias=True))
             check_held(member, slots)
         asked = [self._ask_remote_member(group, routes.patterns[group], routes.slots[group]) for group in remote]

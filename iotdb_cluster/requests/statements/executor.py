@@ -87,6 +87,7 @@ class Statements:
         `text` is the statement as SHOW QUERIES lists it.
         """
         context = self.new_context(session, timeout_ms)
+        context.is_abandoned = session.is_abandoned
         query = OpenQuery(context, session.id, statement_id, session.user, self._running.begun(context.id, text))
         self.queries.add(query)
         try:

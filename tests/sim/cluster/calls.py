@@ -72,6 +72,10 @@ class SimConnection:
         """Call `callback(connection)` when it ends."""
         self._on_close.append(callback)
 
+    def has_hung_up(self) -> bool:
+        """A simulated call takes no time in which its client could leave."""
+        return False
+
     def closed(self) -> None:
         """The other side ended it."""
         self.closing = True
