@@ -16,7 +16,7 @@ from hashlib import blake2b
 from iotdb_cluster.payloads.reader import PayloadReader, read_all
 from iotdb_cluster.payloads.writer import Writer
 from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of
-from iotdb_cluster.types.schema import TAG
+from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.tag_paths import split_keyed_name
 
 PathKeys = tuple[str, tuple[str, ...]]
@@ -50,11 +50,15 @@ class TagKeys:
         """A positive number that differs for other keys, and is the same on all nodes."""
         return int.from_bytes(blake2b(self.encode(), digest_size=7).digest()) + 1
 
-    def tags_of(self, series: str) -> dict[str, str]:
-        """The tags that the levels of a series' path stand for, as properties.
+    def with_tags(self, schema: TimeseriesSchema) -> TimeseriesSchema:
+        """A series with the tags that the levels of its path stand for. Its own tags take precedence.
 
-        They are not stored with the series, so that similar devices still share their measurements.
+        These tags are not stored with the series, so that similar devices still share their measurements.
         """
+        tags = self._tags_of(schema.path)
+        return replace(schema, props=tuple(sorted((tags | dict(schema.props)).items()))) if tags else schema
+
+    def _tags_of(self, series: str) -> dict[str, str]:
         nodes = nodes_of(series) if self.entries else ()
         values = nodes[3:-1]
         if not values:

@@ -2,13 +2,17 @@
 
 import json
 
+import numpy as np
 import pyarrow as pa
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.client import mixed_rows
+from iotdb_cluster.client.device_tables import DeviceColumns
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RowsRefused
+from iotdb_cluster.errors import OutcomeUnknown, RequestError, RowsRefused
+from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.types.paths import name_of, node_of, nodes_of, stored_path
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.current_client import IDL, current_session, packed, packed_value
@@ -153,6 +157,23 @@ def test_the_last_value_of_a_series_and_time_wins_through_every_door(http, sessi
 MICROSECONDS = 1_618_283_005_586_000
 
 
+@pytest.mark.parametrize("block_bytes", [16, 1_000])
+def test_groups_of_columns_keep_their_order_also_in_several_calls(session, database, monkeypatch, block_bytes):
+    monkeypatch.setattr(mixed_rows, "BLOCK_BYTES", block_bytes)
+    devices, times = [f"root.{database}.m.{name}" for name in "bab"], np.array([1, 1, 2])
+    groups = [
+        DeviceColumns(devices, times, {"f": np.array([1, 2, 3], np.float32), "s": ["x", "y", "z"]}),
+        DeviceColumns(devices[:1], times[:1], {"f": np.array([4.5], np.float32), "b": np.array([True])}),
+        DeviceColumns(devices[1:2], times[:1], {"s": np.array([7], np.int32)}),
+    ]
+    with pytest.raises(RowsRefused) as refusal:
+        session.insert_columns(groups)
+    assert [4] == list(refusal.value.errors)
+    found = {key[1:]: value for key, value in points_of(session, database).items()}
+    of_b = {("b", "f", 1): 4.5, ("b", "s", 1): "x", ("b", "b", 1): True, ("b", "f", 2): 3, ("b", "s", 2): "z"}
+    assert {("a", "f", 1): 2, ("a", "s", 1): "y", **of_b} == found
+
+
 @pytest.mark.parametrize("door", ["lines", "rest", "records", "tablets", "sql"])
 def test_a_time_in_the_wrong_unit_is_refused_alone(http, session, current, database, door):
     doors = Doors(http, session, current, database)
@@ -216,3 +237,17 @@ def test_a_refused_write_is_counted(http, session, current, database, door):
         getattr(doors, door)([("d", 1, {"note": "no number"})])
     counted = [refusals(http, metric) > count for metric, count in zip(metrics, before, strict=True)]
     assert [True, door in ("lines", "rest")] == counted
+
+
+@pytest.mark.parametrize("door", DOORS)
+def test_a_write_that_times_out_is_counted(http, session, current, database, door, monkeypatch):
+    async def no_answer(*arguments, **options):
+        raise OutcomeUnknown("no majority answered in time")
+
+    write = getattr(Doors(http, session, current, database), door)
+    write([("d", 1, {"number": 1.0})])
+    before = refusals(http, 'iotdb_calls_refused_total{code="701"')
+    with monkeypatch.context() as patched, pytest.raises((AssertionError, RequestError)):
+        patched.setattr(Reach, "leader", no_answer)
+        write([("d", 2, {"number": 1.0})])
+    assert before + 1 == refusals(http, 'iotdb_calls_refused_total{code="701"')

@@ -1,5 +1,7 @@
 """Each series of InfluxDB has a path of its own, and keeps the last value that was sent."""
 
+import json
+
 import pytest
 from structlog.testing import capture_logs
 
@@ -131,6 +133,21 @@ def test_a_node_of_an_earlier_release_gives_the_same_paths(node, database, monke
         monkeypatch.setattr(old, "_call", without_claims)
         assert {} == LineWriter().write(old, database, b"m,host=a v=1 1\nm,zone=a v=2 1").refused
         assert {"m.a.v": [1], "m,zone.a.v": [2]} == stored(old, database)
+
+
+def test_tags_of_lines_are_tags_of_their_series(http, database):
+    def query(sql: str) -> dict:
+        return http.post("/rest/v2/query", {"sql": sql}).json
+
+    lines = "env,site=ulm t=1 1\nenv,a=x,site=ulm t=2 1\nenv,site=ulm,z\\,1=y t=6 1\nenv,site=a.b t=4 1\nenv t=5 1"
+    assert "" == write(http, database, lines + "\nx\\,y,site=ulm t=3 1")
+    groups = query(f"SELECT avg(t) FROM root.{database}.** GROUP BY TAGS(site)")["values"]
+    assert {"ulm": 3, "a.b": 4, "NULL": 5} == dict(zip(*groups, strict=True))
+    assert [[4]] == query(f"COUNT TIMESERIES root.{database}.** WHERE TAGS(site) = 'ulm'")["values"]
+    http.post("/rest/v2/nonQuery", {"sql": f"ALTER TIMESERIES root.{database}.env.x.ulm.t UPSERT TAGS(site=Ulm)"})
+    found = query(f"SHOW TIMESERIES root.{database}.** WHERE TAGS(a) = 'x'")
+    (tags,) = found["values"][found["column_names"].index("Tags")]
+    assert {"a": "x", "site": "Ulm"} == json.loads(tags)
 
 
 # -- retention policies ------------------------------------------------------------------------------------------------

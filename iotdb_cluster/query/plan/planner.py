@@ -30,7 +30,7 @@ from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.scan.reverse_scan import ReverseScan, RowSpan
 from iotdb_cluster.query.scan.row_scan import RowScan
 from iotdb_cluster.query.scan.sources import Sources
-from iotdb_cluster.query.selection import Catalog, Selection
+from iotdb_cluster.query.selection import Catalog, KnownSeries, Selection
 from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
@@ -62,6 +62,12 @@ class QueryPlanner:
         catalog = await self._matching(binder.patterns, may_read)
         if more := binder.device_patterns(catalog):
             catalog = {**catalog, **await self._matching(more, may_read)}
+        if query.tags:
+            with_tags = self._node.cluster.state.tag_keys.with_tags
+            catalog = {
+                pattern: [KnownSeries(with_tags(each.schema), each.group) for each in found]
+                for pattern, found in catalog.items()
+            }
         self._context.check()
         return binder.bind(catalog)
 

@@ -136,7 +136,7 @@ class SchemaListing:
 
     def _fits(self, schema: TimeseriesSchema, wanted: SchemaFilter) -> bool:
         if wanted.subject.startswith(TAG):
-            value = dict(schema.props).get(wanted.subject)
+            value = dict(self._with_tags(schema).props).get(wanted.subject)
         elif wanted.subject == "datatype":
             return wanted.text.upper() == (schema.type_name if self._dialect is Dialect.V1 else schema.data_type.name)
         elif wanted.subject == "timeseries":
@@ -145,8 +145,11 @@ class SchemaListing:
             raise RequestError(f"WHERE {wanted.subject} is not supported", code=StatusCode.SQL_PARSE_ERROR)
         return value is not None and (wanted.text in value if wanted.contains else wanted.text == value)
 
+    def _with_tags(self, schema: TimeseriesSchema) -> TimeseriesSchema:
+        return self._node.cluster.state.tag_keys.with_tags(schema)
+
     def _series_row(self, series: KnownSeries) -> Row:
-        schema = series.schema
+        schema = self._with_tags(series.schema)
         alias = dict(schema.props).get(ALIAS)
         return {
             "path": self._text(series.path), "alias": alias and self._text(node_of(alias)),
