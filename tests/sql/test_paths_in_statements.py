@@ -93,6 +93,11 @@ def test_the_other_keywords_are_written_in_quotes(keyword):
             read(f"SELECT a FROM root WHERE {keyword} > 5")
 
 
+def test_root_in_quotes_is_a_measurement():
+    assert "root.*" == read("SELECT a FROM root WHERE root > 5").where.arguments[0].path
+    assert "root" == read("SELECT a FROM root WHERE `root` > 5").where.arguments[0].path
+
+
 def test_time_in_quotes_is_a_measurement():
     assert Time() == read("SELECT a FROM root WHERE time > 5").where.arguments[0]
     assert "time" == read("SELECT a FROM root WHERE `time` > 5").where.arguments[0].path

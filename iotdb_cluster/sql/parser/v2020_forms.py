@@ -151,7 +151,8 @@ def _comparison(reader: Reader) -> Expression | None:
     is_mirrored = left.kind == "integer" and bounds[0][1].text == "time"
     if not reader.is_strict and (is_mirrored or not is_whole):
         return None
-    subject = Time() if left.text == "time" else Path(path)
+    # In the tree, `root` alone is a measurement. The keyword means all series.
+    subject = Time() if left.text == "time" else Path(f"{ROOT}.*" if left.key == "ROOT" else path)
     terms = [Call(each, (subject, _checked(reader, subject, token, constant))) for each, token, constant in bounds]
     return terms[0] if len(terms) == 1 else Call("and", tuple(terms))
 
