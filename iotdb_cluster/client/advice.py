@@ -48,11 +48,11 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
             points = "all points" if (first, last) == (LEAST_TIME, GREATEST_TIME) else "the points at these times"
             series, message = schema.count(patterns), f"This deletes {points} of {{:,}} series."
         case sql.DeleteTimeseries(patterns):
-            series, message = schema.count(patterns), "This deletes {:,} series and all their points."
+            series, message = schema.count(patterns), "This deletes {:,} series, including all points."
         case sql.DeleteStorageGroups(patterns):
             databases = schema.databases(patterns)
             series = sum(schema.count([schema.below(each)]) for each in databases)
-            message = f"This deletes {counted(len(databases), 'database')} with {{:,}} series and all their points."
+            message = f"This deletes {counted(len(databases), 'database')} with {{:,}} series, including all points."
         case sql.SetTtl(database):
             series = sum(schema.count([schema.below(each)]) for each in schema.databases([database]))
             message = "This deletes the older points of {:,} series."

@@ -114,6 +114,11 @@ def test_the_dialect_is_an_option(run: Callable[..., Result], option: str) -> No
     assert '"twice"\n46\n' == answer.stdout
 
 
+def test_a_comment_ends_with_its_option(run: Callable[..., Result]) -> None:
+    done = run("sql", "--format", "csv", "-e", "SHOW CURRENT_USER -- who", "-e", "SHOW CURRENT_USER")
+    assert ['"CurrentUser"', '"root"'] * 2 == done.stdout.split()
+
+
 def test_several_statements_are_carried_out_in_order(run: Callable[..., Result]) -> None:
     done = run("sql", "-e", "INSERT INTO root.e.d(timestamp, s) VALUES(1, 5); SELECT s FROM root.e.d")
     assert 0 == done.exit_code, done.output

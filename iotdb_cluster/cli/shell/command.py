@@ -55,7 +55,7 @@ def sql(
             dialect=dialect,
             todays_sql=todays_sql,
         ),
-        "\n".join(f"{each};" for each in execute) if execute else None,
+        "\n;".join(execute) if execute else None,
         shape,
         output,
     )
