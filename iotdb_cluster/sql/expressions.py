@@ -1,4 +1,4 @@
-"""The expressions of today's SQL as a tree.
+"""Expressions as a tree.
 
 Operators are calls, like those of functions: `a + 1` is a call of `+`. This keeps the number of node types small.
 """

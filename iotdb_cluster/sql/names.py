@@ -42,7 +42,7 @@ def path_text(path: str) -> str:
 
 
 def current_path_text(path: str) -> str:
-    """As `path_text`, but for today's clients. Their names may begin with digits, but numbers need back quotes."""
+    """As `path_text`, but for the current dialect. Its names may begin with digits, but numbers need backticks."""
     if _WORDS.fullmatch(path):
         return path
     return ".".join([_current_node_text(node) for node in nodes_of(path)])

@@ -6,14 +6,13 @@ computes them, so that other nodes need neither the time zone nor the same versi
 
 from bisect import bisect_left
 from collections.abc import Iterator
-from datetime import timedelta, timezone, tzinfo
+from datetime import timezone, tzinfo
 from itertools import groupby, pairwise
 
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.functions.windows import Grid, Windows
-from iotdb_cluster.sql.times import CalendarDuration, add_months
+from iotdb_cluster.sql.times import CalendarDuration, add_duration, add_months
 from iotdb_cluster.sql.tree import TimeGroups
-from iotdb_cluster.types.datetimes import from_datetime, to_datetime
 from iotdb_cluster.types.precision import Precision
 
 RUN_MAX_WINDOWS = 4_096
@@ -90,16 +89,7 @@ class Calendar:
         return min(end, next_start) if self._ends_at_next else end
 
     def _later(self, time: int, months: int, days: int) -> int:
-        """Add months and days, and keep the local time of day. Outside the years 1 to 9999, each day has 24 hours."""
-        if months:
-            try:
-                time = add_months(time, months, self._zone, self._precision)
-            except OverflowError:
-                return self._end  # The window in which the year 9998 ends is the last one.
-        if not days:
-            return time
         try:
-            local, rest = to_datetime(time, self._zone, self._precision)
-            return from_datetime(local.replace(fold=0) + timedelta(days=days), self._precision) + rest
+            return add_duration(time, CalendarDuration(months, 0, days), 1, self._zone, self._precision)
         except OverflowError:
-            return time + days * self._precision.per_day
+            return self._end  # The window in which the year 9998 ends is the last one.

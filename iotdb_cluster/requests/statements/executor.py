@@ -24,9 +24,8 @@ from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.rules import V2020, Rules
 from iotdb_cluster.sql.tree import ExplainQuery, Query
-from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.time_zones import zone_of
 
 
@@ -127,7 +126,7 @@ class Statements:
             permissions.check_list(statement)
             state = await CatalogReader(self._node, context).level_with_meta()
             accounts = AccountStatements(self._node)
-            answer = accounts.answer if session.sql is Dialect.V2020 else accounts.current_answer
+            answer = accounts.answer if session.rules is V2020 else accounts.current_answer
             return answer(statement, state.accounts)
         if isinstance(statement, sql.Show):
             if isinstance(statement.filter, sql.TimeFilter):
