@@ -100,7 +100,7 @@ class DataGroupMember(RaftMember):
             storage_group_of=hooks.storage_group_of,
             auto_create=context.settings.enable_auto_create_schema,
             known_series=store.known_series,
-            has_cached_shape=store.has_cached_shape,
+            has_series=store.has_series,
             entry_max_bytes=context.settings.frame_max_mb * MIB - CALL_MAX_BYTES,
         )
         self._hooks = hooks

@@ -140,7 +140,7 @@ class Planner:
     storage_group_of: Callable[[str], str | None]
     auto_create: bool
     known_series: Callable[[tuple[str, ...]], DeviceKinds] = lambda devices: device_kinds([{}] * len(devices))
-    has_cached_shape: Callable[[InsertPlan | TabletPlan | BlockPlan], bool] = lambda _: False
+    has_series: Callable[[InsertPlan | TabletPlan | BlockPlan], bool] = lambda _: False
     """Returns True only if all series of an insert exist. Faster than reading the schema."""
     entry_max_bytes: int = 1 << 31
 
@@ -180,7 +180,7 @@ class Planner:
 
     def _add_block(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PlannedBlock:
         """Add a block after the entries that create its series."""
-        if self.has_cached_shape(plan):
+        if self.has_series(plan):
             return PlannedBlock(prepared.add(plan, data), PreparedBlock(plan, False, (), None, ()))
         self._open_storage_group(plan.storage_group, prepared)
         known = self.known_series(plan.block.devices)
@@ -228,7 +228,7 @@ class Planner:
 
     def _add_missing_series(self, plan: InsertPlan | TabletPlan, prepared: Prepared) -> None:
         """Add the entries that create missing series. Add nothing if the insert would be refused afterwards."""
-        if self.has_cached_shape(plan):
+        if self.has_series(plan):
             return
         device = plan.device
         if not device:

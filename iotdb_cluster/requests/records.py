@@ -1,17 +1,27 @@
 """Converts records of current clients to blocks. A record is a row; each of its values follows its type."""
 
 from collections.abc import Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks, RowColumn, RowKind, RowLayout, layout_of
+from iotdb_cluster.requests.row_blocks import (
+    PlacedBlock,
+    Positions,
+    RowBlocks,
+    RowColumn,
+    RowKind,
+    RowLayout,
+    RowNames,
+    layout_of,
+    stored_device,
+)
 from iotdb_cluster.timeseries.blocks import ENDS
 from iotdb_cluster.timeseries.values import TIME
 from iotdb_cluster.types.block import Block, BlockColumn
-from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
+from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, WIDTH_BYTES, DataType, LogicalType
 
 TYPES = {int(each): (each, ()) for each in DataType} | {
@@ -64,20 +74,65 @@ def find_values(data: bytes, begins: Sequence[int], ends: Sequence[int], counts:
     return RecordValues(bytes(types), starts, lengths, frozenset(odd))
 
 
-def layout_of_records(
-    devices: Sequence[str], measurements: Sequence[Sequence[str]], found: RecordValues, *, is_aligned: bool
-) -> RowLayout:
-    """The layout of records of these devices."""
-    counts = np.fromiter(map(len, measurements), np.int64, len(devices))
-    kinds: dict[tuple[tuple[str, ...], bytes | None], int] = {}
-    kind_of: list[int] = []
-    start = 0
-    for record, names in enumerate(measurements):
-        end = start + len(names)
-        types = None if record in found.odd else found.types[start:end]
-        kind_of.append(kinds.setdefault((tuple(names), types), len(kinds)))
-        start = end
-    return layout_of(devices, counts, kind_of, [columns_of(*each, is_aligned=is_aligned) for each in kinds])
+class TypedRecords(NamedTuple):
+    """Records by their measurements and types, and the positions of their values."""
+
+    kinds: Sequence[tuple[int, bytes | None]]
+    """The number of a list of measurements, and the types of the values; None if the record is malformed."""
+    kind_of: Positions
+    starts: Positions
+    lengths: Positions
+    """Only those of texts are needed."""
+
+    def layout(self, names: RowNames, is_aligned: bool) -> RowLayout:
+        kinds = [columns_of(names.lists[number], types, is_aligned=is_aligned) for number, types in self.kinds]
+        return layout_of(names.devices, names.counts, self.kind_of, kinds, are_checked=names.are_checked)
+
+
+def typed_records(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords:
+    """Decode the records in `data`. Record i has `sizes[i]` bytes from `begins[i]` on."""
+    return _alike(data, begins, sizes, names) or _one_by_one(data, begins, sizes, names)
+
+
+def _alike(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords | None:
+    """Decode one record for each list of measurements, and check that the others have the same types.
+
+    None if they have not, or if there are texts, which vary in length.
+    """
+    list_of, counts, own_counts = names.list_of, names.counts, list(map(len, names.lists))
+    samples = np.zeros(len(own_counts), np.int64)
+    if len(samples) > 1:
+        samples[list_of] = np.arange(len(list_of))
+    if not len(list_of) or (sizes != sizes[samples][list_of]).any():
+        return None
+    own_begins = begins[samples]
+    found = find_values(data, own_begins.tolist(), (own_begins + sizes[samples]).tolist(), own_counts)
+    if found.odd or any(_WIDTHS[each] == _TEXT for each in set(found.types)):
+        return None
+    offsets = np.array(found.starts, np.int64) - own_begins.repeat(own_counts)
+    bounds = list(accumulate(own_counts, initial=0))
+    if len(samples) == 1:
+        starts, types = (begins[:, None] + offsets).ravel(), found.types * len(list_of)
+    else:
+        in_sample = (np.array(bounds[1:])[list_of] - np.cumsum(counts)).repeat(counts) + np.arange(counts.sum())
+        starts = begins.repeat(counts) + offsets[in_sample]
+        types = np.frombuffer(found.types, np.uint8)[in_sample].tobytes()
+    if np.frombuffer(data, np.uint8)[starts - 1].tobytes() != types:
+        return None
+    kinds = [(number, found.types[low:high]) for number, (low, high) in enumerate(pairwise(bounds))]
+    return TypedRecords(kinds, list_of, starts, starts[:0])
+
+
+def _one_by_one(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords:
+    found = find_values(data, begins.tolist(), (begins + sizes).tolist(), names.counts.tolist())
+    kinds: dict[tuple[int, bytes | None], int] = {}
+    bounds = pairwise(accumulate(names.counts.tolist(), initial=0))
+    kind_of = [
+        kinds.setdefault((number, None if record in found.odd else found.types[low:high]), len(kinds))
+        for record, (number, (low, high)) in enumerate(zip(names.list_of.tolist(), bounds, strict=True))
+    ]
+    starts, lengths = np.array(found.starts, np.int64), np.array(found.lengths, np.int64)
+    return TypedRecords(list(kinds), np.array(kind_of, np.int64), starts, lengths)
 
 
 def columns_of(measurements: Sequence[str], types: Sequence[int] | None, *, is_aligned: bool) -> RowKind:
@@ -100,15 +155,12 @@ def blocks_of_records(
     is_aligned: bool,
 ) -> RowBlocks:
     """The records of a request whose lists have the same length."""
+    sizes = np.fromiter(map(len, values), np.int64, len(values))
+    names, begins = RowNames.of(devices, measurements), np.cumsum(sizes) - sizes
     data = b"".join(values)
-    ends = list(accumulate(map(len, values)))
-    begins = [end - len(record) for end, record in zip(ends, values, strict=True)]
-    found = find_values(data, begins, ends, list(map(len, measurements)))
-    layout = layout_of_records(devices, measurements, found, is_aligned=is_aligned)
+    found = typed_records(data, begins, sizes, names)
     content = np.frombuffer(data, np.uint8)
-    return layout.filled(
-        np.array(times, TIME), content, np.array(found.starts, np.int64), np.array(found.lengths, np.int64)
-    )
+    return found.layout(names, is_aligned).filled(np.array(times, TIME), content, found.starts, found.lengths)
 
 
 def block_of_record(
@@ -118,8 +170,7 @@ def block_of_record(
     found = find_values(values, [0], [len(values)], [len(measurements)])
     kind = columns_of(measurements, None if found.odd else found.types, is_aligned=is_aligned)
     try:
-        device = stored_path(device)
-        check_device(device)
+        device = stored_device(device)
         if isinstance(kind, RequestError):
             raise kind
     except RequestError as refusal:

@@ -1,11 +1,13 @@
-"""Rows as clients send them, as blocks.
+"""Arranges the rows of a request as blocks.
 
-What follows from devices, measurements and types alone is a `RowLayout`. Whoever sends the same ones again needs no
-second.
+A request has many rows, but few lists of measurements. So the work is done once for each list, and by array
+operations for the rows.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain, groupby
 from typing import NamedTuple
 
 import numpy as np
@@ -103,61 +105,104 @@ class _BlockLayout:
 class RowLayout:
     """Where each value of a request belongs."""
 
-    counts: Positions
-    """How many values each row must have."""
     blocks: Sequence[_BlockLayout]
     refusals: Refusals
+
+    @property
+    def size_bytes(self) -> int:
+        """About as much memory as it takes."""
+        parts = [each for block in self.blocks for each in block.columns]
+        return sum([1_000 + 200 * len(each.columns) + each.values.nbytes for each in parts])
 
     def filled(self, times: Times, data: NDArray[np.uint8], starts: Positions, lengths: Positions) -> RowBlocks:
         """The rows with these times and values: value i stands in `data` from `starts[i]` on."""
         blocks = [_filled(each, times, data, starts, lengths) for each in self.blocks]
         return RowBlocks(len(times), blocks, self.refusals)
 
-    def filled_from(self, times: Sequence[int], values: Sequence[Sequence[str]]) -> RowBlocks:
-        """The rows with these times and texts, of which each row has as many as it must."""
-        texts = [text.encode() for row in values for text in row]
-        lengths = np.fromiter(map(len, texts), np.int64, len(texts))
-        data = np.frombuffer(b"".join(texts), np.uint8)
-        return self.filled(np.array(times, TIME), data, np.cumsum(lengths) - lengths, lengths)
+
+@dataclass(frozen=True)
+class RowNames:
+    """The devices and measurements of rows, as the client wrote them."""
+
+    devices: Sequence[str]
+    lists: Sequence[tuple[str, ...]]
+    """The different lists of measurements."""
+    list_of: Positions
+    """For each row, the position of its measurements in `lists`."""
+    are_checked: bool = False
+    """True if all devices are valid, and in stored form already."""
+
+    @classmethod
+    def of(cls, devices: Sequence[str], measurements: Sequence[Sequence[str]]) -> "RowNames":
+        lists: dict[tuple[str, ...], int] = {}
+        list_of = [lists.setdefault(tuple(names), len(lists)) for names in measurements]
+        return cls(devices, list(lists), np.array(list_of, np.int64))
+
+    @cached_property
+    def counts(self) -> Positions:
+        """The number of measurements of each row."""
+        return np.array(list(map(len, self.lists)), np.int64)[self.list_of]
 
 
-def layout_of_texts(devices: Sequence[str], measurements: Sequence[Sequence[str]]) -> RowLayout:
+def layout_of_texts(names: RowNames) -> RowLayout:
     """The layout of rows whose values are all texts."""
-    counts = np.fromiter(map(len, measurements), np.int64, len(devices))
-    kinds: dict[tuple[str, ...], int] = {}
-    kind_of = [kinds.setdefault(stored_nodes(names), len(kinds)) for names in measurements]
-    columns: list[RowKind] = [list(map(RowColumn, names)) or MalformedInput("a row without values") for names in kinds]
-    return layout_of(devices, counts, kind_of, columns)
+    return layout_of(names.devices, names.counts, names.list_of, _kinds_of_texts(names), are_checked=names.are_checked)
 
 
-def layout_of(devices: Sequence[str], counts: Positions, kind_of: Sequence[int], kinds: Sequence[RowKind]) -> RowLayout:
+def _kinds_of_texts(names: RowNames) -> list[RowKind]:
+    return [list(map(RowColumn, stored_nodes(each))) or MalformedInput("a row without values") for each in names.lists]
+
+
+def stored_device(name: str) -> str:
+    """The stored form of a device that a client named. Raises `PathIllegal`."""
+    device = stored_path(name)
+    check_device(device)
+    return device
+
+
+def layout_of(
+    devices: Sequence[str],
+    counts: Positions,
+    kind_of: Sequence[int] | Positions,
+    kinds: Sequence[RowKind],
+    *,
+    are_checked: bool = False,
+) -> RowLayout:
     """The layout of rows of these devices; row i has `counts[i]` values for the columns of its kind."""
+    kind_of = np.asarray(kind_of, np.int64)
+    columns = [() if isinstance(kind, RequestError) else kind for kind in kinds]
+    rows: Sequence[int] = range(len(devices))
     refusals: Refusals = []
-    by_device: dict[str, list[int]] = {}
-    by_name: dict[str, list[int]] = {}
-    for row, name in enumerate(devices):
-        found = by_name.get(name)
-        if found is None:
-            try:
-                device = stored_path(name)
-                check_device(device)
-            except RequestError as refusal:
-                refusals.append((refusal, [row]))
-                continue
-            # A client may write one device in two ways.
-            found = by_name[name] = by_device.setdefault(device, [])
-        kind = kinds[kind_of[row]]
+    if not (are_checked and all(columns)):
+        devices, rows, refusals = _checked_rows(devices, [kinds[kind] for kind in kind_of.tolist()])
+    rows = sorted(rows, key=devices.__getitem__)
+    shares = [rows] if rows else []
+    if len(kinds) > 1:
+        width = len({column[:2] for kind in columns for column in kind})
+        if width * len(rows) > max(_SPARSE_CELLS, _SPARSE_FACTOR * int(counts[rows].sum())):
+            by_device = {device: list(own) for device, own in groupby(rows, devices.__getitem__)}
+            blocks = parts_by_block(by_device, [1] * len(devices), kind_of.tolist(), columns)
+            shares = [list(chain.from_iterable(parts.values())) for parts in blocks]
+    first_values = np.cumsum(counts) - counts
+    return RowLayout([_block_layout(devices, each, first_values, kind_of, columns) for each in shares], refusals)
+
+
+def _checked_rows(names: Sequence[str], kinds: Sequence[RowKind]) -> tuple[list[str], list[int], Refusals]:
+    """The stored form of the device of each row, the rows that have something to write, and the refused ones."""
+    devices, rows = list(names), list[int]()
+    refusals: Refusals = []
+    stored: dict[str, str] = {}
+    for row, (name, kind) in enumerate(zip(names, kinds, strict=True)):
+        try:
+            devices[row] = stored.get(name) or stored.setdefault(name, stored_device(name))
+        except RequestError as refusal:
+            refusals.append((refusal, [row]))
+            continue
         if isinstance(kind, RequestError):
             refusals.append((kind, [row]))
         elif kind:
-            found.append(row)
-    columns = [() if isinstance(kind, RequestError) else kind for kind in kinds]
-    first_values = np.cumsum(counts) - counts
-    blocks = [
-        _block_layout(parts, first_values, kind_of, columns)
-        for parts in parts_by_block(by_device, [1] * len(devices), kind_of, columns)
-    ]
-    return RowLayout(counts, blocks, refusals)
+            rows.append(row)
+    return devices, rows, refusals
 
 
 def parts_by_block(
@@ -187,7 +232,9 @@ def parts_by_block(
         return [everything]
     alike: dict[frozenset[_Cell], dict[str, Sequence[int]]] = {}
     for device, parts in everything.items():
-        columns = frozenset[_Cell]().union(*{columns_of[kind_of[part]] for part in parts})
+        columns = columns_of[kind_of[parts[0]]]
+        if len(parts) > 1:
+            columns = columns.union(*{columns_of[kind_of[part]] for part in parts})
         alike.setdefault(columns, {})[device] = parts
     blocks: list[Parts] = []
     for members in alike.values():
@@ -217,35 +264,49 @@ def _split(parts: Parts, heights: Sequence[int], columns_of: Sequence[frozenset[
 
 
 def _block_layout(
-    parts: Parts,
+    devices: Sequence[str],
+    members: Sequence[int],
     first_values: Positions,
-    kind_of: Sequence[int],
+    kind_of: Positions,
     kinds: Sequence[Sequence[RowColumn]],
 ) -> _BlockLayout:
-    rows = np.array([row for own in parts.values() for row in own])
-    ends = np.cumsum([len(own) for own in parts.values()], dtype=ENDS)
-    by_kind: dict[int, list[int]] = {}
-    for place, row in enumerate(rows.tolist()):
-        by_kind.setdefault(kind_of[row], []).append(place)
+    """The layout of some rows, which are sorted by device."""
+    rows = np.fromiter(members, np.int64, len(members))
+    names = [devices[row] for row in members]
+    if len(set(names)) == len(names):
+        ends = np.arange(1, len(names) + 1, dtype=ENDS)
+    else:
+        last = {name: end for end, name in enumerate(names, 1)}
+        names, ends = list(last), np.fromiter(last.values(), ENDS, len(last))
+    own_kinds = kind_of[rows]
+    used = list(dict.fromkeys(own_kinds.tolist())) if len(kinds) > 1 else [0]
     by_type: dict[DataType | None, dict[str, RowColumn]] = {}
-    for kind in by_kind:
+    for kind in used:
         for column in kinds[kind]:
             by_type.setdefault(column.data_type, {}).setdefault(column.name, column)
     found: list[_ColumnLayout] = []
     for data_type, named in by_type.items():
         places = {name: place for place, name in enumerate(sorted(named))}
-        values = np.full((len(places), len(rows)), _NO_VALUE)
-        for kind, members in by_kind.items():
+        offsets = np.full((len(places), len(used)), _NO_VALUE)
+        for number, kind in enumerate(used):
             # Of a measurement that a row names twice the last value counts.
-            for offset, column in enumerate(kinds[kind]):
-                if column.data_type is data_type:
-                    values[places[column.name], members] = first_values[rows[members]] + offset
-        has_value = values != _NO_VALUE
-        present = [None if row.all() else np.packbits(row, bitorder="little").tobytes() for row in has_value]
-        if data_type in WIDTH_BYTES:
-            values = np.where(has_value, values, values.max(1, keepdims=True))
+            own = {places[each.name]: at for at, each in enumerate(kinds[kind]) if each.data_type is data_type}
+            offsets[list(own), number] = list(own.values())
+        present: list[bytes | None] = [None] * len(places)
+        if len(used) == 1:
+            values = offsets + first_values[rows]
+        else:
+            numbers = np.zeros(len(kinds), np.intp)
+            numbers[used] = range(len(used))
+            values = offsets[:, numbers[own_kinds]]
+            has_value = values != _NO_VALUE
+            bits = np.packbits(has_value, axis=1, bitorder="little")
+            present = [None if is_full else bits[at].tobytes() for at, is_full in enumerate(has_value.all(1).tolist())]
+            values = np.where(has_value, values + first_values[rows], _NO_VALUE)
+            if data_type in WIDTH_BYTES:
+                values = np.where(has_value, values, values.max(1, keepdims=True))
         found.append(_ColumnLayout(data_type, [named[name] for name in places], values, present))
-    return _BlockLayout(tuple(parts), ends.tobytes(), rows, found)
+    return _BlockLayout(tuple(names), ends.tobytes(), rows, found)
 
 
 def _filled(
@@ -293,33 +354,17 @@ def blocks_of_rows(
     devices: Sequence[str], times: Sequence[int], measurements: Sequence[Sequence[str]], values: Sequence[Sequence[str]]
 ) -> RowBlocks:
     """The rows of a request whose lists have the same length; a row with too many or too few values is refused."""
-    odd = [row for row, (names, texts) in enumerate(zip(measurements, values, strict=True)) if len(names) != len(texts)]
-    if odd:
-        return _without_odd_rows(devices, times, measurements, values, odd)
-    return layout_of_texts(devices, measurements).filled_from(times, values)
-
-
-def _without_odd_rows(
-    devices: Sequence[str],
-    times: Sequence[int],
-    measurements: Sequence[Sequence[str]],
-    values: Sequence[Sequence[str]],
-    odd: Sequence[int],
-) -> RowBlocks:
-    refusals: Refusals = [
-        (MalformedInput(f"{len(measurements[row])} measurements and {len(values[row])} values"), [row]) for row in odd
-    ]
-    left = sorted(set(range(len(devices))) - set(odd))
-    found = blocks_of_rows(
-        [devices[row] for row in left],
-        [times[row] for row in left],
-        [measurements[row] for row in left],
-        [values[row] for row in left],
-    )
-    places = np.array(left, np.int64)
-    refusals += [(error, places[list(rows)].tolist()) for error, rows in found.refusals]
-    blocks = [PlacedBlock(each.block, places[each.rows]) for each in found.blocks]
-    return RowBlocks(len(devices), blocks, refusals)
+    names = RowNames.of(devices, measurements)
+    kinds = _kinds_of_texts(names)
+    counts, kind_of = np.fromiter(map(len, values), np.int64, len(values)), names.list_of.copy()
+    for row in np.flatnonzero(counts != names.counts).tolist():
+        kind_of[row] = len(kinds)
+        kinds.append(MalformedInput(f"{len(measurements[row])} measurements and {len(values[row])} values"))
+    texts = [text.encode() for row in values for text in row]
+    lengths = np.fromiter(map(len, texts), np.int64, len(texts))
+    data = np.frombuffer(b"".join(texts), np.uint8)
+    layout = layout_of(devices, counts, kind_of, kinds)
+    return layout.filled(np.array(times, TIME), data, np.cumsum(lengths) - lengths, lengths)
 
 
 def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:

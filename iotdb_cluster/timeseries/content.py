@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from threading import Lock
-from typing import NamedTuple, assert_never
+from typing import assert_never
 
 import numpy as np
 
@@ -30,22 +30,20 @@ from iotdb_cluster.timeseries.deletions import (
 )
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.manifest import Manifest
+from iotdb_cluster.timeseries.memtable import RowShape
 from iotdb_cluster.timeseries.move_content import TranslatedMove
 from iotdb_cluster.timeseries.schema_file import SchemaJournal
-from iotdb_cluster.timeseries.schema_tree import Device, SchemaTree, Series, measurement_of
+from iotdb_cluster.timeseries.schema_tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
 from iotdb_cluster.timeseries.shapes import (
-    MissingSeries,
     Refusal,
     first_refused,
-    missing_series,
     row_shape,
     rows_without_series,
-    tablet_shape,
     values_without_series,
 )
 from iotdb_cluster.timeseries.storage_group import GroupView, Indexed, SeriesView, StorageGroup
 from iotdb_cluster.timeseries.values import PACKED_TIME, unpacked_column
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import (
     Pattern,
     check_device,
@@ -69,22 +67,7 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
 )
-from iotdb_cluster.types.schema import DataType, Measurement
-
-_KNOWN_NAMES_MAX = 1 << 17
-"""The devices and columns of all known layouts. Each takes about 100 bytes, as much as ten missing series."""
-_NAMES_PER_LAYOUT = 4
-"""A layout itself takes as much memory as so many names."""
-
-_Layout = tuple[tuple[str, ...], tuple[tuple[str, DataType | None], ...]]
-"""The devices and columns of a block."""
-
-
-class _KnownLayout(NamedTuple):
-    """The devices of an earlier block, and the series that they lacked."""
-
-    devices: tuple[str, ...]
-    missing: MissingSeries
+from iotdb_cluster.types.schema import Measurement
 
 
 class Content:
@@ -112,8 +95,6 @@ class Content:
         """How many views and snapshots may open each file."""
         self.journal = SchemaJournal()
         """The changes of the schema since the last seal began."""
-        self._known_layouts: BoundedCache[_Layout, _KnownLayout] = BoundedCache(_KNOWN_NAMES_MAX)
-        """Cleared when a series is deleted."""
 
     def restore(self, manifest: Manifest, schema: SchemaTree, indexed: Mapping[str, Indexed]) -> None:
         """Replace the whole state by that of a manifest. `indexed` maps the paths of its files to their indexes."""
@@ -125,7 +106,6 @@ class Content:
         with self.lock:
             self.schema, self.groups = schema, groups
             self.journal = SchemaJournal()
-            self._known_layouts.clear()
             self.deletions = DeletionList(manifest.deletions)
             self.next_deletion = manifest.next_deletion
             self.active_bytes = self.frozen_bytes = self.deletes = self.removable_bytes = 0
@@ -191,7 +171,6 @@ class Content:
         with self.lock:
             self.schema.remove_storage_group(path)
             self.journal.group_dropped(path)
-            self._known_layouts.clear()
             self.removable_bytes += self.groups.pop(path).file_bytes_within(LEAST_TIME, GREATEST_TIME)
 
     def view(self, path: str) -> SeriesView | None:
@@ -292,23 +271,29 @@ class Content:
                 else:
                     self.frozen_bytes += grown
 
-    def has_cached_shape(self, plan: InsertPlan | TabletPlan | BlockPlan) -> bool:
-        """True if a similar insert was applied before, so all its series exist. For any thread, without a lock.
+    def has_series(self, plan: InsertPlan | TabletPlan | BlockPlan) -> bool:
+        """True if each value of an insert has its series. For any thread, without a lock.
 
-        The series of a tablet or block have the types of its columns. False does not mean that a series is missing.
+        The values of a tablet or block must have the types of their series, too.
         """
         if isinstance(plan, BlockPlan):
             block = plan.block
-            layout = block.devices, tuple([(column.name, column.data_type) for column in block.columns])
-            known = self._known_layouts.get(layout)
-            return known is not None and not known.missing
+            if block.columns[0].data_type is None:
+                return False
+            layout = self._checked(block)
+            return not layout.missing or next(values_without_series(block, layout), None) is None
         device = self.schema.devices.get(plan.device or "")
         if device is None:
             return False
-        if isinstance(plan, InsertPlan):
-            return device.template.row_shapes.get(plan.measurements) is not None
-        shape = device.template.tablet_shapes.get(plan.measurements)
-        return shape is not None and shape.data_types == plan.data_types
+        known = device.template.measurements
+        if isinstance(plan, TabletPlan):
+            pairs = zip(plan.measurements, plan.data_types, strict=True)
+            return all(name and name in known and known[name].data_type is data_type for name, data_type in pairs)
+        is_cached = device.template.row_shapes.get(plan.measurements) is not None
+        return is_cached or all(name in known for name in plan.measurements)
+
+    def _checked(self, block: Block) -> CheckedLayout:
+        return self.schema.checked(block.devices, tuple([(each.name, each.data_type) for each in block.columns]))
 
     def _device(self, path: str | None, measurements: tuple[str | None, ...]) -> Device:
         if path is None:
@@ -320,12 +305,13 @@ class Content:
             raise self.schema.refusal_of(path, str(measurements[0]))
         return device
 
+    def _shape(self, device: Device, measurements: Measurements) -> RowShape:
+        shapes = device.template.row_shapes
+        return shapes.get(measurements) or shapes.put(measurements, row_shape(self.schema, device, measurements))
+
     def _insert(self, plan: InsertPlan) -> None:
         device = self._device(plan.device, plan.measurements)
-        template = device.template
-        shape = template.row_shapes.get(plan.measurements)
-        if shape is None:
-            shape = template.row_shapes.put(plan.measurements, row_shape(self.schema, device, plan.measurements))
+        shape = self._shape(device, plan.measurements)
         values = plan.values
         if len(values) != len(shape.converters):
             raise ValueRefused(
@@ -347,11 +333,12 @@ class Content:
 
     def _insert_tablet(self, plan: TabletPlan) -> None:
         device = self._device(plan.device, plan.measurements)
-        template = device.template
-        shape = template.tablet_shapes.get(plan.measurements)
-        # The key has only the names, because hashing the types would cost more than this comparison.
-        if shape is None or shape.data_types != plan.data_types:
-            shape = template.tablet_shapes.put(plan.measurements, tablet_shape(self.schema, device, plan))
+        shape = self._shape(device, plan.measurements)
+        if len(plan.data_types) != len(shape.keys):
+            raise ValueRefused(f"{device.path}: {len(shape.keys)} measurements, {len(plan.data_types)} types")
+        for (name, is_type), given in zip(shape.keys, plan.data_types, strict=True):
+            if is_type is not given:
+                raise ValueRefused(f"{device.path}.{name} is {is_type.name}, the tablet has {given.name} values")
         rows = plan.rows
         if rows < 0 or len(plan.times) != 8 * rows:
             raise MalformedInput(f"{plan.device}: {len(plan.times)} bytes of times for {rows} rows")
@@ -376,11 +363,9 @@ class Content:
         for column in plan.block.columns:
             if column.data_type is None:
                 raise ValueRefused(f"{column.name}: texts that the leader did not convert")
-        rows = rows_of(plan.block)
-        known = self._known_layout(rows)
-        # The names of devices may take more memory than their values, so blocks share them.
-        rows = DeviceRows(known.devices, rows.ends, rows.times, rows.columns)
-        self._write(group, rows, rows_without_series(self.schema, rows, known.missing))
+        rows, layout = rows_of(plan.block), self._checked(plan.block)
+        rows = DeviceRows(layout.devices, rows.ends, rows.times, rows.columns)
+        self._write(group, rows, rows_without_series(self.schema, plan.block, rows, layout))
 
     def _write(self, group: StorageGroup, rows: DeviceRows, refusals: list[Refusal]) -> None:
         """Write all rows but the refused and the expired ones. Raise `RowsNotWritten` for these."""
@@ -397,17 +382,6 @@ class Content:
                 self.active_bytes += group.active.add(written, self.next_deletion - 1)
         if refusals:
             raise RowsNotWritten([(error, positions.tolist()) for error, positions in refusals])
-
-    def _known_layout(self, rows: DeviceRows) -> _KnownLayout:
-        """Clients repeat the same devices and measurements, and leave the same cells empty."""
-        layout = (rows.devices, tuple(rows.columns))
-        known = self._known_layouts.get(layout)
-        if known is None or any(True for _ in values_without_series(rows, known.missing)):
-            devices = rows.devices if known is None else known.devices
-            known = _KnownLayout(devices, missing_series(self.schema, rows))
-            absent = sum(map(len, known.missing.values()))
-            self._known_layouts.put(layout, known, _NAMES_PER_LAYOUT + len(devices) + len(rows.columns) + absent // 10)
-        return known
 
     def _expire(self, plan: ExpirePlan) -> None:
         """Delete all points up to a time. Refuse new points of that age until another plan changes the time."""
@@ -437,7 +411,6 @@ class Content:
                 for measurement in measurements:
                     self.schema.remove_series(device, measurement)
             self.journal.series_removed(plan.path)
-            self._known_layouts.clear()
 
     def _delete_points(self, pattern: Pattern, since: int, until: int) -> None:
         """Add a deletion if there may be points for it. It is applied when they are read, joined or sealed."""

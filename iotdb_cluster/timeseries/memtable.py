@@ -56,10 +56,6 @@ class RowShape(NamedTuple):
     places: dict[str, int]
     """The last position of each measurement, so that readers need not search for it."""
 
-    @property
-    def data_types(self) -> tuple[DataType, ...]:
-        return tuple([data_type for _, data_type in self.keys])
-
 
 @lru_cache(1_024)
 def shape_of(keys: tuple[ColumnKey, ...]) -> RowShape:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from typing import NamedTuple
 from weakref import WeakValueDictionary, ref
 
@@ -9,6 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
+from iotdb_cluster.timeseries.blocks import ColumnKey
 from iotdb_cluster.timeseries.memtable import RowShape
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import (
@@ -22,12 +24,10 @@ from iotdb_cluster.types.paths import (
     split_series,
 )
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
-from iotdb_cluster.types.schema import ALIAS, Measurement, Properties, TimeseriesSchema
+from iotdb_cluster.types.schema import ALIAS, DataType, Measurement, Properties, TimeseriesSchema, default_measurement
 
 _MAX_SHAPES = 64
-_FLEET_DEVICES_MAX = 1 << 17
-_DEVICES_PER_FLEET = 8
-"""A cached fleet itself takes as much memory as so many of its devices."""
+_LAYOUTS_MAX_BYTES = 16 << 20
 _MOST_SHARED = 64
 """Larger templates are not kept for other devices, because a device that grows series by series creates many."""
 
@@ -45,9 +45,7 @@ class Series:
 class Template:
     """The measurements of similar devices. A template never changes: a device that gets a series gets another one."""
 
-    __slots__ = (
-        "__weakref__", "_derived", "_latest", "_parent", "aliases", "measurements", "row_shapes", "tablet_shapes"
-    )  # fmt: skip
+    __slots__ = ("__weakref__", "_derived", "_latest", "_parent", "aliases", "measurements", "row_shapes", "types")
 
     def __init__(
         self,
@@ -60,8 +58,10 @@ class Template:
         self.aliases = _aliases(measurements.values()) if aliases is None else aliases
         """The names of series by their aliases."""
         self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
-        self.tablet_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
-        """Of checked tablets: those with the types of their series."""
+        self.types = measurements
+        """For checks of names and types only. Devices that differ in nothing but tags share this object."""
+        if len(measurements) <= _MOST_SHARED and any(each.props for each in measurements.values()):
+            self.types = _plain(tuple([(name, each.data_type) for name, each in measurements.items()]))
         self._derived: WeakValueDictionary[object, Template] = WeakValueDictionary()
         self._latest: tuple[object, ref[Template]] | None = None
         """The last call of `with_more` and its result. Similar devices are often created one after the other."""
@@ -90,6 +90,11 @@ class Template:
             left = {each: measurement for each, measurement in self.measurements.items() if each != name}
             found = self._derived[name] = Template(left)
         return found
+
+
+@lru_cache(256)
+def _plain(keys: tuple[ColumnKey, ...]) -> Mapping[str, Measurement]:
+    return {name: default_measurement(name, data_type) for name, data_type in keys}
 
 
 def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
@@ -191,9 +196,23 @@ class DeviceKinds(NamedTuple):
 
 def device_kinds(known: Sequence[Mapping[str, Measurement]]) -> DeviceKinds:
     """Group devices by their series. Similar devices share one mapping."""
-    kinds = {id(each): each for each in known}
+    kinds = dict(zip(map(id, known), known, strict=True))
+    if len(kinds) == 1:
+        return DeviceKinds(known[:1], np.zeros(len(known), np.intp))
     numbers = {key: number for number, key in enumerate(kinds)}
     return DeviceKinds(tuple(kinds.values()), np.array([numbers[id(each)] for each in known], np.intp))
+
+
+ColumnKeys = tuple[tuple[str, DataType | None], ...]
+
+
+class CheckedLayout(NamedTuple):
+    """How the devices and columns of a block fit the schema."""
+
+    devices: tuple[str, ...]
+    """The schema's own objects for the names. Blocks in memory share them, as they may outweigh the values."""
+    missing: Mapping[int, NDArray[np.bool_]]
+    """By the position of a column: True for each device without such a series. Only for columns with such devices."""
 
 
 class SchemaTree:
@@ -205,20 +224,33 @@ class SchemaTree:
         self.next_created = 1
         self.version = object()
         """Another object after each change of a series."""
-        self._fleets: BoundedCache[tuple[str, ...], DeviceKinds] = BoundedCache(_FLEET_DEVICES_MAX)
-        """Results of `kinds_of` since the last change of a series."""
+        self._layouts: BoundedCache[tuple[Sequence[str], ColumnKeys], CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
+        """Results of `checked` since the last change of a series."""
         self._inner: dict[str, int] = {}
         """Devices at or below each path."""
 
     def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
-        """The series of some devices. For any thread, without a lock. Fleets send the same devices again and again."""
-        fleets = self._fleets  # a change during this call replaces it, so that nothing outdated is kept
-        found = fleets.get(devices)
-        if found is None:
-            here = map(self.devices.get, devices)
-            found = device_kinds([(NO_MEASUREMENTS if each is None else each.template).measurements for each in here])
-            fleets.put(devices, found, _DEVICES_PER_FLEET + len(devices))
-        return found
+        """The series of some devices. For any thread, without a lock."""
+        here = map(self.devices.get, devices)
+        return device_kinds([(NO_MEASUREMENTS if each is None else each.template).types for each in here])
+
+    def checked(self, devices: tuple[str, ...], keys: ColumnKeys) -> CheckedLayout:
+        """Compare devices and columns with the schema, once for each kind of device. For any thread, without a lock."""
+        layouts = self._layouts  # a change during this call replaces it, so that nothing outdated is kept
+        found = layouts.get((devices, keys))
+        if found is not None:
+            return found
+        kinds, kind_of = self.kinds_of(devices)
+        missing: dict[int, NDArray[np.bool_]] = {}
+        for at, (name, data_type) in enumerate(keys):
+            lacks = [name not in known or known[name].data_type is not data_type for known in kinds]
+            if any(lacks):
+                missing[at] = np.array(lacks)[kind_of]
+        shared = tuple([each.path for each in map(self.devices.get, devices) if each is not None])
+        if len(shared) < len(devices):
+            return CheckedLayout(devices, missing)  # not kept: the new devices are about to change the schema
+        size = 500 + (8 + len(missing)) * len(devices) + sum([250 + len(name) for name, _ in keys])
+        return layouts.put((shared, keys), CheckedLayout(shared, missing), size)
 
     def check_new_storage_group(self, path: str) -> bool:
         """True if the storage group must be created, False if it exists. Raise an error if it is not allowed."""
@@ -373,7 +405,7 @@ class SchemaTree:
 
     def _end_change(self) -> None:
         self.version = object()
-        self._fleets = BoundedCache(_FLEET_DEVICES_MAX)
+        self._layouts = BoundedCache(_LAYOUTS_MAX_BYTES)
 
     def _count(self, device: Device, change: int) -> None:
         path = device.path

@@ -1,24 +1,21 @@
 """Checks that the series of rows, tablets and blocks exist and have the right types."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.errors import RequestError, ValueRefused, WrongType
-from iotdb_cluster.timeseries.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.timeseries.blocks import ENDS, ColumnKey, DeviceRows, counts_of, present_of
 from iotdb_cluster.timeseries.memtable import RowShape, shape_of
-from iotdb_cluster.timeseries.schema_tree import Device, SchemaTree, Template
+from iotdb_cluster.timeseries.schema_tree import CheckedLayout, Device, SchemaTree
 from iotdb_cluster.timeseries.values import CONVERTERS, refused
+from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.paths import series_path
-from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
 
 Refusal = tuple[RequestError, NDArray[np.intp]]
 """An error, and the positions of the rows that it refuses."""
-
-MissingSeries = Mapping[ColumnKey, NDArray[np.intp]]
-"""For columns of a block, the positions of the devices that have no such series."""
 
 
 def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None, ...]) -> RowShape:
@@ -34,17 +31,6 @@ def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None
     return shape_of(tuple(keys))
 
 
-def tablet_shape(schema: SchemaTree, device: Device, plan: TabletPlan) -> RowShape:
-    """Like `row_shape`, but also raise `ValueRefused` if the types are not those of the series."""
-    shape = row_shape(schema, device, plan.measurements)
-    if len(plan.data_types) != len(shape.keys):
-        raise ValueRefused(f"{device.path}: {len(shape.keys)} measurements, {len(plan.data_types)} types")
-    for (measurement, is_type), given in zip(shape.keys, plan.data_types, strict=True):
-        if is_type != given:
-            raise ValueRefused(f"{device.path}.{measurement} is {is_type.name}, the tablet has {given.name} values")
-    return shape
-
-
 def first_refused(shape: RowShape, values: tuple[str | None, ...]) -> ValueRefused:
     """The error for the first text that cannot be converted to the type of its series."""
     for (measurement, data_type), text in zip(shape.keys, values, strict=True):
@@ -57,46 +43,29 @@ def first_refused(shape: RowShape, values: tuple[str | None, ...]) -> ValueRefus
     raise AssertionError("every value converts")
 
 
-def missing_series(schema: SchemaTree, rows: DeviceRows) -> MissingSeries:
-    """The devices that have no series for a column, whether they have values there or not."""
-    missing: dict[ColumnKey, list[int]] = {}
-    lacking: dict[Template | None, list[ColumnKey]] = {}
-    for place, path in enumerate(rows.devices):
-        device = schema.devices.get(path)
-        template = None if device is None else device.template
-        keys = lacking.get(template)
-        if keys is None:
-            keys = lacking[template] = [key for key in rows.columns if not _has_series(template, key)]
-        for key in keys:
-            missing.setdefault(key, []).append(place)
-    return {key: np.array(places) for key, places in missing.items()}
+def values_without_series(block: Block, layout: CheckedLayout) -> Iterator[tuple[BlockColumn, int]]:
+    """The columns, and the positions of devices, that have values but no series of their type."""
+    for at, is_missing in layout.missing.items():
+        column = block.columns[at]
+        present = present_of(column, block.rows)
+        if present is not None and len(block.devices) < block.rows:
+            ends = np.frombuffer(block.row_ends, ENDS)
+            present = np.logical_or.reduceat(present, ends - counts_of(ends))
+        for place in np.flatnonzero(is_missing if present is None else is_missing & present).tolist():
+            yield column, place
 
 
-def values_without_series(rows: DeviceRows, missing: MissingSeries) -> Iterator[tuple[ColumnKey, int]]:
-    """The columns and devices that have values, but no series."""
-    for key, places in missing.items():
-        valid = rows.columns[key].valid
-        if valid is not None:
-            places = places[np.logical_or.reduceat(valid, rows.ends - rows.counts)[places]]
-        for place in places.tolist():
-            yield key, place
-
-
-def rows_without_series(schema: SchemaTree, rows: DeviceRows, missing: MissingSeries) -> list[Refusal]:
-    """The rows of a block with a value that has no series of its type."""
+def rows_without_series(schema: SchemaTree, block: Block, rows: DeviceRows, layout: CheckedLayout) -> list[Refusal]:
+    """The rows of a block with a value that has no series of its type. `rows` are those of the block."""
     refusals: list[Refusal] = []
-    for key, place in values_without_series(rows, missing):
+    for column, place in values_without_series(block, layout):
+        assert column.data_type is not None
+        key = column.name, column.data_type
         low, high = rows.bounds(place)
         valid = rows.columns[key].valid
         positions = np.arange(low, high) if valid is None else low + np.flatnonzero(valid[low:high])
         refusals.append((_no_series(schema, rows.devices[place], key), positions))
     return refusals
-
-
-def _has_series(template: Template | None, key: ColumnKey) -> bool:
-    """True if devices of a template have a measurement of this type."""
-    known = None if template is None else template.measurements.get(key[0])
-    return known is not None and known.data_type is key[1]
 
 
 def _no_series(schema: SchemaTree, device: str, key: ColumnKey) -> RequestError:

@@ -96,9 +96,9 @@ class StoreReads:
         """See `SchemaTree.kinds_of`."""
         return self._content.schema.kinds_of(devices)
 
-    def has_cached_shape(self, plan: InsertPlan | TabletPlan | BlockPlan) -> bool:
-        """See `Content.has_cached_shape`."""
-        return self._content.has_cached_shape(plan)
+    def has_series(self, plan: InsertPlan | TabletPlan | BlockPlan) -> bool:
+        """See `Content.has_series`."""
+        return self._content.has_series(plan)
 
     def open_series(self, path: str, condition: Filter | None = None) -> SeriesReader:
         """Open a reader for the current state of a series. For an unknown series, the reader is empty.

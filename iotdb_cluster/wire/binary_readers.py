@@ -57,7 +57,7 @@ def read_head(data: bytes) -> tuple[int, bytes, int, int]:
     return version & 255, data[8:at], seqid, at + 4
 
 
-def _read_strings(data: bytes, at: int, count: int, longest: int) -> tuple[list[bytes], int]:
+def read_strings(data: bytes, at: int, count: int, longest: int) -> tuple[list[bytes], int]:
     """Read strings of at most `longest` bytes, and return the offset after them. Raises one of `GAVE_UP`."""
     if count in _UNPACKED_STRINGS:
         # Often all have the same length, such as the columns of an answer. Then one call unpacks them.
@@ -93,7 +93,7 @@ class _StructReader:
         self._source.names |= {
             "NotCanonical": NotCanonical,
             "unpack_from": struct.unpack_from,
-            "read_strings": _read_strings,
+            "read_strings": read_strings,
             "STRING_BYTES": readers.string_bytes,
         }
         self._codes = ""

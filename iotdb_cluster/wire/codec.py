@@ -1,7 +1,8 @@
 """Whole messages of an interface: calls, replies and exceptions, without the length of their frame."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from enum import IntEnum
+from functools import partial
 from typing import Any, NamedTuple
 
 from iotdb_cluster.errors import MalformedInput, RemoteError, Unsupported
@@ -117,15 +118,23 @@ class Codec:
             name: _CompiledMethods(service, readers, writers) for name, service in interface.services.items()
         }
 
-    def read_arguments_by(self, method: str, reader: Callable[[Reader], Reader]) -> None:
-        """Replace the reader of a method's arguments in the binary protocol. `reader` gets the present one.
+    def try_reader_first(self, method: str, quick: Reader) -> None:
+        """Read a method's arguments in the binary protocol by `quick`, and as usual if that raises one of `GAVE_UP`.
 
-        The new reader may return other types than the structs of the IDL. Call this before the codec is used.
+        `quick` may return other types than the structs of the IDL. It spends nothing of the budget before it gives up.
+        Call this before the codec is used.
         """
+
+        def read(usual: Reader, data: bytes, at: int, budget: Budget) -> tuple[Any, int]:
+            try:
+                return quick(data, at, budget)
+            except GAVE_UP:
+                return usual(data, at, budget)
+
         name = method.encode()
         for service, methods in self._methods.items():
             if method in self._services[service].methods:
-                methods[name] = methods[name]._replace(read_args=reader(methods[name].read_args))
+                methods[name] = methods[name]._replace(read_args=partial(read, methods[name].read_args))
 
     # ---- server ----
 

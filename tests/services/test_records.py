@@ -1,6 +1,9 @@
 """Records and tablets of today's clients: every way from bytes to blocks gives the same rows."""
 
 import struct
+from functools import partial
+from itertools import product
+from random import Random
 from typing import Any
 
 import numpy as np
@@ -10,16 +13,19 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.records import block_of_record, blocks_of_records
-from iotdb_cluster.requests.row_blocks import RowBlocks
-from iotdb_cluster.services import record_batches
-from iotdb_cluster.services.record_batches import RecordBatch, RecordBatchReader, current_codec
+from iotdb_cluster.requests.row_blocks import RowBlocks, layout_of_texts
+from iotdb_cluster.services import row_names
+from iotdb_cluster.services.record_batches import RecordBatch, current_codec
 from iotdb_cluster.services.tablets import Tablet, blocks_of_tablets
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.wire import structs_v3 as structs
+from iotdb_cluster.wire.binary_readers import read_head
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.header import Protocol
+from iotdb_cluster.wire.idl import Kind
 from iotdb_cluster.wire.limits import Limits
+from tests.counting import calls_in
 from tests.timeseries.timeseries_model import rows_in
 
 PLAIN = Codec(interface=structs.INTERFACE)
@@ -139,14 +145,36 @@ def fleet(count: int, *cells: tuple[int, Any]) -> list[Row]:
     return [(f"root.sg.d{number % 7}", number, names, list(cells)) for number in range(count)]
 
 
-@pytest.mark.parametrize("last", [(DataType.INT32, 7), (DataType.TEXT, b"as long as it likes")])
-def test_a_fleet_is_read_from_its_bytes_the_second_time(monkeypatch: pytest.MonkeyPatch, last: Any) -> None:
+@pytest.mark.parametrize("lists", [1, 3])
+def test_known_devices_in_any_order_take_no_call_of_their_own(lists: int) -> None:
+    codec, random = current_codec(Limits()), Random(1)
+
+    def request(count: int) -> list[Row]:
+        rows = []
+        for number in random.sample(range(400), count):
+            names = [f"s{at}" for at in range(11 + number % lists)]  # 11 is also the number of Thrift's type of strings
+            rows.append((f"root.sg.d{number}", number, names, [(DataType.DOUBLE, random.random()) for _ in names]))
+        return rows
+
+    def calls(rows: list[Row]) -> int:
+        data = frame(rows)
+        found = []
+        count = calls_in(lambda: found.append(read(data, codec)))
+        assert expected(rows) == meaning(found[0])[0]
+        return count
+
+    read(frame(request(400)), codec)
+    few, many = calls(request(100)), calls(request(300))
+    assert many - few <= 200 * (0.1 if lists == 1 else 8)
+
+
+def test_names_that_look_like_the_bytes_between_names_are_read_as_the_codec_does() -> None:
     codec = current_codec(Limits())
-    first = fleet(50, (DataType.DOUBLE, 1.5), (last[0], b"" if isinstance(last[1], bytes) else 0))
-    assert expected(first) == meaning(read(frame(first), codec))[0]
-    monkeypatch.setattr(record_batches, "layout_of_records", None)
-    rows = fleet(50, (DataType.DOUBLE, 22.25), last)
-    assert expected(rows) == meaning(read(frame(rows), codec))[0]
+    odd = ["", "\0\0\0", "a\x0b\0\0b", "\x0b", "x" * 11, "é" * 128, "y" * 256, "\x0f\0\x03\x0f\0\0\0\x02"]
+    for first, second in product(odd, repeat=2):
+        for device in ("root.sg.a", f"root.sg.{first}", f"root.sg.`{second}`"):
+            data = frame([(device, 1, [first], [(1, 5)]), ("root.sg.b", 2, [first, f"{second}s"], [(1, 6), (1, 7)])])
+            assert meaning(read(data, PLAIN)) == meaning(read(data, codec)) == meaning(read(data, codec))
 
 
 def test_other_types_for_the_same_measurements_are_noticed() -> None:
@@ -187,16 +215,19 @@ def test_the_limit_on_elements_is_the_same_for_a_request_that_is_known() -> None
                     read(frame(rows), codec)
 
 
-def test_what_is_kept_of_requests_is_bounded() -> None:
-    codec = current_codec(Limits())
+def test_what_is_kept_of_requests_is_bounded_by_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(row_names, "DEVICES_MAX_BYTES", 20_000)
+    monkeypatch.setattr(row_names, "LISTS_MAX_BYTES", 20_000)
+    monkeypatch.setattr(row_names, "LAYOUTS_MAX_BYTES", 20_000)
+    reader = row_names.RowNamesReader(Limits())
     for number in range(300):
-        read(frame([(f"root.sg.d{number}", 1, ["s"], [(DataType.INT32, 1)])]), codec)
-    reader = codec._methods[SERVICE][METHOD.encode()].read_args
-    assert isinstance(reader, RecordBatchReader)
-    assert 256 == len(reader._known._known)
-    names = [f"{number:0200}" for number in range(4_000)]
-    read(frame([("root.sg.d", 1, names, [(DataType.BOOLEAN, True)] * len(names))]), codec)
-    assert 256 == len(reader._known._known) and all(len(key) < 1000 for key, _ in reader._known._known)
+        data = frame([(f"root.sg.d{number:0200}", 1, [f"s{number:0200}"], [(DataType.INT32, 1)])])
+        head = reader.read(data, read_head(data)[-1], Kind.STRING)
+        assert [f"root.sg.d{number:0200}"] == head.names.devices
+        layout = reader.layout(head, None, partial(layout_of_texts, head.names))
+        assert layout is reader.layout(head, None, partial(layout_of_texts, head.names))
+    for cache in (reader._devices, reader._lists, reader._earlier):
+        assert 0 < sum(map(len, cache._values)) < 10_000
 
 
 # -- tablets -----------------------------------------------------------------------------------------------------------

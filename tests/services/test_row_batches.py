@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, PathIllegal, RequestError
 from iotdb_cluster.requests.row_blocks import RowBlocks
-from iotdb_cluster.services import row_batches
 from iotdb_cluster.services.convert import status
 from iotdb_cluster.services.row_batches import RowBatch, answer_to_rows, node_codec, rows_of_request
 from iotdb_cluster.timeseries.texts import Texts
@@ -99,10 +98,8 @@ def fleet(count: int, text: str = "1.5") -> list[tuple[str, int, list[str], list
     return [(f"root.sg.d{number % 7}", number, ["s", "t"], [text, str(number)]) for number in range(count)]
 
 
-def test_a_fleet_is_read_from_its_bytes_the_second_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_usual_request_is_read_from_its_bytes() -> None:
     codec = node_codec(Limits())
-    assert expected(fleet(50)) == meaning(read(frame(request(fleet(50))), codec))[0]
-    monkeypatch.setattr(row_batches, "layout_of_texts", None)
     rows = fleet(50, "22.25")
     (found,) = codec.decode_call(frame(request(rows, session=9)), SERVICE).args
     assert (9, expected(rows)) == (found.sessionId, meaning(found.rows)[0])
@@ -146,18 +143,6 @@ def test_the_limit_on_elements_is_the_same_for_a_request_that_is_known() -> None
             else:
                 with pytest.raises(MalformedInput, match=f"at most {limit} elements"):
                     read(frame(request(rows)), codec)
-
-
-def test_what_is_kept_of_requests_is_bounded() -> None:
-    codec = node_codec(Limits())
-    for number in range(300):
-        read(frame(request([(f"root.sg.d{number}", 1, ["s"], ["1"])])), codec)
-    reader = codec._methods[SERVICE][METHOD.encode()].read_args
-    assert isinstance(reader, row_batches.RowBatchReader)
-    assert 256 == len(reader._known._known)
-    names = [f"{number:0200}" for number in range(4_000)]
-    read(frame(request([("root.sg.d", 1, names, ["1"] * len(names))])), codec)
-    assert 256 == len(reader._known._known) and all(len(key) < 1000 for key, _ in reader._known._known)
 
 
 def test_a_thousand_sets_of_measurements_make_no_wide_block() -> None:

@@ -6,15 +6,12 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.errors import RowsNotWritten
-from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.timeseries.blocks import block_of
 from iotdb_cluster.timeseries.schema_tree import Template
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import (
-    BlockPlan,
     ChangePropertiesPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
@@ -25,7 +22,7 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
-from tests.timeseries.timeseries_model import block, device_rows
+from tests.timeseries.timeseries_model import block
 
 ROW = InsertPlan(1, "root.g.d", ("once",), ("1.5",))
 TABLET = TabletPlan("root.g.d", ("once",), (DataType.DOUBLE,), 1, bytes(8), (bytes(8),))
@@ -54,10 +51,10 @@ def apply(tmp_path):
 
 
 @pytest.mark.parametrize("plan", [ROW, TABLET, BLOCK], ids=["row", "tablet", "block"])
-def test_an_insert_is_known_once_one_like_it_was_applied(apply, plan):
-    assert not apply.store.has_cached_shape(plan)
+def test_an_insert_of_existing_series_is_known_before_and_after_it_is_applied(apply, plan):
+    assert apply.store.has_series(plan)
     apply(plan)
-    assert apply.store.has_cached_shape(plan)
+    assert apply.store.has_series(plan)
 
 
 @pytest.mark.parametrize(
@@ -65,19 +62,19 @@ def test_an_insert_is_known_once_one_like_it_was_applied(apply, plan):
 )
 def test_an_insert_of_other_types_is_not_known(apply, plan, other):
     apply(plan)
-    assert not apply.store.has_cached_shape(other)
+    assert not apply.store.has_series(other)
 
 
 def test_a_block_whose_series_are_missing_is_not_known(apply):
     with pytest.raises(RowsNotWritten):
         apply(BLOCK_OF_OTHER_TYPE)
-    assert not apply.store.has_cached_shape(BLOCK_OF_OTHER_TYPE)
+    assert not apply.store.has_series(BLOCK_OF_OTHER_TYPE)
 
 
 @pytest.mark.parametrize("plan", [ROW, TABLET, BLOCK], ids=["row", "tablet", "block"])
 def test_nothing_is_known_of_a_series_that_went(apply, plan):
     apply(plan, DeleteTimeseriesPlan("root.g.d.once"))
-    assert not apply.store.has_cached_shape(plan)
+    assert not apply.store.has_series(plan)
 
 
 def test_a_block_that_fills_cells_which_were_empty_before_needs_their_series(apply):
@@ -88,7 +85,9 @@ def test_a_block_that_fills_cells_which_were_empty_before_needs_their_series(app
     )
     s, t = ("s", DataType.INT64), ("t", DataType.INT64)
     filled = [("root.g.e", 2, {s: 2, t: 2}), ("root.g.f", 2, {s: 2, t: 2})]
-    apply(block("root.g", [("root.g.e", 1, {s: 1}), ("root.g.f", 1, {s: 1, t: 1})]))
+    sparse = block("root.g", [("root.g.e", 1, {s: 1}), ("root.g.f", 1, {s: 1, t: 1})])
+    assert (True, False) == (apply.store.has_series(sparse), apply.store.has_series(block("root.g", filled)))
+    apply(sparse)
     for other in (None, CreateSeriesPlan("root.g", ("root.g.e",), (Measurement("t", DataType.DOUBLE),))):
         apply(*([] if other is None else [other]))
         with pytest.raises(RowsNotWritten) as refused:
@@ -102,7 +101,6 @@ def test_a_block_that_fills_cells_which_were_empty_before_needs_their_series(app
 def test_the_series_of_devices_are_looked_up_again_after_each_change(apply):
     def types():
         kinds, kind_of = apply.store.known_series(("root.g.d", "root.g.e"))
-        assert apply.store.known_series(("root.g.d", "root.g.e")) == (kinds, kind_of)
         return [{name: (each.data_type, each.props) for name, each in kinds[kind].items()} for kind in kind_of]
 
     once = {"once": (DataType.DOUBLE, ())}
@@ -111,7 +109,7 @@ def test_the_series_of_devices_are_looked_up_again_after_each_change(apply):
     apply(CreateSeriesPlan("root.g", ("root.g.d", "root.g.e"), (Measurement("t", DataType.INT64),)))
     assert [once | new, new] == types()
     apply(ChangePropertiesPlan("root.g.e.t", (), (("tag", "1"),)))
-    assert [once | new, {"t": (DataType.INT64, (("tag", "1"),))}] == types()
+    assert [once | new, new] == types()
     apply(DeleteTimeseriesPlan("root.g.e.t"), DeleteTimeseriesPlan("root.g.d.once"))
     assert [new, {}] == types()
     apply(DeleteStorageGroupPlan("root.g"))
@@ -143,12 +141,8 @@ def test_blocks_share_the_names_of_their_devices(apply):
     assert first.rows.devices is second.rows.devices
 
 
-def test_a_thousand_devices_that_write_in_turn_stay_known(bench):
-    plans = []
-    for number in range(1_000):
-        device = f"root.sg.d{number}"
-        bench.device(device, s=DataType.DOUBLE)
-        block = block_of(device_rows([(device, 1, {("s", DataType.DOUBLE): 1.5})]))
-        plans.append(decode_plan(encode_plan(BlockPlan("root.sg", block))))
-    bench.write(*plans)
-    assert all(map(bench.store.has_cached_shape, plans))
+def test_devices_that_differ_only_in_tags_are_checked_together(apply):
+    devices = tuple(f"root.g.d{number}" for number in range(5))
+    for device in devices:
+        apply(CreateSeriesPlan("root.g", (device,), (Measurement("s", DataType.INT64, props=(("tag:n", device),)),)))
+    assert 1 == len(apply.store.known_series(devices).kinds)
