@@ -5,13 +5,11 @@ and all replicas contain values of the right types only.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.datagroup.new_series import inferred_type
 from iotdb_cluster.errors import PathNotFound, RequestError, RowsNotWritten, WrongType
 from iotdb_cluster.timeseries.blocks import ColumnKey, DeviceRows, Ends, block_of, counts_of, rows_of
 from iotdb_cluster.timeseries.frames import Column, Mask
@@ -22,8 +20,9 @@ from iotdb_cluster.timeseries.values import NUMBERS, WIDER, Values, blank, fitti
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import check_device, check_measurement, series_path
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
-from iotdb_cluster.types.schema import DataType, Measurement, default_measurement
+from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.values import value
+from iotdb_cluster.types.write_rules import V2020_WRITES
 
 Positions = NDArray[np.intp]
 
@@ -82,7 +81,7 @@ class BlockPlanner:
         """True for each row of which at least one value is written."""
         keep = np.ones(len(rows), np.bool_)
         for error, positions in self._refusals:
-            if not (self._block.is_current and isinstance(error, WrongType)):
+            if not (self._block.rules.refuses_values_alone and isinstance(error, WrongType)):
                 keep[positions] = False
         return keep & rows.has_value()
 
@@ -141,11 +140,8 @@ class BlockPlanner:
         }
 
     def _fits(self, values: Values, data_type: DataType, series_type: DataType) -> Mask | bool:
-        """Which values a series of a narrower type takes.
-
-        pandas makes DOUBLE values of whole numbers if one is missing. Current Apache IoTDB refuses them.
-        """
-        if self._block.is_current or data_type not in NUMBERS or series_type is DataType.TEXT:
+        """Which values a series of a narrower type takes."""
+        if not self._block.rules.narrows_numbers or data_type not in NUMBERS or series_type is DataType.TEXT:
             return False
         return fitting(values, series_type)
 
@@ -221,10 +217,13 @@ class BlockPlanner:
                 if texts.present is not None and not texts.present[row]:
                     continue
                 try:
-                    data_type = inferred_type(texts.at(row), texts.name)
+                    shown = V2020_WRITES.value_shown_by(texts.at(row), texts.name)
                 except RequestError as refusal:
-                    self._refusals.append((refusal, np.array([row])))
+                    first = self._refusal_of(self._block.devices[place], texts.name) or refusal
+                    self._refusals.append((first, np.array([row])))
                     continue
+                data_type = V2020_WRITES.type_of_new([shown])
+                assert isinstance(data_type, DataType)
                 found.setdefault(data_type, np.zeros(len(ends), np.bool_))[place] = True
                 break
         return found
@@ -264,8 +263,7 @@ class BlockPlanner:
         return {(each.name, each.data_type): each.props for each in self._block.columns if each.props}
 
     def _new_series(self, key: ColumnKey) -> Measurement:
-        new = default_measurement(*key, is_current=self._block.is_current)
-        return replace(new, props=self._props.get(key, ()))
+        return self._block.rules.new_series(*key, self._props.get(key, ()))
 
     def _refusal_of(self, device: str, measurement: str) -> RequestError | None:
         """The error if a series of a device cannot be created, or None."""

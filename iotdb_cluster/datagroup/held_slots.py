@@ -8,7 +8,6 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep, read_group_slots, write_group_slots
 from iotdb_cluster.payloads.reader import PayloadReader
 from iotdb_cluster.payloads.writer import Writer
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import ROOT, Pattern, nodes_of
@@ -39,8 +38,6 @@ class HeldSlots:
         self._storage_groups = storage_groups
         self.is_untouched = True
         """True while no move has changed the slots of this group."""
-        self._is_serving_device: BoundedCache[str, bool] = BoundedCache(_DEVICES_MAX_COUNT)
-        """Cleared when the slots or the storage groups change."""
 
     def context(self, membership: Membership) -> bytes:
         """The bytes that a manifest keeps for the group: `membership | slots`."""
@@ -53,13 +50,11 @@ class HeldSlots:
         """Take the slots from a manifest."""
         self.states = slots_in(context)
         self.is_untouched = all(state.step is None for state in self.states.known.values())
-        self._is_serving_device.clear()
 
     def apply(self, step: GroupStep) -> tuple[Slot, ...]:
         """Apply a step of a move and return the slots that it changed."""
         self.states, changed = self.states.after(step.kind, step.move, step.slots)
         self.is_untouched = self.is_untouched and not changed
-        self._is_serving_device.clear()
         return changed
 
     def in_slots(self, slots: Iterable[Slot]) -> list[str]:
@@ -70,20 +65,14 @@ class HeldSlots:
         """Raise `SlotMoving` if a plan needs a slot that is not served. The plan then has no effect."""
         match plan:
             case InsertPlan() | TabletPlan():
-                if plan.device and not self._serves_device(plan.device):
-                    raise self._not_served_above(plan.device)
+                if plan.device:
+                    self._check_owner(plan.device)
             case BlockPlan() | CreateSeriesPlan():
                 self.check_storage_group(plan.storage_group)
-            case SetStorageGroupPlan() | DeleteStorageGroupPlan():
-                self._is_serving_device.clear()
-                self.check_storage_group(plan.path)
-            case ExpirePlan():
+            case SetStorageGroupPlan() | DeleteStorageGroupPlan() | ExpirePlan():
                 self.check_storage_group(plan.path)
             case CreateTimeseriesPlan() | ChangePropertiesPlan():
-                owner = self.owner(plan.path)
-                if owner is None:
-                    raise self._not_served_above(plan.path)
-                self.check_storage_group(owner)
+                self._check_owner(plan.path)
             case DeletePlan() | DeleteTimeseriesPlan():
                 pattern = Pattern.parse(plan.path)
                 matching = [path for path in self._storage_groups() if pattern.may_match_below(nodes_of(path))]
@@ -97,11 +86,11 @@ class HeldSlots:
         if not self.states.state_of(slot_of(path)).is_serving:
             raise not_served(path, "this data group")
 
-    def _not_served_above(self, path: str) -> SlotMoving:
+    def _check_owner(self, path: str) -> None:
         owner = self.owner(path)
-        if owner is not None:
-            return not_served(owner, "this data group")
-        return SlotMoving(f"no storage group of this data group is above {path}")
+        if owner is None:
+            raise SlotMoving(f"no storage group of this data group is above {path}")
+        self.check_storage_group(owner)
 
     def owner(self, path: str) -> str | None:
         end = len(path)
@@ -110,17 +99,6 @@ class HeldSlots:
                 return path[:end]
             end = path.rfind(".", 0, end)
         return None
-
-    def _serves_device(self, device: str) -> bool:
-        is_serving = self._is_serving_device.get(device)
-        if is_serving is None:
-            owner = self.owner(device)
-            is_serving = owner is not None and self.states.state_of(slot_of(owner)).is_serving
-            self._is_serving_device.put(device, is_serving)
-        return is_serving
-
-
-_DEVICES_MAX_COUNT = 100_000
 
 
 def not_served(storage_group: str, group: str) -> SlotMoving:

@@ -94,7 +94,6 @@ class DataGroupMember(RaftMember):
             self.slots.restore(store.context)
         self.applied = max(self.applied, store.covered)
         self._planner = Planner(
-            device_schema=store.device_schema,
             holds_storage_group=store.has_storage_group,
             matches=lambda pattern: bool(store.series(pattern)),
             storage_group_of=hooks.storage_group_of,

@@ -9,9 +9,7 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from iotdb_cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
-from iotdb_cluster.datagroup.new_series import inferred_type
 from iotdb_cluster.errors import (
-    PathIllegal,
     PathNotFound,
     RequestError,
     StorageGroupUnknown,
@@ -22,9 +20,11 @@ from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.payloads.entries import decode_close_file
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.waiting import Outcome
+from iotdb_cluster.timeseries.blocks import packed_texts
 from iotdb_cluster.timeseries.schema_tree import DeviceKinds, device_kinds
-from iotdb_cluster.timeseries.values import CONVERTERS, refused
+from iotdb_cluster.timeseries.shapes import check_tablet_types
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.plans import (
     BlockPlan,
@@ -42,7 +42,7 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
 )
-from iotdb_cluster.types.schema import DataType, Measurement, default_measurement
+from iotdb_cluster.types.schema import WIDTH_BYTES, Measurement
 from iotdb_cluster.types.values import value
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
@@ -79,8 +79,8 @@ class PlannedBlock:
 class Prepared:
     """The payloads for a batch of plans. None is larger than `entry_max_bytes`.
 
-    `results[i]` is the position of the payload for plan i, or the error that refused it. `created` and `storage_groups`
-    are the series and storage groups that this batch creates. Later plans of the batch may use them.
+    `results[i]` is the position of the payload for plan i, or the error that refused it. `storage_groups` are those
+    that this batch creates. Later plans of the batch may use them.
     """
 
     entry_max_bytes: int
@@ -88,7 +88,6 @@ class Prepared:
     payloads: list[Payload] = field(default_factory=list)
     plans: list[object | None] = field(default_factory=list)
     results: list[int | RequestError | PlannedBlock] = field(default_factory=list)
-    created: dict[str, DataType] = field(default_factory=dict)
     storage_groups: set[str] = field(default_factory=set)
     deletes_storage_group: bool = False
 
@@ -134,14 +133,13 @@ _DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan
 class Planner:
     """Prepares plans of one data group according to its applied schema."""
 
-    device_schema: Callable[[str], Mapping[str, Measurement]]
     holds_storage_group: Callable[[str], bool]
     matches: Callable[[str], bool]
     storage_group_of: Callable[[str], str | None]
     auto_create: bool
     known_series: Callable[[tuple[str, ...]], DeviceKinds] = lambda devices: device_kinds([{}] * len(devices))
     has_series: Callable[[InsertPlan | TabletPlan | BlockPlan], bool] = lambda _: False
-    """Returns True only if all series of an insert exist. Faster than reading the schema."""
+    """True if each value of an insert has its series. Then there is nothing to plan."""
     entry_max_bytes: int = 1 << 31
 
     def prepare(
@@ -206,11 +204,6 @@ class Planner:
                 self._open_storage_group(plan.path, prepared)
             case CreateSeriesPlan():
                 self._open_storage_group(plan.storage_group, prepared)
-                for device in plan.devices:
-                    known = self.device_schema(device)
-                    for each in plan.measurements:
-                        if each.name not in known:
-                            prepared.created.setdefault(paths.series_path(device, each.name), each.data_type)
             case ChangePropertiesPlan():
                 pass  # checked when it is applied, because an entry that changes the series may not be applied yet
             case DeletePlan() | DeleteTimeseriesPlan():
@@ -227,42 +220,26 @@ class Planner:
                 raise Unsupported(f"{type(plan).__name__} goes to the meta group, not to a data group")
 
     def _add_missing_series(self, plan: InsertPlan | TabletPlan, prepared: Prepared) -> None:
-        """Add the entries that create missing series. Add nothing if the insert would be refused afterwards."""
+        """Add the entries that create the missing series of a row or tablet, or refuse it as a whole.
+
+        The plan itself goes into the log as it came. Only a block with its columns is planned.
+        """
         if self.has_series(plan):
             return
         device = plan.device
         if not device:
             raise ValueRefused("the insert has no device")
-        known = self.device_schema(device)
-        if known and all(name in known for name in plan.measurements):
-            return
-        levels = len(paths.check_device(device))
-        if not plan.measurements:
-            raise ValueRefused(f"{device}: the row has no measurements")
-        missing: dict[str, DataType] = {}
-        for position, name in enumerate(plan.measurements):
-            if name is None:
-                raise ValueRefused(f"{device}: a measurement has no name")
-            path = paths.series_path(device, name)
-            if name in known:
-                data_type = known[name].data_type
-            elif path in prepared.created:
-                data_type = prepared.created[path]
-            elif path in missing:
-                data_type = missing[path]
-            elif self.auto_create:
-                if len(paths.check_series(path)) != levels + 1:
-                    # The series would belong to another device, so the row could never be written.
-                    raise PathIllegal(f"{device}: the measurement {name[:100]!r} is more than one node of a path")
-                data_type = missing[path] = _type_of(plan, position, name)
-            else:
-                raise PathNotFound(f"{path} does not exist and enable_auto_create_schema is off: create it first")
-            _check_value(plan, position, name, data_type)
+        paths.check_device(device)
+        known = self.known_series((device,))
+        columns = _columns_of(plan, known.kinds[0])
+        block = Block((device,), (1).to_bytes(4, "little"), bytes(8), tuple(columns))
+        found = BlockPlanner(BlockPlan(self.storage_group_of(device) or "", block), known, auto_create=self.auto_create)
+        checked = found.prepare()
+        if checked.refusals:
+            raise checked.refusals[0][0]
         self._open_storage_group(device, prepared)
-        if missing:
-            new = tuple(default_measurement(paths.split_series(path)[1], missing[path]) for path in missing)
-            prepared.add(CreateSeriesPlan(str(self.storage_group_of(device)), (device,), new))
-        prepared.created.update(missing)
+        for creation in checked.creations:
+            prepared.add(creation)
 
     def _open_storage_group(self, path: str, prepared: Prepared) -> None:
         storage_group = self.storage_group_of(path)
@@ -276,7 +253,6 @@ class Planner:
 def check_first(data: bytes) -> None:
     """Raise the error that would refuse a plan in an empty storage group. So no group is created for a bad plan."""
     nothing_there = Planner(
-        device_schema=lambda _: {},
         holds_storage_group=lambda _: True,
         matches=lambda _: False,
         storage_group_of=lambda path: path,
@@ -289,31 +265,23 @@ def check_first(data: bytes) -> None:
         raise result
 
 
-def _type_of(plan: InsertPlan | TabletPlan, position: int, name: str) -> DataType:
-    """The type of a new series."""
+def _columns_of(plan: InsertPlan | TabletPlan, known: Mapping[str, Measurement]) -> list[BlockColumn]:
+    """One row of columns: the texts of a row, or blanks of the types of a tablet. Raises `ValueRefused`."""
+    names = [name for name in plan.measurements if name is not None]
+    if not plan.measurements:
+        raise ValueRefused(f"{plan.device}: the row has no measurements")
+    if len(names) < len(plan.measurements):
+        raise ValueRefused(f"{plan.device}: a measurement has no name")
     if isinstance(plan, TabletPlan):
-        return plan.data_types[position]
-    return inferred_type(_text(plan, position, name), name)
-
-
-def _check_value(plan: InsertPlan | TabletPlan, position: int, name: str, data_type: DataType) -> None:
-    """Raise `ValueRefused` if the value does not fit the type of the series."""
-    if isinstance(plan, TabletPlan):
-        given = plan.data_types[position]
-        if given != data_type:
-            raise ValueRefused(f"{plan.device}.{name} is {data_type.name}, the tablet has {given.name} values")
-        return
-    text = _text(plan, position, name)
-    try:
-        CONVERTERS[data_type](text)
-    except ValueError as error:
-        raise refused(text, data_type, name) from error
-
-
-def _text(plan: InsertPlan, position: int, name: str) -> str:
-    if len(plan.values) != len(plan.measurements):
-        raise ValueRefused(f"{plan.device}: {len(plan.measurements)} measurements, but {len(plan.values)} values")
-    text = plan.values[position]
-    if text is None:
-        raise ValueRefused(f"{name}: no value")
-    return text
+        types = dict(zip(names, plan.data_types, strict=True))
+        types |= {name: known[name].data_type for name in names if name in known}
+        check_tablet_types(plan, [(name, types[name]) for name in names])
+        return [BlockColumn(name, each, bytes(WIDTH_BYTES.get(each, 4))) for name, each in types.items()]
+    if len(plan.values) != len(names):
+        raise ValueRefused(f"{plan.device}: {len(names)} measurements, but {len(plan.values)} values")
+    texts: dict[str, bytes] = {}
+    for name, text in zip(names, plan.values, strict=True):
+        if text is None:
+            raise ValueRefused(f"{name}: no value")
+        texts.setdefault(name, text.encode())
+    return [BlockColumn(name, None, packed_texts([text])) for name, text in texts.items()]

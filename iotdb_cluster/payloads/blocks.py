@@ -17,10 +17,12 @@ from iotdb_cluster.types.block import Block, BlockColumn, Packed, are_inside
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES, WriteRules
 
 _WHAT = "block"
 _KIND = PlanKind.BLOCK.to_bytes()
 _UNTYPED = 255
+_RULES = (V2020_WRITES, CURRENT_WRITES)
 _ENDS = np.dtype("<i4")
 _AFTER_NAME = struct.Struct(">B?i")
 """The head of a column goes on with its type, whether it has `present` bits, and the number of properties."""
@@ -50,7 +52,7 @@ class _Layout(NamedTuple):
     devices: tuple[str, ...]
     row_ends: bytes
     columns: tuple[_ColumnHead, ...]
-    is_current: bool
+    rules: WriteRules
 
 
 def encode_block(plan: BlockPlan) -> bytes:
@@ -80,7 +82,7 @@ def _encode_layout(block: Block) -> bytes:
         parts += (len(name).to_bytes(4), name, _AFTER_NAME.pack(kind, column.present is not None, len(column.props)))
         for pair in column.props:
             parts += map(text, pair)
-    parts.append(bytes((block.is_current,)))
+    parts.append(bytes((_RULES.index(block.rules),)))
     return b"".join(parts)
 
 
@@ -119,7 +121,7 @@ def read_block(reader: PayloadReader) -> BlockPlan:
             present = data[begin:end]
         columns.append(BlockColumn(name, data_type, values, present, props))
     reader.view(end - reader.at)
-    block = Block(layout.devices, layout.row_ends, times, tuple(columns), layout.is_current)
+    block = Block(layout.devices, layout.row_ends, times, tuple(columns), layout.rules)
     return BlockPlan(storage_group, block)
 
 
@@ -161,11 +163,11 @@ def _decode_layout(data: bytes) -> _Layout:
     if not 0 < ends[0] <= ends[-1] == rows or (ends[1:] <= ends[:-1]).any():
         raise MalformedInput(f"{_WHAT}: the rows of the devices do not add up to {rows}")
     columns = tuple(_read_head(reader) for _ in range(reader.count(10)))
-    is_current = reader.boolean()
+    rules = _RULES[reader.boolean()]
     reader.expect_end()
     if not columns or len({(column.name, column.data_type) for column in columns}) < len(columns):
         raise MalformedInput(f"{_WHAT}: no columns, or the same one twice")
-    return _Layout(rows, devices, row_ends, columns, is_current)
+    return _Layout(rows, devices, row_ends, columns, rules)
 
 
 def _read_head(reader: PayloadReader) -> _ColumnHead:

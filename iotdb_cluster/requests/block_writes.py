@@ -1,14 +1,23 @@
-"""Writes rows of many devices: each block goes to the data groups of its storage groups."""
+"""Brings rows to the data groups of their storage groups, and creates the storage groups that they need."""
 
 from collections.abc import Awaitable, Callable, Sequence
 
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.errors import RequestError, RowsNotWritten, SlotMoving, StorageGroupUnknown
+from iotdb_cluster.datagroup.planning import check_first
+from iotdb_cluster.errors import (
+    PathIllegal,
+    PathNotFound,
+    RequestError,
+    RowsNotWritten,
+    SlotMoving,
+    StorageGroupUnknown,
+)
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import gather
+from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks
@@ -21,15 +30,12 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.precision import Precision
 
-NewStorageGroup = Callable[[str, bytes, Deadline], Awaitable[str]]
-"""Creates the storage group of a path for a plan, and returns it."""
-
 
 def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
     """Refuse the rows of the current dialect whose time is in the wrong unit; a tablet as a whole."""
     wrong: dict[int, int] = {}
     for each in rows.blocks:
-        if each.block.is_current:
+        if each.block.rules.checks_time_unit:
             times = np.frombuffer(each.block.times, TIME)
             if (times[0] if len(times) == 1 else times.max()) > precision.latest:
                 late = times > precision.latest
@@ -41,13 +47,37 @@ def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
     return RowBlocks(rows.count, blocks, [*rows.refusals, *[(precision.refusal(wrong[row]), [row]) for row in wrong]])
 
 
-class BlockWrites:
+class Router:
     """Thread-safe."""
 
-    def __init__(self, cluster: ClusterView, reach: Reach, new_storage_group: NewStorageGroup) -> None:
+    def __init__(
+        self,
+        context: Context,
+        cluster: ClusterView,
+        reach: Reach,
+        set_storage_group: Callable[[str, Deadline], Awaitable[None]],
+    ) -> None:
+        self._context = context
         self._cluster = cluster
         self._reach = reach
-        self._new_storage_group = new_storage_group
+        self._set_storage_group = set_storage_group
+
+    async def insert_plan(self, device: str, plan: bytes, deadline: Deadline) -> None:
+        """The shortcut for a row or tablet of 2020, which has one device and goes as it is. Raises what refuses it."""
+
+        async def attempt() -> None:
+            await self._reach.one(await self.group_of(device, deadline, made_for=plan), plan, deadline)
+
+        try:
+            await self._reach.until_open(attempt, deadline)
+        except StorageGroupUnknown:
+            # It was deleted, and this node had not heard of that.
+            await self._cluster.catch_up(deadline)
+            await self._reach.until_open(attempt, deadline)
+        except RequestError as error:
+            state = self._cluster.ready_state()
+            refusal = with_ttl(error, state.storage_group_of(device) or "", state)
+            raise refusal or error from error
 
     async def insert(self, rows: RowBlocks, deadline: Deadline) -> dict[int, RequestError]:
         """Write the rows of a request; returns by position why rows were not written, empty when all were.
@@ -73,6 +103,36 @@ class BlockWrites:
             elif outcome is not None:
                 refused |= dict.fromkeys(each.rows.tolist(), outcome)
         return refused
+
+    async def group_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> GroupId:
+        """The data group that owns the storage group of `path`.
+
+        A missing storage group is created at level 2 for the plan `made_for`, unless that plan would be refused there.
+        Without a plan, `StorageGroupUnknown` is raised.
+        """
+        group = self._cluster.group_of(path)
+        if group is None:
+            # It may have been created by another node, or by this one, before the entry was applied here. To create one
+            # at level 2 would then be refused for lying above it, and "unknown" would be wrong.
+            await self._cluster.catch_up(deadline)
+            group = self._cluster.group_of(path)
+        if group is None:
+            if made_for is None:
+                raise StorageGroupUnknown(f"no storage group is a prefix of {path}")
+            storage_group = await self._create_storage_group(path, made_for, deadline)
+            group = self._cluster.group_of_storage_group(storage_group)
+        return group
+
+    async def _create_storage_group(self, path: str, plan: bytes, deadline: Deadline) -> str:
+        if not self._context.settings.enable_auto_create_schema:
+            raise PathNotFound(f"{path} does not exist and enable_auto_create_schema is off")
+        nodes = paths.nodes_of(path)
+        if len(nodes) < 2:
+            raise PathIllegal(f"{path} has no node below root to make a storage group of")
+        check_first(plan)
+        storage_group = ".".join(nodes[:2])
+        await self._set_storage_group(storage_group, deadline)
+        return storage_group
 
     async def _by_storage_group(
         self, given: PlacedBlock, refused: dict[int, RequestError], deadline: Deadline
@@ -101,7 +161,7 @@ class BlockWrites:
             part = given.of_devices(members)
             try:
                 plan = encode_plan(BlockPlan(path, part.block))
-                places[await self._new_storage_group(path, plan, deadline)] = members
+                places[await self._create_storage_group(path, plan, deadline)] = members
             except RequestError as refusal:
                 refused |= dict.fromkeys(part.rows.tolist(), refusal)
         return [(owner, given.of_devices(sorted(members))) for owner, members in places.items()]

@@ -17,7 +17,8 @@ from iotdb_cluster.sql.statements import InsertRows
 from iotdb_cluster.timeseries.values import TIME, array_of
 from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import check_device, series_path, split_series
-from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, WIDTH_BYTES, DataType, LogicalType, properties_of
+from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, LogicalType, properties_of
+from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63, LogicalType.TIMESTAMP: 1 << 63}
 _TEXTS = (DataType.TEXT, LogicalType.STRING)
@@ -61,7 +62,7 @@ class LiteralRows:
                 continue
             name = self.names.get(series_path(device, written), written)
             if (path := series_path(device, name)) not in self.kinds:
-                self.kinds[path] = kind_of_new(given)
+                self.kinds[path] = _type_of_new(given)
             kind = self.kinds[path]
             columns.append(RowColumn(name, stored_as(kind), properties_of(kind, aligned=statement.aligned)))
             packed = iter(_packed([value_of(constant, kind, name) for constant in given], stored_as(kind)))
@@ -85,34 +86,17 @@ def blocks_of_literals(rows: Sequence[LiteralRow]) -> RowBlocks:
     counts = np.fromiter([len(row.columns) for row in rows], np.int64, len(rows))
     kinds: dict[tuple[RowColumn, ...], int] = {}
     kind_of = [kinds.setdefault(row.columns, len(kinds)) for row in rows]
-    layout = layout_of([row.device for row in rows], counts, kind_of, list(kinds))
+    layout = layout_of([row.device for row in rows], counts, kind_of, list(kinds), CURRENT_WRITES)
     values = [value for row in rows for value in row.values]
     lengths = np.fromiter(map(len, values), np.int64, len(values))
     data = np.frombuffer(b"".join(values), np.uint8)
     return layout.filled(np.array([row.time for row in rows], TIME), data, np.cumsum(lengths) - lengths, lengths)
 
 
-def needs_int64(values: Sequence[object]) -> bool:
-    """True if all values are whole numbers, and a DOUBLE series would round one of them."""
-    whole = [value for value in values if type(value) is int and -(1 << 63) <= value < 1 << 63]
-    return len(whole) == len(values) and max(map(abs, whole)) > EXACT_IN_DOUBLE
-
-
-def kind_of_new(constants: Sequence[Constant]) -> SqlType:
-    """The type of a new series, by its first value. Whole numbers are DOUBLE, so that 21 can be followed by 21.5."""
-    constant = constants[0]
-    if needs_int64([each.value for each in constants]):
-        return DataType.INT64
-    match constant.value:
-        case bool():
-            return DataType.BOOLEAN
-        case int() if not constant.text.lstrip("-").isdecimal():
-            return DataType.INT64  # a time
-        case int() | float():
-            return DataType.DOUBLE
-        case bytes():
-            return LogicalType.BLOB
-    return DataType.TEXT
+def _type_of_new(constants: Sequence[Constant]) -> SqlType:
+    first = constants[0]
+    is_time = type(first.value) is int and not first.text.lstrip("-").isdecimal()
+    return DataType.INT64 if is_time else CURRENT_WRITES.type_of_new([each.value for each in constants])
 
 
 def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float | bytes:

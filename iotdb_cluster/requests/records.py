@@ -23,6 +23,7 @@ from iotdb_cluster.timeseries.values import TIME
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, WIDTH_BYTES, DataType, LogicalType
+from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 TYPES = {int(each): (each, ()) for each in DataType} | {
     int(each): (each.stored_as, ((LOGICAL_TYPE, each.name),)) for each in LogicalType
@@ -86,7 +87,9 @@ class TypedRecords(NamedTuple):
 
     def layout(self, names: RowNames, is_aligned: bool) -> RowLayout:
         kinds = [columns_of(names.lists[number], types, is_aligned=is_aligned) for number, types in self.kinds]
-        return layout_of(names.devices, names.counts, self.kind_of, kinds, are_checked=names.are_checked)
+        return layout_of(
+            names.devices, names.counts, self.kind_of, kinds, CURRENT_WRITES, are_checked=names.are_checked
+        )
 
 
 def typed_records(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords:
@@ -183,5 +186,5 @@ def block_of_record(
         # Numbers in a block are little-endian.
         own = length.to_bytes(4, "little") + value if data_type is DataType.TEXT else value[::-1]
         columns.append(BlockColumn(name, data_type, own, None, props))
-    block = Block((device,), _ONE_ROW, time.to_bytes(8, "little", signed=True), tuple(columns), is_current=True)
+    block = Block((device,), _ONE_ROW, time.to_bytes(8, "little", signed=True), tuple(columns), CURRENT_WRITES)
     return RowBlocks(1, [PlacedBlock(block, np.zeros(1, np.int64))], [])

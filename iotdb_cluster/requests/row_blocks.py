@@ -22,6 +22,7 @@ from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 from iotdb_cluster.types.values import value
+from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 Positions = NDArray[np.int64]
 Refusals = list[tuple[RequestError, Sequence[int]]]
@@ -107,6 +108,7 @@ class RowLayout:
 
     blocks: Sequence[_BlockLayout]
     refusals: Refusals
+    rules: WriteRules
 
     @property
     def size_bytes(self) -> int:
@@ -116,7 +118,7 @@ class RowLayout:
 
     def filled(self, times: Times, data: NDArray[np.uint8], starts: Positions, lengths: Positions) -> RowBlocks:
         """The rows with these times and values: value i stands in `data` from `starts[i]` on."""
-        blocks = [_filled(each, times, data, starts, lengths) for each in self.blocks]
+        blocks = [_filled(each, self.rules, times, data, starts, lengths) for each in self.blocks]
         return RowBlocks(len(times), blocks, self.refusals)
 
 
@@ -146,7 +148,8 @@ class RowNames:
 
 def layout_of_texts(names: RowNames) -> RowLayout:
     """The layout of rows whose values are all texts."""
-    return layout_of(names.devices, names.counts, names.list_of, _kinds_of_texts(names), are_checked=names.are_checked)
+    kinds = _kinds_of_texts(names)
+    return layout_of(names.devices, names.counts, names.list_of, kinds, V2020_WRITES, are_checked=names.are_checked)
 
 
 def _kinds_of_texts(names: RowNames) -> list[RowKind]:
@@ -165,6 +168,7 @@ def layout_of(
     counts: Positions,
     kind_of: Sequence[int] | Positions,
     kinds: Sequence[RowKind],
+    rules: WriteRules,
     *,
     are_checked: bool = False,
 ) -> RowLayout:
@@ -184,7 +188,8 @@ def layout_of(
             blocks = parts_by_block(by_device, [1] * len(devices), kind_of.tolist(), columns)
             shares = [list(chain.from_iterable(parts.values())) for parts in blocks]
     first_values = np.cumsum(counts) - counts
-    return RowLayout([_block_layout(devices, each, first_values, kind_of, columns) for each in shares], refusals)
+    found = [_block_layout(devices, each, first_values, kind_of, columns) for each in shares]
+    return RowLayout(found, refusals, rules)
 
 
 def _checked_rows(names: Sequence[str], kinds: Sequence[RowKind]) -> tuple[list[str], list[int], Refusals]:
@@ -310,7 +315,12 @@ def _block_layout(
 
 
 def _filled(
-    layout: _BlockLayout, times: Times, data: NDArray[np.uint8], starts: Positions, lengths: Positions
+    layout: _BlockLayout,
+    rules: WriteRules,
+    times: Times,
+    data: NDArray[np.uint8],
+    starts: Positions,
+    lengths: Positions,
 ) -> PlacedBlock:
     columns: list[BlockColumn] = []
     for each in layout.columns:
@@ -318,9 +328,8 @@ def _filled(
         values = _numbers(each, data, starts) if is_number else _texts(each, data, starts, lengths)
         for column, own, present in zip(each.columns, values, each.present, strict=True):
             columns.append(BlockColumn(column.name, column.data_type, own, present, column.props))
-    is_typed = layout.columns[0].data_type is not None
     packed_times = times[layout.rows].astype(TIME).tobytes()
-    block = Block(layout.devices, layout.row_ends, packed_times, tuple(columns), is_current=is_typed)
+    block = Block(layout.devices, layout.row_ends, packed_times, tuple(columns), rules)
     return PlacedBlock(block, layout.rows)
 
 
@@ -363,7 +372,7 @@ def blocks_of_rows(
     texts = [text.encode() for row in values for text in row]
     lengths = np.fromiter(map(len, texts), np.int64, len(texts))
     data = np.frombuffer(b"".join(texts), np.uint8)
-    layout = layout_of(devices, counts, kind_of, kinds)
+    layout = layout_of(devices, counts, kind_of, kinds, V2020_WRITES)
     return layout.filled(np.array(times, TIME), data, np.cumsum(lengths) - lengths, lengths)
 
 

@@ -1,6 +1,5 @@
 """Converts rows of texts from current clients to typed values. A new series gets the type that fits its text."""
 
-import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -8,15 +7,11 @@ from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, Wro
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.requests.literal_rows import needs_int64
 from iotdb_cluster.timeseries.values import Value, array_of, converted
 from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import series_path, stored_nodes
 from iotdb_cluster.types.schema import DataType, LogicalType
-
-_NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?|NaN|[+-]?Infinity", re.ASCII)
-_WHOLE = re.compile("[+-]?[0-9]{1,19}")
-_BLOB = re.compile("[xX]'(?:[0-9a-fA-F]{2})*+'")
+from iotdb_cluster.types.write_rules import BLOB_TEXT, CURRENT_WRITES
 
 
 class TextRow(NamedTuple):
@@ -43,12 +38,12 @@ async def typed_rows(rows: Sequence[TextRow], finder: CatalogReader) -> list[Typ
     paths = [[series_path(row.device, name) for name in own] for row, own in zip(rows, names, strict=True)]
     catalog = await finder.find(sorted({path for own in paths for path in own}))
     types = {known.path: known.schema.logical_type or known.data_type for found in catalog.values() for known in found}
-    new: dict[str, list[str]] = {}
+    new: dict[str, list[object]] = {}
     for row, own in zip(rows, paths, strict=True):
         for path, text in zip(own, row.values, strict=False):
             if path not in types:
-                new.setdefault(path, []).append(text)
-    types |= {path: _type_of_new(texts) for path, texts in new.items()}
+                new.setdefault(path, []).append(CURRENT_WRITES.value_shown_by(text, path))
+    types |= {path: CURRENT_WRITES.type_of_new(values) for path, values in new.items()}
     return list(map(_typed, rows, names, paths, [types] * len(rows)))
 
 
@@ -67,21 +62,10 @@ def _typed(row: TextRow, names: Sequence[str], paths: Sequence[str], types: Mapp
     return TypedRow(left, b"".join(values), refusal)
 
 
-def _type_of_new(texts: Sequence[str]) -> SqlType:
-    """The type of a new series, by its first value. Numbers are DOUBLE, so that 21 can be followed by 21.5."""
-    if texts[0].lower() in ("true", "false"):
-        return DataType.BOOLEAN
-    if all(map(_WHOLE.fullmatch, texts)) and needs_int64(list(map(int, texts))):
-        return DataType.INT64
-    if _BLOB.fullmatch(texts[0]):
-        return LogicalType.BLOB
-    return DataType.DOUBLE if _NUMBER.fullmatch(texts[0]) else DataType.TEXT
-
-
 def _packed(text: str, kind: SqlType, name: str) -> bytes:
     data_type = stored_as(kind)
     value: Value
-    if kind is LogicalType.BLOB and _BLOB.fullmatch(text):
+    if kind is LogicalType.BLOB and BLOB_TEXT.fullmatch(text):
         value = bytes.fromhex(text[2:-1])
     elif kind is LogicalType.DATE and "-" in text:
         try:

@@ -7,13 +7,11 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.expiry import agreed_time_ns, expired_until
-from iotdb_cluster.datagroup.planning import check_first
 from iotdb_cluster.errors import (
     MalformedInput,
     MetadataRefused,
     NoLeader,
     OutcomeUnknown,
-    PathIllegal,
     PathNotFound,
     RequestError,
     SlotMoving,
@@ -26,13 +24,11 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan, target_of
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.reach import Reach
-from iotdb_cluster.requests.block_writes import BlockWrites
+from iotdb_cluster.requests.block_writes import Router
 from iotdb_cluster.requests.row_blocks import RowBlocks
-from iotdb_cluster.requests.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.identity import META_GROUP, GroupId
+from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
     CreateSeriesPlan,
@@ -50,7 +46,6 @@ log = structlog.get_logger()
 
 _INSERTS = frozenset({PlanKind.INSERT, PlanKind.BATCHINSERT})
 _PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.DELETE_TIMESERIES})
-_KNOWN_GROUPS_MAX = 4_096
 
 
 class Writes:
@@ -60,14 +55,12 @@ class Writes:
         self._context = context
         self._cluster = cluster
         self._reach = reach
-        self._blocks = BlockWrites(cluster, reach, self._create_storage_group)
-        self._groups_of: tuple[MetaState | None, BoundedCache[str, GroupId]] = (None, BoundedCache(0))
-        """The groups of devices that were written to, and the state for which they are right."""
+        self._router = Router(context, cluster, reach, self.set_storage_group)
 
     async def execute(self, kind: int, path: str, plan: bytes, deadline: Deadline) -> None:
         """Carry out one plan, whose target is `path`; returns when it is applied, or raises why not."""
         if kind in _INSERTS:
-            await self._insert(path, plan, deadline)
+            await self._router.insert_plan(path, plan, deadline)
         elif kind in (PlanKind.SET_STORAGE_GROUP, PlanKind.SET_TTL):
             await self._reach.one(META_GROUP, plan, deadline)
         elif kind == PlanKind.DELETE_STORAGE_GROUP:
@@ -80,7 +73,7 @@ class Writes:
             may_make = may_make and kind not in (PlanKind.EXPIRE, PlanKind.CHANGE_PROPERTIES)
 
             async def attempt() -> None:
-                group = await self.group_of(path, deadline, made_for=plan if may_make else None)
+                group = await self._router.group_of(path, deadline, made_for=plan if may_make else None)
                 await self._reach.one(group, plan, deadline)
 
             await self._reach.until_open(attempt, deadline)
@@ -89,39 +82,7 @@ class Writes:
 
     async def insert_rows(self, rows: RowBlocks, deadline: Deadline) -> dict[int, RequestError]:
         """Write rows of any devices. Returns the errors of refused rows by position."""
-        return await self._blocks.insert(rows, deadline)
-
-    async def _insert(self, device: str, plan: bytes, deadline: Deadline) -> None:
-        async def attempt() -> None:
-            group = self._known_group_of(device)
-            if group is None:
-                group = await self.group_of(device, deadline, made_for=plan)
-            await self._reach.one(group, plan, deadline)
-
-        try:
-            await self._reach.until_open(attempt, deadline)
-        except StorageGroupUnknown:
-            # It was deleted, and this node had not heard of that.
-            await self._cluster.catch_up(deadline)
-            await self._reach.until_open(attempt, deadline)
-        except RequestError as error:
-            state = self._cluster.ready_state()
-            refusal = with_ttl(error, state.storage_group_of(device) or "", state)
-            raise refusal or error from error
-
-    def _known_group_of(self, device: str) -> GroupId | None:
-        """As `ClusterView.group_of`, from memory if the same was asked before."""
-        state = self._cluster.ready_state()
-        known_in, groups = self._groups_of
-        if known_in is not state:
-            groups = BoundedCache(_KNOWN_GROUPS_MAX)
-            self._groups_of = (state, groups)
-        group = groups.get(device)
-        if group is None:
-            group = self._cluster.group_of(device)
-            if group is not None:
-                groups.put(device, group)
-        return group
+        return await self._router.insert(rows, deadline)
 
     async def create_series(self, schema: TimeseriesSchema, deadline: Deadline) -> None:
         """Create a series with its properties; raises `PathExists` if its path is taken."""
@@ -130,7 +91,7 @@ class Writes:
         creation = CreateSeriesPlan("", (device,), (new,))
 
         async def attempt() -> None:
-            group = await self.group_of(device, deadline, made_for=encode_plan(creation))
+            group = await self._router.group_of(device, deadline, made_for=encode_plan(creation))
             if self._cluster.ready_state().storage_group_of(device) is None:
                 # The database was created just now, and this node has not applied that entry yet.
                 await self._cluster.catch_up(deadline)
@@ -167,36 +128,6 @@ class Writes:
             if outcome is not None:
                 raise outcome
         await self._cluster.catch_up(deadline)
-
-    async def group_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> GroupId:
-        """The data group that owns the storage group of `path`.
-
-        A missing storage group is created at level 2 for the plan `made_for`, unless that plan would be refused there.
-        Without a plan, `StorageGroupUnknown` is raised.
-        """
-        group = self._cluster.group_of(path)
-        if group is None:
-            # It may have been created by another node, or by this one, before the entry was applied here. To create one
-            # at level 2 would then be refused for lying above it, and "unknown" would be wrong.
-            await self._cluster.catch_up(deadline)
-            group = self._cluster.group_of(path)
-        if group is None:
-            if made_for is None:
-                raise StorageGroupUnknown(f"no storage group is a prefix of {path}")
-            storage_group = await self._create_storage_group(path, made_for, deadline)
-            group = self._cluster.group_of_storage_group(storage_group)
-        return group
-
-    async def _create_storage_group(self, path: str, plan: bytes, deadline: Deadline) -> str:
-        if not self._context.settings.enable_auto_create_schema:
-            raise PathNotFound(f"{path} does not exist and enable_auto_create_schema is off")
-        nodes = paths.nodes_of(path)
-        if len(nodes) < 2:
-            raise PathIllegal(f"{path} has no node below root to make a storage group of")
-        check_first(plan)
-        storage_group = ".".join(nodes[:2])
-        await self.set_storage_group(storage_group, deadline)
-        return storage_group
 
     async def _delete_storage_group(self, path: str, plan: bytes, deadline: Deadline) -> None:
         """Series and data first, then the storage group, then what was written meanwhile.

@@ -18,6 +18,7 @@ from iotdb_cluster.timeseries.values import blank, unpacked_column
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.paths import check_device, stored_path
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 
 class Tablet(NamedTuple):
@@ -87,7 +88,8 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, _Shape]:
         BlockColumn(name, data_type, own, present, props)
         for (name, data_type, props), own, present in zip(shape.columns, values, bits, strict=True)
     ]
-    block = Block((device,), rows.to_bytes(4, "little"), _little_endian(tablet.times, 8), tuple(columns), True)
+    times = _little_endian(tablet.times, 8)
+    block = Block((device,), rows.to_bytes(4, "little"), times, tuple(columns), CURRENT_WRITES)
     if rows and None not in bits:
         block = chosen_rows(block, np.flatnonzero(rows_of(block).has_value()))
     return block, shape
@@ -168,7 +170,7 @@ def _stacked(tablets: Sequence[PlacedBlock]) -> PlacedBlock:
     ends = np.cumsum([len(part) for part in parts], dtype=ENDS)[last]
     times = np.concatenate([part.times for part in parts])
     rows = DeviceRows(tuple(parts[at].devices[0] for at in last), ends, times, columns)
-    return PlacedBlock(block_of(rows, props, is_current=True), np.concatenate([each.rows for each in tablets]))
+    return PlacedBlock(block_of(rows, props, CURRENT_WRITES), np.concatenate([each.rows for each in tablets]))
 
 
 def _joined_column(parts: Sequence[DeviceRows], key: ColumnKey) -> Column:

@@ -16,6 +16,7 @@ from iotdb_cluster.timeseries.values import NATIVE, NUMBERS, TIME, Times, Values
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
 from iotdb_cluster.types.values import value
+from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 Positions = NDArray[np.intp]
 Ends = NDArray[np.int32]
@@ -130,12 +131,12 @@ def rows_of(block: Block) -> DeviceRows:
 
 
 def block_of(
-    rows: DeviceRows, props: Mapping[ColumnKey, Properties] | None = None, *, is_current: bool = False
+    rows: DeviceRows, props: Mapping[ColumnKey, Properties] | None = None, rules: WriteRules = V2020_WRITES
 ) -> Block:
     """Convert rows to a block. `props` are the properties of new series, for the columns that have some."""
     props = props or {}
     columns = tuple([block_column(*key, column, props.get(key, ())) for key, column in rows.columns.items()])
-    return Block(rows.devices, packed(rows.ends), packed(rows.times.astype(TIME, copy=False)), columns, is_current)
+    return Block(rows.devices, packed(rows.ends), packed(rows.times.astype(TIME, copy=False)), columns, rules)
 
 
 def block_column(name: str, data_type: DataType, column: Column, props: Properties = ()) -> BlockColumn:
@@ -208,7 +209,7 @@ def chosen_rows(block: Block, rows: Positions) -> Block:
             values = packed(np.frombuffer(column.values, f"V{width}")[rows])
         columns.append(replace(column, values=values, present=bits))
     times = packed(np.frombuffer(block.times, TIME)[rows])
-    return Block(devices, packed(ends[has_rows]), times, tuple(columns), block.is_current)
+    return Block(devices, packed(ends[has_rows]), times, tuple(columns), block.rules)
 
 
 # -- order -------------------------------------------------------------------------------------------------------------

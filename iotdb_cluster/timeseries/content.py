@@ -36,6 +36,7 @@ from iotdb_cluster.timeseries.schema_file import SchemaJournal
 from iotdb_cluster.timeseries.schema_tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
 from iotdb_cluster.timeseries.shapes import (
     Refusal,
+    check_tablet_types,
     first_refused,
     row_shape,
     rows_without_series,
@@ -334,11 +335,7 @@ class Content:
     def _insert_tablet(self, plan: TabletPlan) -> None:
         device = self._device(plan.device, plan.measurements)
         shape = self._shape(device, plan.measurements)
-        if len(plan.data_types) != len(shape.keys):
-            raise ValueRefused(f"{device.path}: {len(shape.keys)} measurements, {len(plan.data_types)} types")
-        for (name, is_type), given in zip(shape.keys, plan.data_types, strict=True):
-            if is_type is not given:
-                raise ValueRefused(f"{device.path}.{name} is {is_type.name}, the tablet has {given.name} values")
+        check_tablet_types(plan, shape.keys)
         rows = plan.rows
         if rows < 0 or len(plan.times) != 8 * rows:
             raise MalformedInput(f"{plan.device}: {len(plan.times)} bytes of times for {rows} rows")

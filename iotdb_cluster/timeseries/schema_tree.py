@@ -24,7 +24,7 @@ from iotdb_cluster.types.paths import (
     split_series,
 )
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
-from iotdb_cluster.types.schema import ALIAS, DataType, Measurement, Properties, TimeseriesSchema, default_measurement
+from iotdb_cluster.types.schema import ALIAS, DataType, Measurement, Properties, TimeseriesSchema
 
 _MAX_SHAPES = 64
 _LAYOUTS_MAX_BYTES = 16 << 20
@@ -94,7 +94,7 @@ class Template:
 
 @lru_cache(256)
 def _plain(keys: tuple[ColumnKey, ...]) -> Mapping[str, Measurement]:
-    return {name: default_measurement(name, data_type) for name, data_type in keys}
+    return {name: Measurement(name, data_type) for name, data_type in keys}
 
 
 def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:

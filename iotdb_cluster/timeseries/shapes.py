@@ -1,6 +1,6 @@
 """Checks that the series of rows, tablets and blocks exist and have the right types."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,6 +12,7 @@ from iotdb_cluster.timeseries.schema_tree import CheckedLayout, Device, SchemaTr
 from iotdb_cluster.timeseries.values import CONVERTERS, refused
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
 
 Refusal = tuple[RequestError, NDArray[np.intp]]
@@ -29,6 +30,15 @@ def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None
             raise schema.refusal_of(device.path, measurement)
         keys.append((measurement, known.data_type))
     return shape_of(tuple(keys))
+
+
+def check_tablet_types(plan: TabletPlan, series: Sequence[ColumnKey]) -> None:
+    """Raise `ValueRefused` unless a tablet of 2020 has exactly the types of its series. Its values never convert."""
+    if len(plan.data_types) != len(series):
+        raise ValueRefused(f"{plan.device}: {len(series)} measurements, {len(plan.data_types)} types")
+    for (name, is_type), given in zip(series, plan.data_types, strict=True):
+        if is_type is not given:
+            raise ValueRefused(f"{plan.device}.{name} is {is_type.name}, the tablet has {given.name} values")
 
 
 def first_refused(shape: RowShape, values: tuple[str | None, ...]) -> ValueRefused:

@@ -2,7 +2,7 @@
 
 import weakref
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
 from iotdb_cluster.timeseries.content import Content
@@ -19,7 +19,7 @@ from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.paths import Pattern
 from iotdb_cluster.types.plans import BlockPlan, InsertPlan, TabletPlan
-from iotdb_cluster.types.schema import DataType, Measurement, TimeseriesSchema
+from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 _MATCHED_MAX = 64
 _MATCHED_SERIES_MAX = 10_000
@@ -86,11 +86,6 @@ class StoreReads:
         with self._content.lock:
             found = self._content.schema.find(path)
         return None if found is None else found.schema
-
-    def device_schema(self, device: str) -> Mapping[str, Measurement]:
-        """The series of a device by name. Empty for an unknown device."""
-        found = self._content.schema.devices.get(device)
-        return {} if found is None else found.template.measurements
 
     def known_series(self, devices: tuple[str, ...]) -> DeviceKinds:
         """See `SchemaTree.kinds_of`."""

@@ -2,6 +2,7 @@
 
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.values import value
+from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 Packed = bytes | memoryview
 """Values without gaps. A view shares the received bytes."""
@@ -31,16 +32,13 @@ class Block:
     `devices` are sorted and distinct. `row_ends` holds the end of the rows of each device as i32. `times` holds an i64
     for each row. Both are little-endian. If a device has several rows with one time, the last one counts. Two columns
     may have the same name if their types differ, but no row has values in both.
-
-    `is_current`: the rules of current Apache IoTDB apply. A value with a wrong type is refused alone, and the other
-    values of its row are written. New series get its default encodings.
     """
 
     devices: tuple[str, ...]
     row_ends: Packed
     times: Packed
     columns: tuple[BlockColumn, ...]
-    is_current: bool = False
+    rules: WriteRules = V2020_WRITES
 
     @property
     def rows(self) -> int:

@@ -120,15 +120,6 @@ class Measurement:
     props: Properties = ()
 
 
-def default_measurement(name: str, data_type: DataType, *, is_current: bool = False) -> Measurement:
-    """The measurement that an insert creates, in the interface of 2020 or in the current one."""
-    if not is_current:
-        return Measurement(name, data_type, DEFAULT_ENCODING[data_type])
-    is_integer = data_type in (DataType.INT32, DataType.INT64)
-    encoding = Encoding.TS_2DIFF if is_integer else DEFAULT_ENCODING[data_type]
-    return Measurement(name, data_type, encoding, Compression.LZ4)
-
-
 @dataclass(frozen=True, slots=True)
 class TimeseriesSchema:
     """The schema of a series."""

@@ -17,6 +17,7 @@ from iotdb_cluster.timeseries.values import array_of, converted
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES
 from tests.counting import calls_in
 from tests.timeseries.timeseries_model import rows_in
 
@@ -168,7 +169,7 @@ def test_a_typed_block_of_known_series_goes_as_it_came():
     assert len(rows_of(found.plan.block)) == 1
 
 
-def typed(*rows, is_current=False, props=()):
+def typed(*rows, rules=V2020_WRITES, props=()):
     """A block of rows, each a device with its typed values by measurement; times count up."""
     devices = sorted({device for device, _ in rows})
     ends = np.cumsum([sum(each == device for each, _ in rows) for device in devices], dtype="<i4")
@@ -180,7 +181,7 @@ def typed(*rows, is_current=False, props=()):
         column = block_column(name, data_type, Column(array_of(values, data_type), present))
         columns.append(replace(column, props=props))
     times = np.arange(len(rows), dtype="<i8").tobytes()
-    return BlockPlan("root.sg", Block(tuple(devices), ends.tobytes(), times, tuple(columns), is_current))
+    return BlockPlan("root.sg", Block(tuple(devices), ends.tobytes(), times, tuple(columns), rules))
 
 
 @pytest.mark.parametrize(
@@ -189,7 +190,7 @@ def typed(*rows, is_current=False, props=()):
 )
 def test_typed_values_are_converted_for_the_series_that_take_them_in_iotdb(given, taken_by):
     for data_type in (B, I, L, F, D, T):
-        found = prepared(typed(("root.sg.a", {"s": given}), is_current=True), series(s=data_type))
+        found = prepared(typed(("root.sg.a", {"s": given}), rules=CURRENT_WRITES), series(s=data_type))
         if data_type in taken_by:
             ((_, _, cells),) = rows_in(found.plan)
             assert {("s", data_type): given[1]} == cells
@@ -217,7 +218,7 @@ def test_a_value_of_a_wrong_type_is_refused_with_its_row_or_alone():
         ("root.sg.c", {"s": (L, 5)}),
     ]
     known = (series(s=T, t=L), series(s=B), {})
-    whole, divided = (prepared(typed(*rows, is_current=each), *known) for each in (False, True))
+    whole, divided = (prepared(typed(*rows, rules=each), *known) for each in (V2020_WRITES, CURRENT_WRITES))
     assert [1, 3] == [time for _, time, _ in rows_in(whole.plan)]
     assert [(0, {("t", L): 2}), (1, {("t", L): 3}), (3, {("s", L): 5})] == [row[1:] for row in rows_in(divided.plan)]
     for found in (whole, divided):

@@ -33,7 +33,6 @@ class Member(DataGroupMember):
         self.moves: Any = SimpleNamespace(refusals=lambda plans: {})
         known = {"s": Measurement(*S)}
         self._planner = Planner(
-            device_schema=lambda _: {},
             holds_storage_group=lambda _: True,
             matches=lambda _: False,
             storage_group_of=lambda _: "root.g",

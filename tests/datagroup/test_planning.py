@@ -15,6 +15,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.timeseries.blocks import packed_texts
+from iotdb_cluster.timeseries.schema_tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import (
     BlockPlan,
@@ -35,7 +36,7 @@ KNOWN = {"b": DataType.BOOLEAN, "i": DataType.INT32}
 def planner(*, auto_create=True, holds=True, storage_group="root.sg"):
     schema = {name: Measurement(name, data_type) for name, data_type in KNOWN.items()}
     return Planner(
-        device_schema=lambda device: schema if device == DEVICE else {},
+        known_series=lambda devices: device_kinds([schema if each == DEVICE else {} for each in devices]),
         holds_storage_group=lambda path: holds,
         matches=lambda pattern: pattern == DEVICE,
         storage_group_of=lambda path: storage_group,
@@ -70,7 +71,8 @@ def made_of(plans):
 
 def test_a_row_of_known_series_goes_as_it_came():
     plan = row(b="true", i="x")
-    assert ([plan], [0]) == prepared(plan)
+    found = replace(planner(), has_series=lambda _: True).prepare([encode_plan(plan)])
+    assert ([plan], [0]) == (found.plans, found.results)
 
 
 def test_unknown_series_are_created_in_front_of_their_row():
@@ -78,19 +80,6 @@ def test_unknown_series_are_created_in_front_of_their_row():
     plans, own = prepared(plan)
     assert [created("x", DataType.DOUBLE), created("y", DataType.TEXT)] == made_of(plans)
     assert ([plan], [1]) == (plans[1:], own)
-
-
-def test_rows_of_one_batch_create_a_series_once():
-    plans, own = prepared(*(row(x=str(number)) for number in range(3)))
-    assert [created("x", DataType.INT64)] == made_of(plans)
-    assert [1, 2, 3] == own
-
-
-def test_a_row_is_judged_by_the_type_that_an_earlier_row_of_its_batch_decided():
-    plans, own = prepared(row(x="1"), row(x="1.5", y="2"), row(x="2"))
-    assert [created("x", DataType.INT64)] == made_of(plans)
-    assert isinstance(own[1], ValueRefused)
-    assert [1, 2] == [own[0], own[2]]
 
 
 def test_a_name_that_comes_twice_in_a_row_is_created_once():
@@ -141,8 +130,8 @@ def test_a_storage_group_is_opened_once_in_front_of_the_first_series():
 
 
 def test_without_auto_create_only_known_series_are_written():
-    _, own = prepared(row(x="1"), row(i="1"), auto_create=False)
-    assert [PathNotFound, int] == [type(each) for each in own]
+    _, own = prepared(row(x="1"), row(x="odd"), row(i="1"), auto_create=False)
+    assert [PathNotFound, PathNotFound, int] == [type(each) for each in own]
 
 
 @pytest.mark.parametrize(

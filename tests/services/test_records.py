@@ -19,6 +19,7 @@ from iotdb_cluster.services.record_batches import RecordBatch, current_codec
 from iotdb_cluster.services.tablets import Tablet, blocks_of_tablets
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.write_rules import CURRENT_WRITES
 from iotdb_cluster.wire import structs_v3 as structs
 from iotdb_cluster.wire.binary_readers import read_head
 from iotdb_cluster.wire.codec import Codec
@@ -101,7 +102,7 @@ def meaning(rows: RowBlocks) -> tuple[dict[int, Any], dict[int, str], set[Any]]:
     found = {}
     props = set()
     for placed in rows.blocks:
-        assert placed.block.is_current
+        assert placed.block.rules is CURRENT_WRITES
         props |= {(column.name, column.data_type, column.props) for column in placed.block.columns}
         for at, row in zip(placed.rows.tolist(), rows_in(BlockPlan("", placed.block)), strict=True):
             found.setdefault(at, []).append(row)

@@ -54,7 +54,7 @@ def test_a_new_series_takes_as_many_calls_beside_a_thousand_others_as_beside_ten
 
         def create_one() -> None:
             assert [] == bench.store.series(f"{device}.new", by_alias=True)
-            assert "new" not in bench.store.device_schema(device)
+            assert "new" not in bench.store.known_series((device,)).kinds[0]
             bench.write(create(f"{device}.new", I))
 
         return calls_in(create_one)
@@ -74,8 +74,8 @@ def test_series_are_listed_by_path_or_in_the_order_of_creation_also_after_a_rest
         assert created == [s.path for s in bench.store.series("root.sg", in_creation_order=True)]
         assert ["root.sg.d.a"] == [schema.path for schema in bench.store.series("root.*.*.a")]
         assert [] == bench.store.series("root.nothing")
-        assert ["a", "z"] == sorted(bench.store.device_schema("root.sg.d"))
-        assert {} == bench.store.device_schema("root.sg")
+        assert ["a", "z"] == sorted(bench.store.known_series(("root.sg.d",)).kinds[0])
+        assert {} == bench.store.known_series(("root.sg",)).kinds[0]
         assert bench.store.find("root.sg.d") is None
         bench.seal()
         bench.reopen()

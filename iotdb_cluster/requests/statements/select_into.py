@@ -26,6 +26,7 @@ from iotdb_cluster.timeseries.blocks import ENDS, DeviceRows, block_of
 from iotdb_cluster.timeseries.values import WIDER
 from iotdb_cluster.types.paths import check_series
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, DataType
+from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 _PAGE_ROWS = 10_000
 _PAGE_BYTES = 8 * MIB
@@ -112,7 +113,7 @@ def _block(device: str, rows: Rows, copies: Sequence[Copy], columns: Sequence[Ou
     props = {copy.measurement: _props(copy, columns[copy.place]) for copy in copies}
     block = block_of(made)
     typed = tuple([replace(column, props=props[column.name]) for column in block.columns])
-    return PlacedBlock(replace(block, columns=typed, is_current=True), np.arange(len(made), dtype=np.int64))
+    return PlacedBlock(replace(block, columns=typed, rules=CURRENT_WRITES), np.arange(len(made), dtype=np.int64))
 
 
 def _props(copy: Copy, column: OutputColumn) -> tuple[tuple[str, str], ...]:

@@ -9,12 +9,18 @@ from typing import Any
 from iotdb_cluster.client.pages import decode_rows
 from iotdb_cluster.errors import RemoteError, StatusCode, Unreachable
 from iotdb_cluster.payloads.batches import decode_batch
+from iotdb_cluster.payloads.blocks import decode_positions
 from iotdb_cluster.payloads.filters import encode_filter
+from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.rpc.nodes import node_struct
+from iotdb_cluster.services.convert import status
+from iotdb_cluster.timeseries.blocks import block_of
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES, WriteRules
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.idl import STRUCTS
 from tests.payloads.by_hand import decode_scalar
@@ -23,6 +29,7 @@ from tests.sim.cluster.oracle import Attempt, Fate, Key, Oracle, Reading, Series
 from tests.sim.cluster.scheduler import MS, Act, Scheduler, Task
 from tests.sim.cluster.trace import Trace
 from tests.sim.linearizability import ABSENT
+from tests.timeseries.timeseries_model import device_rows
 
 CLIENT_PORT = 55560
 DATA_PORT = 40010
@@ -244,14 +251,17 @@ class Client:
         )
 
     async def insert_rows(self) -> None:
-        """Rows of several devices in one call; each is an attempt of its own."""
+        """Rows of several devices in one call; each is an attempt of its own.
+
+        They go as texts, or as typed blocks under the rules of either interface.
+        """
         session = await self._open_session()
         if session is None:
             return
         around = self.around
         connection, session_id = session
         groups = [self._storage_group() for _ in range(self.random.randint(1, 3))]
-        names, texts, times, attempts = [], [], [], []
+        names, texts, times, attempts, cells = [], [], [], [], []
         for group in groups:
             chosen, time = self._measurements(), self._time()
             values = [value_of(data_type, around.next_cell()) for _, data_type in chosen]
@@ -261,18 +271,32 @@ class Client:
             names.append([name for name, _ in chosen])
             texts.append([text_of(value) for value in values])
             times.append(time)
+            cells.append(dict(zip(chosen, values, strict=True)))
             attempts.append(around.oracle.begin(self.place, around.scheduler.now_us, writes))
         around.trace.note(self.place, "insertRowInBatch", [attempt.number for attempt in attempts], self._host)
         devices = [self._device(group) for group in groups]
-        arguments = (_InsertRows(session_id, devices, names, texts, times),)
-        answer = await self._call(connection, "insertRowInBatch", arguments)
-        statuses = [answer] * len(groups) if isinstance(answer, Exception) else answer.statusList
+        rules = (None, V2020_WRITES, CURRENT_WRITES)[around.cells % 3]
+        if rules is None:
+            arguments = (_InsertRows(session_id, devices, names, texts, times),)
+            answer = await self._call(connection, "insertRowInBatch", arguments)
+            statuses = [answer] * len(groups) if isinstance(answer, Exception) else answer.statusList
+        else:
+            statuses = await self._insert_blocks(session, list(zip(devices, times, cells, strict=True)), rules)
         if len(statuses) == 1:  # a session that is not open gets one status for all
             statuses = statuses * len(groups)
-        for attempt, status in zip(attempts, statuses, strict=True):
-            fate, text = self._fate_of("insertRowInBatch", status)
+        for attempt, given in zip(attempts, statuses, strict=True):
+            fate, text = self._fate_of("insertRowInBatch", given)
             around.oracle.settle(attempt, fate, around.scheduler.now_us, text)
             around.trace.note(self.place, "insertRowInBatch", attempt.number, fate.value, text)
+
+    async def _insert_blocks(self, session: tuple[Connection, int], rows: list[Any], rules: WriteRules) -> list[Any]:
+        """A status or an exception for each row."""
+        blocks = [encode_plan(BlockPlan("root", block_of(device_rows([row]), rules=rules))) for row in rows]
+        answer = await self._call(session[0], "insertBlocks", (structs.InsertBlocksRequest(session[1], blocks),))
+        if isinstance(answer, Exception) or not answer.refused:
+            return [answer if isinstance(answer, Exception) else answer.status] * len(rows)
+        refused = {row: each.status for each in answer.refused for row in decode_positions(each.rows)}
+        return [refused.get(row, status()) for row in range(len(rows))]
 
     async def read_series(self, host: str | None = None, series: Series | None = None) -> Reading | None:
         """A strong read of a whole series at a member of its group; None when it was not answered."""
@@ -473,7 +497,7 @@ class Client:
             return self._session
         self._leave()
         self._host = self.random.choice(list(self.around.hosts()))
-        connection = self.caller.connect(self._host, CLIENT_PORT, "TSIService")
+        connection = self.caller.connect(self._host, CLIENT_PORT, "ClientExtension")
         answer = await self._call(connection, "openSession", (_OpenSession(0, "root", "root", None),))
         if isinstance(answer, Exception) or answer.status.statusType.code != StatusCode.SUCCESS_STATUS:
             return None

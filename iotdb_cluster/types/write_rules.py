@@ -1,0 +1,103 @@
+"""What differs between writes of the interface of 2020 and of the current one, and the types of new series."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.schema import (
+    DEFAULT_ENCODING,
+    EXACT_IN_DOUBLE,
+    Compression,
+    DataType,
+    Encoding,
+    LogicalType,
+    Measurement,
+    Properties,
+)
+
+_WHOLE = re.compile("[+-]?[0-9]+")
+_NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?|NaN|[+-]?Infinity", re.ASCII)
+_NOT_A_NUMBER = frozenset({"nan", "infinity", "+infinity", "-infinity"})
+BLOB_TEXT = re.compile("[xX]'(?:[0-9a-fA-F]{2})*+'")
+_INT64_CHARACTERS = 20
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class WriteRules:
+    """There are two: `V2020_WRITES` and `CURRENT_WRITES`. A block names its rules by one byte."""
+
+    refuses_values_alone: bool
+    """A value of a wrong type is refused alone, and the rest of its row is written."""
+    narrows_numbers: bool
+    """A number goes into a series of a narrower type if it fits. pandas makes DOUBLE of whole numbers with gaps."""
+    checks_time_unit: bool
+    """A time that is evidently in a finer unit than the cluster's is refused."""
+    prefers_double: bool
+    """Whole numbers create a DOUBLE series, so that 21 can be followed by 21.5."""
+    needs_quotes: bool
+    """Only a text in quotes creates a TEXT series."""
+    integer_encoding: Encoding | None
+    compression: Compression
+
+    def new_series(self, name: str, data_type: DataType, props: Properties = ()) -> Measurement:
+        """The series that an insert creates."""
+        own = self.integer_encoding if data_type in (DataType.INT32, DataType.INT64) else None
+        return Measurement(name, data_type, own or DEFAULT_ENCODING[data_type], self.compression, props)
+
+    def type_of_new(self, values: Sequence[object]) -> DataType | LogicalType:
+        """The type of a new series. Its first value decides, unless DOUBLE would round one of the others."""
+        match values[0]:
+            case bool():
+                return DataType.BOOLEAN
+            case int() if not self.prefers_double or _need_int64(values):
+                return DataType.INT64
+            case int() | float():
+                return DataType.DOUBLE
+            case bytes():
+                return LogicalType.BLOB
+        return DataType.TEXT
+
+    def value_shown_by(self, text: str, measurement: str) -> object:
+        """What a text stands for if its series does not exist yet. Raises `ValueRefused` if it does not show that."""
+        lowered = text.lower()
+        if lowered in ("true", "false"):
+            return lowered == "true"
+        if _WHOLE.fullmatch(text):
+            return int(text) if len(text) <= _INT64_CHARACTERS else 10**_INT64_CHARACTERS
+        if _NUMBER.fullmatch(text) or (self.needs_quotes and lowered in _NOT_A_NUMBER):
+            return float(text)
+        if not self.needs_quotes:
+            return bytes.fromhex(text[2:-1]) if BLOB_TEXT.fullmatch(text) else text
+        if len(text) >= 2 and text[0] == text[-1] and text[0] in "'\"":
+            return text
+        shown = text[:100]
+        raise ValueRefused(
+            f"{measurement} does not exist, and {shown!r} does not show its type: put a text in quotes, '{shown}'"
+        )
+
+
+V2020_WRITES = WriteRules(
+    refuses_values_alone=False,
+    narrows_numbers=True,
+    checks_time_unit=False,
+    prefers_double=False,
+    needs_quotes=True,
+    integer_encoding=None,
+    compression=Compression.SNAPPY,
+)
+CURRENT_WRITES = WriteRules(
+    refuses_values_alone=True,
+    narrows_numbers=False,
+    checks_time_unit=True,
+    prefers_double=True,
+    needs_quotes=False,
+    integer_encoding=Encoding.TS_2DIFF,
+    compression=Compression.LZ4,
+)
+
+
+def _need_int64(values: Sequence[object]) -> bool:
+    """True if all values are whole numbers, and a DOUBLE series would round one of them."""
+    whole = [value for value in values if type(value) is int and -(1 << 63) <= value < 1 << 63]
+    return len(whole) == len(values) and max(map(abs, whole)) > EXACT_IN_DOUBLE
