@@ -15,8 +15,8 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.errors import MalformedInput, Unsupported
 from iotdb_cluster.requests.records import TYPES
+from iotdb_cluster.services.columns import column_end
 from iotdb_cluster.services.tablets import Tablet
-from iotdb_cluster.services.values_v0 import column_end
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding
 
 GORILLA = 8

@@ -10,13 +10,12 @@ import numpy as np
 
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.records import TYPES, columns_of
-from iotdb_cluster.requests.row_blocks import PlacedBlock, Refusals, RowBlocks, RowColumn, parts_by_block
-from iotdb_cluster.services.values_v0 import column_end
+from iotdb_cluster.requests.row_blocks import PlacedBlock, Refusals, RowBlocks, RowColumn, parts_by_block, stored_device
+from iotdb_cluster.services.columns import column_end
 from iotdb_cluster.timeseries.blocks import ENDS, ColumnKey, DeviceRows, block_of, chosen_rows, packed_texts, rows_of
 from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.values import blank, unpacked_column
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
-from iotdb_cluster.types.paths import check_device, stored_path
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
@@ -72,8 +71,7 @@ def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBloc
 
 def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, _Shape]:
     """Decode a tablet, without rows that have no value; raises `RequestError` if it is invalid."""
-    device = stored_path(tablet.device)
-    check_device(device)
+    device = stored_device(tablet.device)
     rows, measurements, types = tablet.rows, tablet.measurements, tablet.types
     if rows < 0 or len(tablet.times) != 8 * rows:
         raise MalformedInput(f"{device}: {len(tablet.times)} bytes of times for {rows} rows")

@@ -1,20 +1,19 @@
 """The values of the client port of 2020: columns of `insertBatch` come in, pages of a query go out."""
 
-import struct
 from collections.abc import Sequence
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.result_bytes import packed_column, packed_rows
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.services.columns import column_end
 from iotdb_cluster.services.convert import status
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.plans import TabletPlan
-from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
 
-_LENGTH = struct.Struct(">i")
 _DATA_TYPES = {int(data_type): data_type for data_type in DataType}
 _TYPE_NAMES = {data_type: data_type.name for data_type in DataType}
 """Five times as fast as `name`, which counts if an answer has many columns."""
@@ -54,24 +53,6 @@ def data_type_of(ordinal: int) -> DataType:
         return _DATA_TYPES[ordinal]
     except KeyError:
         raise MalformedInput(f"{ordinal} is not a data type") from None
-
-
-def column_end(values: bytes, start: int, data_type: DataType, rows: int) -> int:
-    """Where a column of `rows` values ends; beyond `values` if bytes are missing."""
-    width = WIDTH_BYTES.get(data_type)
-    if width is not None:
-        return start + width * rows
-    end = start
-    for _ in range(rows):
-        if end + 4 > len(values):
-            return end + 4
-        length = int(_LENGTH.unpack_from(values, end)[0])
-        if length < 0:
-            raise MalformedInput(f"a text of {length} bytes")
-        end += 4 + length
-        if end > len(values):
-            return end
-    return end
 
 
 def first_reply(query_id: int, answer: Answer, pages: Sequence[Rows]) -> structs.TSExecuteStatementResp:

@@ -279,7 +279,7 @@ class Content:
         """
         if isinstance(plan, BlockPlan):
             block = plan.block
-            if block.columns[0].data_type is None:
+            if None in [column.data_type for column in block.columns]:
                 return False
             layout = self._checked(block)
             return not layout.missing or next(values_without_series(block, layout), None) is None

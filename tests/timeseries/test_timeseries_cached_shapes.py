@@ -1,4 +1,4 @@
-"""What a store remembers of inserts that it took, so that the next ones like them need no look at the schema."""
+"""How a store checks that the series of an insert exist, and what it remembers of that."""
 
 import gc
 from dataclasses import replace
@@ -10,6 +10,7 @@ from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.timeseries.schema_tree import Template
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.types.block import BlockColumn
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
@@ -63,6 +64,11 @@ def test_an_insert_of_existing_series_is_known_before_and_after_it_is_applied(ap
 def test_an_insert_of_other_types_is_not_known(apply, plan, other):
     apply(plan)
     assert not apply.store.has_series(other)
+
+
+def test_a_block_with_texts_is_not_known_even_if_their_column_is_empty(apply):
+    columns = (*BLOCK.block.columns, BlockColumn("later", None, bytes(4), bytes(1)))
+    assert not apply.store.has_series(replace(BLOCK, block=replace(BLOCK.block, columns=columns)))
 
 
 def test_a_block_whose_series_are_missing_is_not_known(apply):
