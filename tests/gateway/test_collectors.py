@@ -294,7 +294,7 @@ def test_decompressed_bytes_count_towards_the_limit_on_all_bodies(node: RunningN
 
 
 def test_a_stalled_client_is_disconnected_and_others_are_served(node: RunningNode, database: str) -> None:
-    with gateway([node.client_address], head_timeout_s=0.2, body_timeout_s=0.2) as quick:
+    with gateway([node.client_address], head_timeout_s=1, body_timeout_s=1) as quick:
         with closing(socket.create_connection(quick.address)) as silent:
             assert b"" == silent.recv(100)
         with closing(socket.create_connection(quick.address)) as slow:

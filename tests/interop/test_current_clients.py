@@ -24,10 +24,10 @@ def each_of(clients):
     return [pytest.param(name, marks=() if name in MOST_USED else pytest.mark.long) for name in clients]
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    """Three node processes."""
-    made = LocalCluster.open(tmp_path_factory.mktemp("cluster"), node_count=3, ask=ask_report)
+@pytest.fixture
+def cluster(tmp_path):
+    """Three node processes without databases."""
+    made = LocalCluster.open(tmp_path / "cluster", node_count=3, ask=ask_report)
     try:
         made.start()
         made.wait_until_ready()
@@ -97,5 +97,3 @@ def test_a_client_goes_on_when_its_node_dies(cluster, name):
             assert "done\n" == program.stdout.readline()
         finally:
             program.kill()
-            cluster.start()
-            cluster.wait_until_ready()

@@ -120,13 +120,13 @@ def test_a_session_belongs_to_its_connection_whatever_numbers_are_sent(node, cur
     assert [] == current.rows("SHOW DEVICES root.never.**")
 
 
-def test_a_session_ends_with_its_connection(node):
-    sessions = node._process._servers[-1]._dispatcher._dispatchers[Dialect.V1]._service.admit.args[0]
-    wait_for(lambda: not len(sessions), "the sessions of earlier tests have ended")
-    with current_session(node) as session:
-        open_session(session.client)
-        assert 1 == len(sessions), "a second login takes the place of the first"
-    wait_for(lambda: not len(sessions), "the session has ended")
+def test_a_session_ends_with_its_connection(tmp_path):
+    with one_node(tmp_path) as node:
+        sessions = node._process._servers[-1]._dispatcher._dispatchers[Dialect.V1]._service.admit.args[0]
+        with current_session(node) as session:
+            open_session(session.client)
+            assert 1 == len(sessions), "a second login takes the place of the first"
+        wait_for(lambda: not len(sessions), "the session has ended")
 
 
 def test_rpc_port_serves_clients_too_and_they_are_sent_there(tmp_path):
