@@ -285,6 +285,16 @@ struct ClaimedTagKeys {
   4: required bool separatesPolicies  // false for a database of a release in which retention policies shared their series
 }
 
+struct CatalogAnswer {
+  1: required binary state  // a snapshot of the meta group
+  2: required list<string> nodes  // client ports, as HOST:PORT
+}
+
+struct OfferAnswer {
+  1: required i32 node
+  2: required binary snapshot  // as from offerStore
+}
+
 // Served on the client port.
 service ClientExtension extends rpc.TSIService {
   // Lets a client that knows one client port find the cluster's other ports; needs a session.
@@ -306,6 +316,13 @@ service ClientExtension extends rpc.TSIService {
   // As tagKeys, for many paths in a database. Claims that tagKeys would refuse are ignored. Asks no other node unless a
   // claim is new, so a gateway can check its cache before each write.
   ClaimedTagKeys claimTagKeys(1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion)
+
+  // For backup, restore and publish; only for the administrator. Each one may be repeated. See services/backups.py.
+  CatalogAnswer backupCatalog(1: i64 sessionId)
+  OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode)
+  binary backupRead(1: i64 sessionId, 2: i32 node, 3: string path, 4: i64 offset)
+  void backupStep(1: i64 sessionId, 2: binary step)
+  void restorePlans(1: i64 sessionId, 2: string source, 3: list<binary> plans)
 }
 
 // What tells clients apart in their openSession: with a client_protocol of 0 they speak rpc.thrift, else client.thrift.

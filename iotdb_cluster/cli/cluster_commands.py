@@ -13,7 +13,7 @@ from iotdb_cluster.cli.options import (
     say,
 )
 from iotdb_cluster.cli.status_tables import show_status
-from iotdb_cluster.cli.target import address_of, meta_node
+from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
 from iotdb_cluster.client.admin import ask_quorum, ask_report
 from iotdb_cluster.client.cluster_status import ask_cluster
 from iotdb_cluster.client.node_changes import Removal
@@ -62,6 +62,7 @@ def remove(
     """
     target = None if identifier is None else NodeId(identifier)
     cluster = ask_cluster(ask_report, meta_node(meta))
+    warn_without_quorum(meta_node(meta))
     removal = Removal(address_of(node), cluster.live_addresses, say, target)
     raise typer.Exit(removal.run(timeout_s, wait=wait))
 
@@ -81,4 +82,5 @@ def replicas(
     if count is None:
         say(str(cluster.replica_num))
     else:
+        warn_without_quorum(meta_node(meta))
         ReplicaChange(count, cluster.live_addresses, say).run(timeout_s)

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
+from iotdb_cluster.cli.backup_commands import backup, publish, restore
 from iotdb_cluster.cli.cluster_commands import remove, replicas, status
 from iotdb_cluster.cli.file_commands import export, import_, read
 from iotdb_cluster.cli.node_commands import (
@@ -57,7 +58,7 @@ app.command(**PASS_ON)(demo)
 for command in (examples, init, start, stop, local, sql):
     app.command()(command)
 app.command("import")(import_)
-for command in (export, read, status, add, remove, replace, rejoin, replicas, check, secret):
+for command in (export, read, backup, restore, publish, status, add, remove, replace, rejoin, replicas, check, secret):
     app.command()(command)
 app.command(**PASS_ON)(gateway)
 

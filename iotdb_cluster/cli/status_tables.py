@@ -7,6 +7,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
+from iotdb_cluster.cli.text import WAY_OUT
 from iotdb_cluster.client.cluster_status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.types.identity import NodeId, address_text
@@ -30,6 +31,7 @@ def show_status(status: ClusterStatus, console: Console, asked: Address) -> None
     )
     if status.quorum_ms is None:
         console.print("[red]no majority answers: nothing can be written now[/]")
+        console.print(WAY_OUT, soft_wrap=True)
     else:
         console.print(f"writes are possible: a majority agreed within {status.quorum_ms:g} ms")
     console.print(_upgrade(status), soft_wrap=True)
@@ -56,6 +58,7 @@ def _show_unready(status: ClusterStatus, console: Console) -> None:
     (node,) = status.nodes
     if status.groups and not status.waits_for:
         console.print(f"cluster [bold]{status.cluster_name}[/]: no majority of its nodes runs, so it serves nobody")
+        console.print(WAY_OUT, soft_wrap=True)
         return
     console.print(f"cluster [bold]{status.cluster_name}[/]: not founded yet; all seed nodes have to run for that")
     for address, reason in status.waits_for.items():

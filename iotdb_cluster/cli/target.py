@@ -2,15 +2,29 @@
 
 import os
 import sys
+import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.cli.local.running_clusters import running_nodes
 from iotdb_cluster.cli.local.single_node import single_conf
+from iotdb_cluster.cli.options import complain
+from iotdb_cluster.cli.text import NO_QUORUM
+from iotdb_cluster.client.admin import ask_health, ask_quorum
 from iotdb_cluster.client.cluster_secrets import remember_secret
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import CommandRefused, RemoteError, RequestError, StartRefused, StatusCode, Unreachable
+from iotdb_cluster.client.statuses import had_no_effect
+from iotdb_cluster.errors import (
+    CommandRefused,
+    OutcomeUnknown,
+    RemoteError,
+    RequestError,
+    StartRefused,
+    StatusCode,
+    Unreachable,
+)
 from iotdb_cluster.node.config import files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
@@ -21,10 +35,15 @@ CONF_FOLDERS = (Path("/etc/iotdb-cluster"), Path("conf"))
 LOGIN_MS = 3_000
 """How long a person waits to hear that no node answers."""
 THIS_NODE = "--node or IOTDB_NODE names its local_client_port (55560 by default)"
+QUORUM_S = 4.0
+"""An election is over by then."""
 
 
-def logged_in(node: str | None, user: str, password: str, **more: Any) -> Session:
-    """Log in, and name the node at a terminal; raises `CommandRefused` soon if no node serves."""
+def logged_in(node: str | None, user: str, password: str, *, needs_quorum: bool = False, **more: Any) -> Session:
+    """Log in, and name the node at a terminal; raises `CommandRefused` soon if no node serves.
+
+    Weak reads work without a quorum, so its lack is only a warning, unless the command `needs_quorum`.
+    """
     nodes = client_nodes(node)
     session = Session(nodes, user, password, **more)
     try:
@@ -38,10 +57,39 @@ def logged_in(node: str | None, user: str, password: str, **more: Any) -> Sessio
     except RequestError as error:
         if error.code == StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
             raise CommandRefused(f"{error}. --user and --password, or IOTDB_PASSWORD, name them") from error
+        if isinstance(error, OutcomeUnknown) or had_no_effect(error):
+            raise CommandRefused(f"{error}. Probably {NO_QUORUM}") from error
         raise
+    if not _within_an_election(lambda: _confirms(session.node)):
+        if needs_quorum:
+            session.drop()
+            raise CommandRefused(NO_QUORUM)
+        complain(NO_QUORUM)
     if sys.stderr.isatty():
         print(f"connected to {address_text(session.node)}", file=sys.stderr)
     return session
+
+
+def warn_without_quorum(meta: Address) -> None:
+    """For commands that wait until a majority is back."""
+    if not _within_an_election(lambda: ask_quorum(meta) is not None):
+        complain(NO_QUORUM)
+
+
+def _within_an_election(has_quorum: Callable[[], bool]) -> bool:
+    ends_at_s = time.monotonic() + QUORUM_S
+    while not has_quorum():
+        if time.monotonic() >= ends_at_s:
+            return False
+        time.sleep(0.2)
+    return True
+
+
+def _confirms(client_port: Address) -> bool:
+    try:
+        return ask_health(client_port, confirm=True).quorum_ms is not None
+    except RequestError:
+        return True  # another server, or a node that has just failed; the command's own call finds out
 
 
 def client_nodes(node: str | None) -> list[Address]:

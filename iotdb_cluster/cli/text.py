@@ -10,6 +10,12 @@ import pyarrow as pa
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.types.paths import ROOT, nodes_of
 
+WAY_OUT = (
+    "Start the other nodes. If they are lost for good, stop this one, save its data with "
+    "'iotdb-cluster backup DEST --from-dir DATA_DIR', and restore that into a new cluster"
+)
+NO_QUORUM = f"no majority of the nodes answers. {WAY_OUT}"
+
 _NAMES_SERIES = re.compile(r"(?:(?P<function>\w+)\()?(?P<path>root\..+?)(?(function)\))", re.DOTALL)
 """The heading of a column: a path, or a function of one."""
 

@@ -10,7 +10,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
-from iotdb_cluster.datagroup.entries import decode_entry
+from iotdb_cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.datagroup.planning import PlannedBlock, Planner, Prepared
@@ -42,8 +42,8 @@ from iotdb_cluster.timeseries.jobs import Job
 from iotdb_cluster.timeseries.manifest import Manifest
 from iotdb_cluster.timeseries.move_content import MoveContent
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.types.entries import PLAN_KINDS, CloseFile, Entry, format_of
-from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, Slot, Term
+from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import BlockPlan, Plan
 
@@ -218,27 +218,17 @@ class DataGroupMember(RaftMember):
             return None  # the log is applied again after a start, but the files contain this entry
         proposed = cast(Plan | None, self._waiting.plan_of(entry))
         change = decode_entry(entry) if proposed is None else proposed
+        before = self.store.applied_points
         try:
             if isinstance(change, GroupStep):
                 self.moves.apply(entry.id, change)
-            elif isinstance(change, CloseFile):
-                self.store.close_file(entry.id, change.storage_group)
-            elif change is None:
-                self.store.mark_applied(entry.id)
             else:
-                self._apply_plan(entry.id, change)
+                apply_change(self.store, self.slots, entry.id, change)
         except RequestError as outcome:
             return outcome
-        return None
-
-    def _apply_plan(self, entry_id: EntryId, plan: Plan) -> None:
-        self.store.mark_applied(entry_id)
-        self.slots.check(plan)
-        before = self.store.applied_points
-        try:
-            self.store.apply(entry_id, plan)
         finally:
             self.context.metrics.points_applied += self.store.applied_points - before
+        return None
 
     @property
     def plan_kind(self) -> int:

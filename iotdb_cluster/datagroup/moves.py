@@ -5,11 +5,12 @@ from dataclasses import replace
 
 import structlog
 
+from iotdb_cluster.datagroup.entries import apply_change
 from iotdb_cluster.datagroup.held_slots import HeldSlots, not_served
 from iotdb_cluster.datagroup.planning import CLOSE_FILE
 from iotdb_cluster.datagroup.snapshots import Member, SnapshotSender
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
-from iotdb_cluster.partition.moves import DROPPED_AFTER, LAST_RANK, RANK, GroupSlots, Move, MoveStep
+from iotdb_cluster.partition.moves import LAST_RANK, RANK, GroupSlots, Move, MoveStep
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep, install_in, read_step
 from iotdb_cluster.payloads.plans import target_of
@@ -87,21 +88,9 @@ class GroupMoveState:
         return None
 
     def apply(self, entry_id: EntryId, step: GroupStep) -> None:
-        store = self._member.store
-        store.mark_applied(entry_id)
-        before = self._slots.in_slots(step.slots)
-        self._note_fence(entry_id.index, step, has_content=bool(before))
-        changed = self._slots.apply(step)
-        log.info("move_step", group=self._member.group, step=step.kind.value, move=step.move, slots=len(changed))
-        if step.kind is MoveStep.INSTALL and changed:
-            content = MoveContent.decode(step.content)
-            moved = [group for group in content.storage_groups if slot_of(group.path) in set(changed)]
-            store.install_move(entry_id, step.move, replace(content, storage_groups=tuple(moved)))
-        if step.kind in DROPPED_AFTER:
-            gone = [path for path in before if slot_of(path) in set(changed)]
-            store.release_storage_groups(entry_id, gone)
-        if step.kind in (MoveStep.OPEN, MoveStep.DISCARD):
-            store.end_move(entry_id, step.move)
+        self._note_fence(entry_id.index, step, has_content=bool(self._slots.in_slots(step.slots)))
+        apply_change(self._member.store, self._slots, entry_id, step)
+        log.info("move_step", group=self._member.group, step=step.kind.value, move=step.move, slots=len(step.slots))
         for offer in self._offers.pop(step.move, ()) if RANK[step.kind] == LAST_RANK else ():
             self._sender.withdraw(offer)
 

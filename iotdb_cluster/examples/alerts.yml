@@ -88,3 +88,9 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} is full within a day"
           description: "Add a node or a larger disk, or let old data expire with SET TTL."
+      - alert: BackupTooOld
+        expr: min by (job) (iotdb_backup_age_seconds) > 26 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "the last backup is {{ $value | humanizeDuration }} old"
+          description: "Run iotdb-cluster backup, and see why its timer has not."

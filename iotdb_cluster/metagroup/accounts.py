@@ -185,6 +185,15 @@ class Accounts:
                     raise AccountRefused(f"user {name} does not have role {change.other}")
                 return self._with_user(name, lambda user: replace(user, roles=_minus(user.roles, (change.other,))))
 
+    def with_missing(self, other: "Accounts") -> "Accounts":
+        """Add the users and roles of `other` whose names are free. Existing ones stay as they are."""
+
+        def united(own: tuple[Account, ...], more: tuple[Account, ...]) -> tuple[Account, ...]:
+            by_name = {account.name: account for account in (*more, *own)}
+            return tuple(by_name[name] for name in sorted(by_name))
+
+        return replace(self, users=united(self.users, other.users), roles=united(self.roles, other.roles))
+
     def _with_user(self, name: str, changed: Callable[[Account], Account]) -> "Accounts":
         return replace(self, users=_replaced(self.users, changed(_found(self.users, name, "user"))))
 

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.accounts import AccountChange
+from iotdb_cluster.metagroup.backups import BackupStep, decode_step
 from iotdb_cluster.metagroup.founding import Founding
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
 from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step
@@ -86,6 +87,7 @@ MetaChange = (
     | GroupMembers
     | NewTagKeys
     | FormatChange
+    | BackupStep
     | AccountChange
     | Intent
     | Progress
@@ -122,5 +124,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(read_meta_step, "MOVE_STEP", body)
         case EntryKind.FORMAT:
             return read_all(FormatChange.read, "FORMAT", body)
+        case EntryKind.BACKUP:
+            return decode_step(body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

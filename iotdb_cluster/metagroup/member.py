@@ -219,6 +219,7 @@ _OWN_KINDS = frozenset(
         EntryKind.MOVE_STEP,
         EntryKind.ACCOUNT,
         EntryKind.TAG_KEYS,
+        EntryKind.BACKUP,
     }
 )
 

@@ -7,7 +7,7 @@ every node gets the same error as its outcome.
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, reduce
 from typing import TypeVar
 
 from iotdb_cluster.errors import (
@@ -21,6 +21,7 @@ from iotdb_cluster.errors import (
     Unsupported,
 )
 from iotdb_cluster.metagroup.accounts import AccountChange, Accounts
+from iotdb_cluster.metagroup.backups import AccountsRestored, BackupMade, Backups, Restore, RestoreBegun, RestoreDone
 from iotdb_cluster.metagroup.entries import (
     FormatChange,
     GroupMembers,
@@ -52,6 +53,7 @@ from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Slot, Start
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, Plan, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.precision import Precision
 
@@ -64,6 +66,7 @@ TTLS_SECTION = "ttls"
 TAG_KEYS_SECTION = "tag keys"
 PRECISION_SECTION = "timestamp precision"
 FORMAT_SECTION = "format"
+BACKUPS_SECTION = "backups"
 
 Outcome = RequestError | None
 """None if the entry was applied, else the error that every replica reports."""
@@ -86,6 +89,7 @@ class MetaState:
     ttls: tuple[tuple[str, int], ...] = ()
     """Storage groups with a time to live in milliseconds, sorted."""
     tag_keys: TagKeys = field(default_factory=TagKeys)
+    backups: Backups = field(default_factory=Backups)
     format: int = FORMAT_2
     """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
     applied: LogIndex = 0
@@ -146,6 +150,11 @@ class MetaState:
                 return path
             path = path.rpartition(".")[0]
         return None
+
+    def claimed_group_of(self, path: str) -> str | None:
+        """Like `storage_group_of`, but it also finds a database that is being restored."""
+        restore = self.backups.unfinished_near(path) if self.backups.restores else None
+        return restore.path if restore is not None and is_prefix(restore.path, path) else self.storage_group_of(path)
 
     def storage_group_runs(self, devices: Sequence[str]) -> Iterator[tuple[str | None, int, int]]:
         """Divide sorted devices by storage group, without a look at each: the group, its first position and the end.
@@ -220,8 +229,42 @@ class MetaState:
                 return self._after_progress(change, roster, index)
             case FormatChange():
                 return self._after_format(change)
+            case BackupMade(time_ms):
+                return replace(self, backups=replace(self.backups, last_made_ms=time_ms))
+            case RestoreBegun():
+                return self._after_restore_begun(change)
+            case RestoreDone():
+                return self._after_restore_done(change)
+            case AccountsRestored(accounts):
+                return replace(self, accounts=self.accounts.with_missing(accounts))
             case _:
                 return self._after_plan(change)
+
+    def _after_restore_begun(self, step: RestoreBegun) -> "MetaState":
+        restore = Restore(*step, is_done=False)
+        if restore == self.backups.restore_of(step.path):
+            return self
+        if step.path in self.storage_groups:
+            raise PathExists(f"the database {step.path} exists")
+        refusal = self.storage_group_error(step.path)
+        if refusal is not None:
+            raise refusal
+        return replace(self, backups=self.backups.with_restore(step.path, restore))
+
+    def _after_restore_done(self, step: RestoreDone) -> "MetaState":
+        """The database becomes visible, with its time to live and its tag keys."""
+        restore = self.backups.restore_of(step.path)
+        if restore is None or restore.source != step.source:
+            raise MetadataRefused(f"{step.path} was dropped while it was restored")
+        if restore.is_done:
+            return self
+        return replace(
+            self,
+            storage_groups=tuple(sorted({*self.storage_groups, step.path})),
+            ttls=self._ttls_with(step.path, step.ttl_ms),
+            tag_keys=reduce(TagKeys.after, step.tag_keys.below(step.path), self.tag_keys.without(step.path)),
+            backups=self.backups.with_restore(step.path, restore._replace(is_done=True)),
+        )
 
     def _after_format(self, change: FormatChange) -> "MetaState":
         """Raise the format, unless a node was added after the leader had asked all nodes."""
@@ -288,11 +331,12 @@ class MetaState:
                     raise refusal
                 return replace(self, storage_groups=tuple(sorted({*self.storage_groups, path})))
             case DeleteStorageGroupPlan(path):
-                if path not in self.storage_groups:
+                if self.claimed_group_of(path) != path:
                     raise MetadataRefused(f"{path} is not a storage group")
                 kept = tuple(each for each in self.storage_groups if each != path)
                 ttls, tag_keys = self._ttls_with(path, None), self.tag_keys.without(path)
-                return replace(self, storage_groups=kept, ttls=ttls, tag_keys=tag_keys)
+                backups = self.backups.with_restore(path, None)
+                return replace(self, storage_groups=kept, ttls=ttls, tag_keys=tag_keys, backups=backups)
             case SetTtlPlan(path, ttl_ms):
                 if path not in self.storage_groups:
                     raise MetadataRefused(f"{path} is not a storage group")
@@ -309,6 +353,12 @@ class MetaState:
         nodes = path.split(".")
         if nodes[0] != "root" or len(nodes) < 2 or not all(nodes) or "*" in nodes:
             return PathIllegal(f"a storage group is a path below root without wildcards, not {path!r}")
+        restore = self.backups.unfinished_near(path)
+        if restore is not None:
+            return MetadataRefused(
+                f"the database {restore.path} is being restored. Wait for that restore, repeat it if it was "
+                f"interrupted, or give it up with DROP DATABASE {restore.path}"
+            )
         above = self.storage_group_of(path)
         if above is not None and above != path:
             return MetadataRefused(f"{path} lies in the storage group {above}")
@@ -348,6 +398,8 @@ class MetaState:
         write_book(writer, self.moves)
         if self.format != FORMAT_2:
             _write_section(writer, FORMAT_SECTION, i32(self.format))
+        if self.backups != Backups():
+            _write_section(writer, BACKUPS_SECTION, self.backups.encode())
         if not self.accounts.is_empty:
             _write_section(writer, ACCOUNTS_SECTION, self.accounts.encode())
         if self.ttls:
@@ -390,6 +442,8 @@ class MetaState:
             return replace(self, tag_keys=TagKeys.decode(data))
         if name == PRECISION_SECTION and self.founding is not None:
             return replace(self, founding=replace(self.founding, precision=read_all(read_precision, name, data)))
+        if name == BACKUPS_SECTION:
+            return replace(self, backups=read_all(Backups.read, name, data))
         if name == FORMAT_SECTION:
             number = read_all(PayloadReader.i32, name, data)
             if not FORMAT_2 < number <= NEWEST_FORMAT:

@@ -29,6 +29,7 @@ from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.rpc.dispatch import Service
 from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.listener import ThriftServer
+from iotdb_cluster.services.backups import BackupService
 from iotdb_cluster.services.client_v0 import ClientService
 from iotdb_cluster.services.methods import client_service, current_client_service, data_service, meta_service
 from iotdb_cluster.services.record_batches import current_codec
@@ -121,7 +122,7 @@ class NodeProcess:
         settings, node = self._settings, self._node
         parts = node.parts()
         clients = Clients(parts.node, parts.writes, node)
-        client = client_service(ClientService(clients, node))
+        client = client_service(ClientService(clients, node), BackupService(parts))
         current = current_codec(codec.limits)
         dialects = {
             dialect: (current_client_service(clients, dialect), current) for dialect in (Dialect.V0_13, Dialect.V1)

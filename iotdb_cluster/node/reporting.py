@@ -76,8 +76,18 @@ def node_report(
         is_stopping=is_stopping,
         disk_free_bytes=context.disk.free_bytes(),
         disk_reserve_bytes=context.settings.disk_reserve_mb * MIB,
-        samples=(*context.metrics.samples(), *_resources(), Sample("log_bytes", {}, journal.total_bytes)),
+        samples=(
+            *context.metrics.samples(),
+            *_resources(),
+            Sample("log_bytes", {}, journal.total_bytes),
+            *_backup_age(context, state),
+        ),
     )
+
+
+def _backup_age(context: Context, state: MetaState) -> Iterator[Sample]:
+    if state.backups.last_made_ms:
+        yield Sample("backup_age_seconds", {}, context.clock.wall_ns() // 10**9 - state.backups.last_made_ms // 1_000)
 
 
 def _resources() -> Iterator[Sample]:

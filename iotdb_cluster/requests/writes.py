@@ -136,7 +136,7 @@ class Writes:
         """
         has_begun = False
         try:
-            if path in self._cluster.ready_state().storage_groups:
+            if self._cluster.ready_state().claimed_group_of(path) == path:
                 await self._delete_content(path, plan, deadline)
                 has_begun = True
             await self._reach.one(META_GROUP, plan, deadline)

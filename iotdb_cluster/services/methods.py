@@ -10,6 +10,7 @@ from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Sessions
 from iotdb_cluster.rpc.dispatch import Access, Method, Service
 from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1
+from iotdb_cluster.services.backups import BackupService
 from iotdb_cluster.services.client_v0 import PROTOCOL_V1, ClientService
 from iotdb_cluster.services.client_v3 import PROTOCOL_V3, CurrentClientService
 from iotdb_cluster.services.convert import status, status_of_error
@@ -91,7 +92,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
     )
 
 
-def client_service(service: ClientService) -> Service:
+def client_service(service: ClientService, backups: BackupService) -> Service:
     """The client port of 2020: `TSIService`, with the extension."""
     executed = _in_answer(structs.TSExecuteStatementResp)
     batch_executed = _in_answer(structs.TSExecuteBatchStatementResp)
@@ -132,6 +133,11 @@ def client_service(service: ClientService) -> Service:
         "claimTagKeys": Method(
             service.claim_tag_keys, SESSION, _in_answer(structs.ClaimedTagKeys, version=0, separatesPolicies=False)
         ),
+        "backupCatalog": Method(backups.catalog, SESSION),
+        "backupOffer": Method(backups.offer, SESSION),
+        "backupRead": Method(backups.read, SESSION),
+        "backupStep": Method(backups.log_step, SESSION),
+        "restorePlans": Method(backups.restore, SESSION),
     }
     return Service("ClientExtension", methods, partial(_admit_client, service.sessions))
 

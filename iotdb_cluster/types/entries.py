@@ -32,6 +32,8 @@ class EntryKind(IntEnum):
     """Meta log. Body: i32. How many members each data group should have."""
     FORMAT = 24
     """Meta log: all nodes can read a newer format, so the cluster uses it from here on."""
+    BACKUP = 25
+    """Meta log: a backup was made, or a step of a restore."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
 
@@ -42,7 +44,7 @@ PLAN_FORMATS: Mapping[int, int] = {EntryKind.PHYSICAL_PLAN: FORMAT_2, EntryKind.
 PLAN_KINDS: Mapping[int, int] = {number: kind for kind, number in PLAN_FORMATS.items()}
 """The kind of the plans that a cluster of each format writes."""
 
-FIRST_FORMATS: Mapping[int, int] = {**PLAN_FORMATS, EntryKind.FORMAT: FORMAT_3}
+FIRST_FORMATS: Mapping[int, int] = {**PLAN_FORMATS, EntryKind.FORMAT: FORMAT_3, EntryKind.BACKUP: FORMAT_3}
 """The first format with each kind of entry. Format 2 has all other kinds."""
 
 

@@ -11,7 +11,7 @@ FORMAT_1 = 1
 FORMAT_2 = 2
 """The format of a cluster whose meta log names none."""
 FORMAT_3 = 3
-"""Adds FORMAT entries, and plans that name their format."""
+"""Adds FORMAT and BACKUP entries, and plans that name their format."""
 
 NEWEST_FORMAT = FORMAT_3
 

@@ -19,6 +19,10 @@ class AppendEntryRequest(_Struct):
     entry: bytes
     header: Node | None = ...
 
+class CatalogAnswer(_Struct):
+    state: bytes
+    nodes: Sequence[str]
+
 class ClaimedTagKeys(_Struct):
     status: TSStatus
     version: int
@@ -149,6 +153,10 @@ class Node(_Struct):
 
 class NodeReport(_Struct):
     json: str
+
+class OfferAnswer(_Struct):
+    node: int
+    snapshot: bytes
 
 class OpenRowsRequest(_Struct):
     header: Node

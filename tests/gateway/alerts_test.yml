@@ -102,3 +102,14 @@ tests:
         eval_time: 9h
         exp_samples:
           - {labels: 'ALERTS{alertname="DiskFull", alertstate="firing", instance="a", severity="critical"}', value: 1}
+
+  - name: a backup that has not run for more than a day
+    interval: 1m
+    input_series:
+      - {series: 'iotdb_backup_age_seconds{job="j", instance="a"}', values: 93000+60x20}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 5m, exp_samples: []}
+      - expr: ALERTS
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="BackupTooOld", alertstate="firing", job="j", severity="warning"}', value: 1}

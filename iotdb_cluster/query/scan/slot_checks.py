@@ -61,9 +61,10 @@ def owner_of(state: MetaState, storage_group: str) -> GroupId:
 def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchema]) -> Sequence[TimeseriesSchema]:
     """Leave out series whose slot the partition table assigns to another group.
 
-    During a move, two groups store the same series. Only the owner may return them, or they would appear twice.
+    During a move, two groups store the same series. Only the owner may return them, or they would appear twice. A
+    database that is being restored has no owner yet.
     """
-    if state.moves.newest == 0:
+    if state.moves.newest == 0 and not state.backups.restores:
         return found
     judged: dict[str | None, bool] = {None: False}
     kept = []
@@ -88,7 +89,7 @@ async def series_of_group(
     """
     await member.catch_up(deadline)
     if node.cluster.state.moves.newest == 0 and member.slots.is_untouched:
-        return member.store.series(path)
+        return only_owned(node.cluster.state, member.group, member.store.series(path))
     await node.cluster.catch_up(deadline)
     state = node.cluster.state
     pattern = Pattern.parse(path)

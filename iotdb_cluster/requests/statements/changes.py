@@ -203,7 +203,8 @@ class Change:
 
     async def _delete_databases(self, patterns: Sequence[str]) -> None:
         """Delete databases with everything in them. If the rules need a match, each must be named, and must exist."""
-        known = (await self._finder.level_with_meta()).storage_groups
+        state = await self._finder.level_with_meta()
+        known = (*state.storage_groups, *(each.path for each in state.backups.restores if not each.is_done))
         if self._rules.needs_match:
             found = list(dict.fromkeys(patterns))
             for path in found:

@@ -1,0 +1,1 @@
+"""Backups, restores, and the copy for analysts. They run in the process of a command, not in a node."""

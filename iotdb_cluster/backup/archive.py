@@ -1,0 +1,170 @@
+"""The layout of a backup (docs/internals/formats.md): generations, and the data files that they share.
+
+    generations/NUMBER-TIME         what one run has saved
+    files/DATABASE/DIGEST.parquet   the data files of a replica, unchanged
+
+A generation is written last, and never changes. So a run that is cut off leaves only files that nothing names.
+"""
+
+import base64
+import hashlib
+import json
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+from iotdb_cluster.backup.places import Place, open_place
+from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, UnknownVersion
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.timeseries.manifest import SealedFile
+from iotdb_cluster.timeseries.move_content import MoveContent
+from iotdb_cluster.timeseries.sealed_reader import verify_file
+from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.version import VERSION
+
+FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 1
+FILES, GENERATIONS = "files", "generations"
+_NAME = re.compile(r"\d{6,}-\d{8}T\d{6}Z")
+_TIME = "%Y%m%dT%H%M%SZ"
+
+
+@dataclass(frozen=True, slots=True)
+class Generation:
+    """`nodes` has the replica that gave each database. `state` may name databases that were not found."""
+
+    name: str
+    state: MetaState
+    databases: Mapping[str, MoveContent]
+    nodes: Mapping[str, int]
+
+    @property
+    def files(self) -> list[SealedFile]:
+        return [file for content in self.databases.values() for file in content.files]
+
+    @property
+    def missing(self) -> list[str]:
+        return [path for path in self.state.storage_groups if path not in self.databases]
+
+    def encode(self) -> bytes:
+        """A line of JSON with the version and the checksum of the rest, then one JSON object."""
+        databases = {path: [self.nodes[path], each.encode().decode()] for path, each in self.databases.items()}
+        body = json.dumps({"state": base64.b64encode(self.state.to_snapshot()).decode(), "databases": databases})
+        head = {"format": FORMAT, "version": FORMAT_VERSION, "release": VERSION, "sha256": _digest(body.encode())}
+        return f"{json.dumps(head)}\n{body}".encode()
+
+    @classmethod
+    def decode(cls, name: str, data: bytes, where: str) -> "Generation":
+        """Raises `Corruption` or `ReleaseTooOld`."""
+        line, _, body = data.partition(b"\n")
+        release = None
+        try:
+            head = json.loads(line)
+            release = head["release"]
+            if head["format"] == FORMAT and head["version"] > FORMAT_VERSION:
+                raise UnknownVersion(f"a backup of version {head['version']}")
+            if head["format"] != FORMAT or head["sha256"] != _digest(body):
+                raise MalformedInput("its checksum is wrong")
+            found = json.loads(body)
+            state = MetaState.from_snapshot(base64.b64decode(found["state"]))
+            databases = {path: MoveContent.decode(text.encode()) for path, (_, text) in found["databases"].items()}
+            return cls(name, state, databases, {path: node for path, (node, _) in found["databases"].items()})
+        except UnknownVersion as error:
+            raise release_too_old(f"{where} has {error.message}", release) from error
+        except (MalformedInput, ValueError, KeyError, TypeError, AttributeError) as error:
+            why = error.message if isinstance(error, MalformedInput) else "it is not a generation of a backup"
+            raise Corruption(where, 0, why, "choose another generation with --at") from error
+
+
+def _digest(body: bytes) -> str:
+    return hashlib.sha256(body).hexdigest()
+
+
+def time_of(name: str) -> datetime:
+    """When the run began that made a generation."""
+    return datetime.strptime(name.partition("-")[2], _TIME).replace(tzinfo=UTC)
+
+
+def number_of(name: str) -> int:
+    return int(name.partition("-")[0])
+
+
+def archived(content: MoveContent) -> MoveContent:
+    """A content with the names that its files have in a backup: equal files get equal names."""
+    groups = [
+        replace(group, files=tuple(replace(file, name=f"{file.digest.hex()}.parquet") for file in group.files))
+        for group in content.storage_groups
+    ]
+    return replace(content, storage_groups=tuple(groups))
+
+
+def path_of(file: SealedFile) -> str:
+    return f"{FILES}/{file.folder_path}"
+
+
+class Archive:
+    """The generations at one place."""
+
+    def __init__(self, place: Place) -> None:
+        self.place = place
+
+    def names(self) -> list[str]:
+        """The generations, oldest first."""
+        return sorted(filter(_NAME.fullmatch, self.place.sizes(GENERATIONS)), key=number_of)
+
+    def chosen(self, at: str | None) -> str:
+        """The generation with a name or number, or the newest one. Raises `CommandRefused`."""
+        names = self.names()
+        if not names:
+            raise CommandRefused(f"{self.place.name} has no complete backup")
+        found = [name for name in names if at in (None, name, name.partition("-")[0], str(number_of(name)))]
+        if not found:
+            raise CommandRefused(f"--at {at}: there is no such generation. 'backup {self.place.name} --list' shows all")
+        return found[-1]
+
+    def load(self, name: str) -> Generation:
+        path = f"{GENERATIONS}/{name}"
+        return Generation.decode(name, self.place.read(path), f"{self.place.name}/{path}")
+
+    def next_name(self, now: datetime) -> str:
+        return f"{max(map(number_of, self.names()), default=0) + 1:06d}-{now.astimezone(UTC):{_TIME}}"
+
+    def save(self, generation: Generation) -> None:
+        self.place.write(f"{GENERATIONS}/{generation.name}", generation.encode())
+
+    def stored(self, database: str) -> dict[str, int]:
+        """The size of each file of a database, by its path."""
+        folder = f"{FILES}/{database}"
+        return {f"{folder}/{name}": size for name, size in self.place.sizes(folder).items()}
+
+    def fetch(self, file: SealedFile) -> None:
+        """Bring a file to the place's disk. Raises `Corruption` unless it has its checksums."""
+        self.place.fetch(path_of(file))
+        try:
+            verify_file(self.place.disk, path_of(file), file)
+        except Corruption as damage:
+            way_out = "delete the file, so that the next backup copies it again, and use a generation without it"
+            where = f"{self.place.name}/{damage.path}"
+            raise Corruption(where, damage.offset, damage.what.partition(";")[0], way_out) from damage
+
+    def prune(self, keep: int) -> list[str]:
+        """Remove all but the newest generations, then the files that none of those names. Returns the removed ones."""
+        names = self.names()
+        needed = {path_of(file) for name in names[-keep:] for file in self.load(name).files}
+        for name in names[:-keep]:
+            self.place.remove(f"{GENERATIONS}/{name}")
+        for path in [path for path in self._all_files() if path not in needed]:
+            self.place.remove(path)
+        return names[:-keep]
+
+    def _all_files(self) -> Iterator[str]:
+        for database in self.place.sizes(FILES):
+            yield from self.stored(database)
+
+
+@contextmanager
+def open_archive(name: str, *, to_write: bool) -> Iterator[Archive]:
+    """Only the owner may read a new directory, because a backup has all points and the hashes of the passwords."""
+    with open_place(name, "a backup", (FILES, GENERATIONS), to_write=to_write, mode=0o700) as place:
+        yield Archive(place)

@@ -1,0 +1,77 @@
+"""Makes and verifies the generations of a backup."""
+
+from collections.abc import Iterator
+from datetime import datetime
+from functools import partial
+
+from iotdb_cluster.backup.archive import Archive, Generation, archived, path_of
+from iotdb_cluster.backup.progress import Progress
+from iotdb_cluster.backup.sources import Database, Source
+from iotdb_cluster.errors import CommandRefused, Corruption
+from iotdb_cluster.timeseries.manifest import SealedFile
+
+
+def newest_readable(archive: Archive, progress: Progress) -> Generation | None:
+    """The generation that the next one builds on. A damaged one must not prevent new backups."""
+    for name in reversed(archive.names()):
+        try:
+            return archive.load(name)
+        except Corruption as damage:
+            progress.say(f"damaged: {damage}")
+    return None
+
+
+def back_up(
+    source: Source, archive: Archive, before: Generation | None, now: datetime, progress: Progress
+) -> Generation:
+    """Add a generation. Only the files that the archive lacks are copied."""
+    if before is not None and before.state.cluster_id != source.state.cluster_id:
+        raise CommandRefused(
+            f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
+        )
+    copies = (source.use(path, partial(_copy, archive, progress)) for path in source.state.storage_groups)
+    found = {each.path: each for each in copies if each is not None}
+    contents = {path: archived(each.content) for path, each in found.items()}
+    for path, content in contents.items():
+        # A bucket has no lock, so another run may have pruned them.
+        if _lacking(archive, path, content.files):
+            raise CommandRefused(f"files of {path} have vanished from {archive.place.name}: run one backup at a time")
+    generation = Generation(archive.next_name(now), source.state, contents, {path: found[path].node for path in found})
+    archive.save(generation)
+    return generation
+
+
+def _lacking(archive: Archive, database: str, files: tuple[SealedFile, ...]) -> set[SealedFile]:
+    stored = archive.stored(database)
+    return {file for file in files if stored.get(path_of(file)) != file.size}
+
+
+def _copy(archive: Archive, progress: Progress, database: Database) -> Database:
+    place, copies = archive.place, archived(database.content).files
+    lacking = _lacking(archive, database.path, copies)
+    progress.begin(database.path, sum(file.size for file in lacking))
+    for file, copy in zip(database.content.files, copies, strict=True):
+        if copy in lacking:
+            place.disk.remove(path_of(copy))  # it may have been cut short
+            database.pull(file, place.disk, path_of(copy), progress.advance)
+            place.store(path_of(copy))
+    return database
+
+
+def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption, list[str]]]:
+    """Read everything once. Yields each damaged file with the generations that need it."""
+    users: dict[str, tuple[SealedFile, list[str]]] = {}
+    for name in archive.names():
+        try:
+            for file in archive.load(name).files:
+                users.setdefault(path_of(file), (file, []))[1].append(name)
+        except Corruption as damage:
+            yield damage, [name]
+    progress.begin("verifying", sum(file.size for file, _ in users.values()))
+    for path, (file, names) in users.items():
+        try:
+            archive.fetch(file)
+        except Corruption as damage:
+            yield damage, names
+        archive.place.release(path)
+        progress.advance(file.size)

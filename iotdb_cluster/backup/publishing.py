@@ -1,0 +1,197 @@
+"""Brings a copy for analysts up to date (docs/analyse.md).
+
+    DATABASE/date=YYYY-MM-DD/data.parquet   a day; replaced by one rename, so no reader counts a row twice
+    .published/DATABASE                     the record of what the days were made from
+
+A day is made again if a data file or a deletion that concerns it is new or gone. It is replaced only if it differs.
+"""
+
+import hashlib
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import asdict, dataclass, field, replace
+from functools import partial
+from typing import Any
+
+from iotdb_cluster.backup.day_files import FIRST_DAY, LAST_DAY, DayFormat, by_day, day_of, folder_of, times_of
+from iotdb_cluster.backup.places import Place
+from iotdb_cluster.backup.progress import Progress
+from iotdb_cluster.backup.rows import final_rows
+from iotdb_cluster.backup.sources import Database, Source
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.storage.disk import RealDisk
+from iotdb_cluster.timeseries.deletions import Span, spans_without
+from iotdb_cluster.timeseries.manifest import CHECK_BLOCK_BYTES, SealedFile
+from iotdb_cluster.types.disk import Disk
+
+RECORDS = ".published"
+DAY_FILE = "data.parquet"
+WINDOW_BYTES = 256 << 20
+"""About so many bytes of data files are in the temporary directory at a time."""
+_PART = f"{RECORDS}/part"
+_ALL_DAYS = (FIRST_DAY, LAST_DAY)
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """`inputs` has the days of each data file, by a digest of the file, its deletions and the schema.
+
+    `stale` has the days that a run has begun to change.
+    """
+
+    cluster: str = ""
+    node: int = 0
+    inputs: dict[str, Span] = field(default_factory=dict)
+    days: list[int] = field(default_factory=list)
+    stale: list[Span] = field(default_factory=lambda: [_ALL_DAYS])
+
+
+def read_records(place: Place) -> dict[str, Record]:
+    """The record of each published database. With a damaged record, all days are made again."""
+    records = {}
+    for name in (name for name in place.sizes(RECORDS) if name.startswith("root.") and name.endswith(".json")):
+        try:
+            record = Record(**json.loads(place.read(f"{RECORDS}/{name}")))
+        except (ValueError, TypeError):
+            record = Record()
+        records[name.removesuffix(".json")] = record
+    return records
+
+
+@dataclass(frozen=True, slots=True)
+class Publisher:
+    source: Source
+    place: Place
+    records: dict[str, Record]
+    scratch: RealDisk
+    progress: Progress
+
+    def publish(self, path: str) -> tuple[int, int]:
+        """Returns how many days of a database have changed, and how many it has."""
+        if self.records.get(path, Record()).cluster not in ("", self._cluster):
+            raise CommandRefused(f"{self.place.name}/{path} is the copy of another cluster: choose a new directory")
+        changed: set[str] = set()
+        self.source.use(path, partial(self._update, changed))
+        return len(changed), len(self.records[path].days)
+
+    def remove_dropped(self) -> Iterator[str]:
+        """Remove the copies of the databases that this cluster no longer has."""
+        for path, record in self.records.items():
+            if record.cluster == self._cluster and path not in self.source.state.storage_groups:
+                if self.place.sizes(path):
+                    self.place.remove_folder(path)
+                self.place.remove(f"{RECORDS}/{path}.json")
+                yield path
+
+    @property
+    def _cluster(self) -> str:
+        return self.source.state.cluster_id.hex()
+
+    def _update(self, changed: set[str], database: Database) -> None:
+        path, content, before = database.path, database.content, self.records.get(database.path, Record())
+        series = (one.schema for group in content.storage_groups for one in group.series)
+        form = DayFormat(series, self.source.state.precision)
+        days_of = {file: _days_of(file, form) for file in content.files}
+        inputs = {_input_digest(file, database, form): days for file, days in days_of.items()}
+        folders = {name for name in self.place.sizes(path) if name.startswith("date=")}
+        lost = [(day, day) for day in before.days if folder_of(day) not in folders]
+        differing = [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
+        stale = spans_without(spans_without((first, last) for first, last in [*before.stale, *lost, *differing]))
+        self._save(path, replace(before, cluster=self._cluster, stale=stale))
+
+        windows = _windows(stale, days_of)
+        self.progress.begin(path, sum(file.rows for _, files in windows for file in files))
+        made: set[int] = set()
+        self.scratch.remove_folder("files")  # another replica has other files under the same names
+        for days, files in windows:
+            self._pull_only(database, files)
+            rows = final_rows(self.scratch, "files", files, content.deletions, times_of(days, form.precision))
+            for day, tables in by_day(rows, form, self.scratch.root / "spill"):
+                made.add(day)
+                if self._replace(f"{path}/{folder_of(day)}/{DAY_FILE}", form, tables):
+                    changed.add(folder_of(day))
+            self.progress.advance(sum(file.rows for file in files))
+
+        kept = made | {day for day in before.days if not any(first <= day <= last for first, last in stale)}
+        for name in sorted(folders - set(map(folder_of, kept))):
+            self.place.remove_folder(f"{path}/{name}")
+            changed.add(name)
+        self._save(path, Record(self._cluster, database.node, inputs, sorted(kept), []))
+
+    def _save(self, path: str, record: Record) -> None:
+        self.place.write(f"{RECORDS}/{path}.json", json.dumps(asdict(record)).encode())
+        self.records[path] = record
+
+    def _pull_only(self, database: Database, files: Sequence[SealedFile]) -> None:
+        folder = f"files/{database.path}"
+        for name in set(self.scratch.list_folder(folder)) - {file.name for file in files}:
+            self.scratch.remove(f"{folder}/{name}")
+        for file in files:
+            database.pull(file, self.scratch, f"{folder}/{file.name}")
+
+    def _replace(self, path: str, form: DayFormat, tables: Iterable[Any]) -> bool:
+        """Returns False if the day's file has these rows already."""
+        place, new = self.place, self.scratch.root / DAY_FILE
+        with new.open("wb") as file:
+            form.write(tables, file)
+        place.fetch(path)
+        if place.disk.exists(path) and _sha256(place.disk, path) == _sha256(self.scratch, DAY_FILE):
+            place.release(path)
+            return False
+        part = place.disk.append(_PART, truncate_to=0)
+        try:
+            for block in _blocks(self.scratch, DAY_FILE):
+                part.write(block)
+            part.sync()
+        finally:
+            part.close()
+        place.disk.rename(_PART, path)
+        place.store(path)
+        return True
+
+
+def _days_of(file: SealedFile, form: DayFormat) -> Span:
+    return day_of(file.min_time, form.precision), day_of(file.max_time, form.precision)
+
+
+def _input_digest(file: SealedFile, database: Database, form: DayFormat) -> str:
+    """The version is part of it, because a later file may repeat an earlier one, and overwrite others."""
+    deletions = database.content.deletions
+    hiding = [
+        (each.path, each.since, each.until)
+        for each in deletions
+        if each.hides_in(file.clean, file.min_time, file.max_time)
+    ]
+    return hashlib.sha256(
+        repr((file.digest, file.version, hiding, form.schema.names, form.schema.types)).encode()
+    ).hexdigest()[:32]
+
+
+def _windows(stale: Sequence[Span], days_of: dict[SealedFile, Span]) -> list[tuple[Span, list[SealedFile]]]:
+    """Divide the stale days into spans, each with the files that it needs."""
+    windows = []
+    for first, last in stale:
+        files = sorted(
+            (file for file, days in days_of.items() if days[0] <= last and first <= days[1]), key=days_of.__getitem__
+        )
+        starts, size = [first], 0
+        for file in files:
+            if size > WINDOW_BYTES and days_of[file][0] > starts[-1]:
+                starts.append(days_of[file][0])
+                size = 0
+            size += file.size
+        for start, end in zip(starts, [*starts[1:], last + 1], strict=True):
+            needed = [file for file in files if days_of[file][0] < end and start <= days_of[file][1]]
+            windows.append(((max(start, FIRST_DAY), min(end - 1, LAST_DAY)), needed))
+    return windows
+
+
+def _blocks(disk: Disk, path: str) -> Iterator[bytes]:
+    return (disk.read(path, offset, CHECK_BLOCK_BYTES) for offset in range(0, disk.size(path), CHECK_BLOCK_BYTES))
+
+
+def _sha256(disk: Disk, path: str) -> bytes:
+    digest = hashlib.sha256()
+    for block in _blocks(disk, path):
+        digest.update(block)
+    return digest.digest()

@@ -1,0 +1,139 @@
+"""Restores databases into a running cluster.
+
+The points are written through the log, like any others, so the number of nodes does not matter. Each point is sent
+with its final value only. So a call may be repeated, or arrive late, and so may the whole restore.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import groupby
+
+from iotdb_cluster.backup.archive import FILES, Archive, Generation, path_of
+from iotdb_cluster.backup.progress import Progress
+from iotdb_cluster.backup.rows import final_rows, overlapping, with_values
+from iotdb_cluster.backup.sources import Calls, state_of
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.metagroup.backups import AccountsRestored, Restore, RestoreBegun, RestoreDone, encode_step
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.timeseries.blocks import DeviceRows, block_of
+from iotdb_cluster.timeseries.deletions import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.timeseries.move_content import MoveContent
+from iotdb_cluster.timeseries.schema_tree import measurement_of
+from iotdb_cluster.types.paths import check_storage_group, split_series
+from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
+from iotdb_cluster.types.schema import Measurement
+
+CALL_BYTES = 768 * 1024
+"""Fits the least `frame_max_mb`."""
+SERIES_PER_CALL = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Restorer:
+    """`targets` has the new path of each database to restore, by its path in the backup."""
+
+    calls: Calls
+    archive: Archive
+    generation: Generation
+    targets: Mapping[str, str]
+    progress: Progress
+
+    def check(self) -> list[str]:
+        """The databases that are still to do. Raises `CommandRefused` if one of them has no place in the cluster."""
+        state, saved = state_of(self.calls), self.generation.state
+        if state.precision != saved.precision:
+            raise CommandRefused(
+                f"the backup counts time in {saved.precision.value}, but this cluster in {state.precision.value}: "
+                f"restore it into a cluster with timestamp_precision: {saved.precision.value}"
+            )
+        return [path for path in self.targets if self._is_to_do(state, path)]
+
+    def _is_to_do(self, state: MetaState, path: str) -> bool:
+        target = self.targets[path]
+        check_storage_group(target)
+        known = state.backups.restore_of(target)
+        if known == Restore(target, self._source(path), is_done=True):
+            self.progress.say(f"{target} was restored from this generation before, and stays as it is")
+            return False
+        if target in state.storage_groups:
+            raise CommandRefused(
+                f"the database {target} exists, and is never overwritten. Restore beside it with --database {path} "
+                f"--as {target}_old, choose others with --database, or drop it first"
+            )
+        refusal = None if known and known.source == self._source(path) else state.storage_group_error(target)
+        if refusal is not None:
+            raise CommandRefused(refusal.message)
+        return True
+
+    def would_expire(self, path: str, now_ms: int) -> bool:
+        """True if the time to live of a database deletes some of its points at once."""
+        saved = self.generation.state
+        ttl_ms = dict(saved.ttls).get(path)
+        if ttl_ms is None:
+            return False
+        until = (now_ms - ttl_ms) * saved.precision.per_ms - 1
+        return any(True for _ in self._rows(self.generation.databases[path], until))
+
+    def restore(self, path: str, *, with_ttl: bool) -> int:
+        """Restore one database, which becomes visible at the end. Returns the number of its points."""
+        target, source, content = self.targets[path], self._source(path), self.generation.databases[path]
+        renamed = partial(_renamed, path, target)
+        send = partial(self.calls.call, "restorePlans", source)
+        self.calls.call("backupStep", encode_step(RestoreBegun(target, source)))
+        for creations in _creations(content):
+            send([encode_plan(CreateSeriesPlan(target, (renamed(device),), new)) for device, new in creations])
+        self.progress.begin(target, sum(file.rows for file in content.files))
+        points = 0
+        for rows in self._rows(content):
+            for plan in _blocks(target, replace(rows, devices=tuple(map(renamed, rows.devices)))):
+                send([plan])
+            points += rows.points
+            self.progress.advance(len(rows))
+        saved = self.generation.state
+        tag_keys = TagKeys(tuple((renamed(each), keys) for each, keys in saved.tag_keys.below(path)))
+        ttl_ms = dict(saved.ttls).get(path) if with_ttl else None
+        self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)))
+        return points
+
+    def restore_accounts(self) -> None:
+        """Add the users and roles that the cluster lacks. Its administrator keeps the password."""
+        accounts = replace(self.generation.state.accounts, main_secret="")
+        self.calls.call("backupStep", encode_step(AccountsRestored(accounts)))
+
+    def _source(self, path: str) -> str:
+        return f"{self.generation.state.cluster_id.hex()} {self.generation.name} {path}"
+
+    def _rows(self, content: MoveContent, until: int = GREATEST_TIME) -> Iterator[DeviceRows]:
+        place = self.archive.place
+        for files in overlapping(file for file in content.files if file.min_time <= until):
+            for file in files:
+                self.archive.fetch(file)
+            yield from final_rows(place.disk, FILES, files, content.deletions, (LEAST_TIME, until))
+            for file in files:
+                place.release(path_of(file))
+
+
+def _renamed(database: str, target: str, path: str) -> str:
+    return target + path[len(database) :]
+
+
+def _creations(content: MoveContent) -> Iterator[list[tuple[str, tuple[Measurement, ...]]]]:
+    """Devices with their new series, in the order of creation, a call's worth at a time."""
+    series = sorted((one for group in content.storage_groups for one in group.series), key=lambda one: one.created)
+    for low in range(0, len(series), SERIES_PER_CALL):
+        runs = groupby(series[low : low + SERIES_PER_CALL], lambda one: split_series(one.schema.path)[0])
+        yield [(device, tuple(measurement_of(one.schema) for one in run)) for device, run in runs]
+
+
+def _blocks(database: str, rows: DeviceRows) -> Iterator[bytes]:
+    """Encode rows as plans that each fit into a call."""
+    plan = encode_plan(BlockPlan(database, block_of(rows)))
+    if len(plan) <= CALL_BYTES or len(rows) == 1:
+        yield plan
+        return
+    step = max(1, len(rows) * CALL_BYTES * 9 // (10 * len(plan)))
+    for low in range(0, len(rows), step):
+        yield from _blocks(database, with_values(rows.slice(low, min(low + step, len(rows)))))

@@ -1,0 +1,209 @@
+"""The commands `backup`, `restore` and `publish` (docs/backup.md, docs/analyse.md)."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from time import time_ns
+from typing import Annotated
+
+import typer
+from rich.filesize import decimal
+
+from iotdb_cluster.backup.archive import Archive, Generation, number_of, open_archive, time_of
+from iotdb_cluster.backup.backups import back_up, damage_in, newest_readable
+from iotdb_cluster.backup.places import open_place, scratch_disk
+from iotdb_cluster.backup.publishing import RECORDS, Publisher, read_records
+from iotdb_cluster.backup.restores import Restorer
+from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, Source
+from iotdb_cluster.backup.stopped_nodes import StoppedNodes
+from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say
+from iotdb_cluster.cli.progress_bar import ProgressBar
+from iotdb_cluster.cli.target import client_nodes, logged_in
+from iotdb_cluster.client.logins import Account
+from iotdb_cluster.errors import CommandRefused, Corruption, RemoteError
+from iotdb_cluster.metagroup.backups import BackupMade, encode_step
+from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.report import counted
+
+PLACE = "A directory, or s3://BUCKET/PREFIX."
+DatabasesOption = Annotated[
+    list[str] | None, typer.Option("--database", metavar="PATH", show_default="all", help="A database; repeatable.")
+]
+OF_STOPPED_NODES = (
+    "This backup is from stopped nodes. A single replica may lack the last acknowledged writes, "
+    "and writes that were never acknowledged may appear."
+)
+
+
+def backup(
+    dest: Annotated[str, typer.Argument(help=PLACE)],
+    keep: Annotated[int | None, typer.Option(metavar="N", min=1, help="Then remove all but N generations.")] = None,
+    list_: Annotated[bool, typer.Option("--list", help="Only show the generations.")] = False,
+    verify: Annotated[bool, typer.Option("--verify", help="Only check all checksums.")] = False,
+    from_dir: Annotated[
+        list[Path] | None,
+        typer.Option(metavar="NODE_DIR", help="Read the data directory of a stopped node instead; repeatable."),
+    ] = None,
+    node: NodeOption = None,
+    user: UserOption = "root",
+    password: PasswordOption = "root",
+) -> None:
+    """Back up the cluster while it runs.
+
+    Each run adds a generation with every write that was acknowledged before it began, and copies only new files.
+    """
+    if (list_ or verify) and (keep or from_dir):
+        raise CommandRefused("--list and --verify change nothing, so they go without --keep and --from-dir")
+    if list_ or verify:
+        with open_archive(dest, to_write=False) as archive:
+            archive.chosen(None)
+            is_whole = _list(archive) if list_ else True
+            if not (is_whole & (_verify(archive) if verify else True)):
+                raise typer.Exit(1)
+        return
+    began = datetime.now(UTC)
+    with ExitStack() as stack:
+        calls = None if from_dir else stack.enter_context(_administrator(node, user, password))
+        bar = stack.enter_context(ProgressBar())
+        stopped = StoppedNodes(from_dir, stack.enter_context(scratch_disk()), bar.say) if from_dir else None
+        archive = stack.enter_context(open_archive(dest, to_write=True))
+        before = newest_readable(archive, bar)
+        source: Source | None = stopped if calls is None else RunningCluster(calls, before.nodes if before else {})
+        assert source is not None, "it is one of the two"
+        made = back_up(source, archive, before, began, bar)
+        bar.stop()
+        say(f"generation {_described(made)}; {decimal(bar.total)} copied")
+        if calls is not None:
+            calls.call("backupStep", encode_step(BackupMade(0)))
+        else:
+            say(OF_STOPPED_NODES)
+        if made.missing:
+            raise CommandRefused(
+                f"not found in these directories: {', '.join(made.missing)}. All other databases are in the backup. "
+                "Add the directories of more nodes with --from-dir"
+            )
+        for name in archive.prune(keep) if keep else ():
+            say(f"removed generation {number_of(name)}")
+
+
+def _described(generation: Generation) -> str:
+    size = decimal(sum(file.size for file in generation.files))
+    missing = f", without {', '.join(generation.missing)}" if generation.missing else ""
+    began = f"{time_of(generation.name).astimezone():%Y-%m-%d %H:%M:%S %z}"
+    return f"{number_of(generation.name)} of {began}: {counted(len(generation.databases), 'database')}, {size}{missing}"
+
+
+def _list(archive: Archive) -> bool:
+    is_whole = True
+    for name in archive.names():
+        try:
+            say(_described(archive.load(name)))
+        except Corruption as damage:
+            complain(str(damage))
+            is_whole = False
+    return is_whole
+
+
+def _verify(archive: Archive) -> bool:
+    harmed: set[str] = set()
+    with ProgressBar() as bar:
+        for damage, names in damage_in(archive, bar):
+            bar.say(str(damage))
+            harmed.update(names)
+    for name in archive.names():
+        say(f"generation {number_of(name)} is {'damaged' if name in harmed else 'whole'}")
+    return not harmed
+
+
+def restore(
+    source: Annotated[str, typer.Argument(help=PLACE)],
+    databases: DatabasesOption = None,
+    as_: Annotated[str | None, typer.Option("--as", metavar="PATH", help="A new name for the one database.")] = None,
+    at: Annotated[str | None, typer.Option(metavar="N", show_default="the newest", help="A generation.")] = None,
+    without_ttl: Annotated[bool, typer.Option("--without-ttl", help="Do not restore times to live.")] = False,
+    with_ttl: Annotated[bool, typer.Option("--with-ttl", help="Restore them, even if points expire at once.")] = False,
+    node: NodeOption = None,
+    user: UserOption = "root",
+    password: PasswordOption = "root",
+) -> None:
+    """Restore a backup into a running cluster of any size.
+
+    It never overwrites a database or changes a user. After an interruption, repeat the command. Without --database,
+    it also adds the users and roles that the cluster lacks.
+    """
+    if with_ttl and without_ttl:
+        raise CommandRefused("choose one of --with-ttl and --without-ttl")
+    with (
+        open_archive(source, to_write=False) as archive,
+        _administrator(node, user, password) as calls,
+        ProgressBar() as bar,
+    ):
+        generation = archive.load(archive.chosen(at))
+        paths = _chosen(databases, list(generation.databases), f"generation {number_of(generation.name)}")
+        if as_ is not None and len(paths) != 1:
+            raise CommandRefused(f"--as renames one database, but there are {len(paths)}: choose it with --database")
+        restorer = Restorer(calls, archive, generation, {path: stored_path(as_ or path) for path in paths}, bar)
+        to_do, now_ms = restorer.check(), time_ns() // 1_000_000
+        expiring = [path for path in to_do if not (with_ttl or without_ttl) and restorer.would_expire(path, now_ms)]
+        if expiring:
+            raise CommandRefused(
+                f"the time to live of {', '.join(expiring)} would delete restored points at once, so nothing was "
+                "restored. --without-ttl keeps all points, and --with-ttl lets them expire"
+            )
+        bar.say(f"restoring generation {_described(generation)}")
+        for path in to_do:
+            points = restorer.restore(path, with_ttl=not without_ttl)
+            bar.stop()
+            say(f"{restorer.targets[path]}: {counted(points, 'point')} restored")
+        if not (databases or as_):
+            restorer.restore_accounts()
+
+
+def publish(
+    dest: Annotated[str, typer.Argument(help=PLACE)],
+    databases: DatabasesOption = None,
+    node: NodeOption = None,
+    user: UserOption = "root",
+    password: PasswordOption = "root",
+) -> None:
+    """Bring a copy for DuckDB, Polars, pandas or Spark up to date.
+
+    It is DEST/DATABASE/date=YYYY-MM-DD/data.parquet. Later runs replace only the days that have changed.
+    """
+    with (
+        _administrator(node, user, password) as calls,
+        open_place(dest, "a published copy", (RECORDS,), to_write=True) as place,
+        scratch_disk() as scratch,
+        ProgressBar() as bar,
+    ):
+        records = read_records(place)
+        source = RunningCluster(calls, {path: record.node for path, record in records.items()})
+        publisher = Publisher(source, place, records, scratch, bar)
+        for path in _chosen(databases, source.state.storage_groups, "the cluster"):
+            changed, days = publisher.publish(path)
+            bar.stop()
+            say(f"{path}: {counted(days, 'day')}, {changed:,} changed")
+        for path in () if databases else publisher.remove_dropped():
+            say(f"{path}: removed, because the database was dropped")
+
+
+def _chosen(named: Sequence[str] | None, known: Sequence[str], where: str) -> list[str]:
+    paths = list(dict.fromkeys(map(stored_path, named))) if named else list(known)
+    for path in paths:
+        if path not in known:
+            raise CommandRefused(f"{where} has no database {path}. It has: {', '.join(known) or 'none'}")
+    return paths
+
+
+@contextmanager
+def _administrator(node: str | None, user: str, password: str) -> Iterator[ClusterCalls]:
+    logged_in(node, user, password, needs_quorum=True).close()
+    try:
+        calls = ClusterCalls(client_nodes(node), Account(user, password, "UTC"))
+    except RemoteError as error:
+        if "has no method" in error.message:
+            raise CommandRefused("this node runs a release without backups: upgrade it, or use --from-dir") from error
+        raise
+    with closing(calls):
+        yield calls

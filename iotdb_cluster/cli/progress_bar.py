@@ -1,0 +1,42 @@
+"""A progress bar for work in named steps."""
+
+from typing import Self
+
+from rich.console import Console
+from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
+
+
+class ProgressBar:
+    """A bar on standard error, if that is a terminal; a context manager. `total` sums the work of all steps."""
+
+    def __init__(self) -> None:
+        console = Console(stderr=True, soft_wrap=True)
+        step, note = TextColumn("{task.description}", markup=False), TextColumn("{task.fields[note]}", markup=False)
+        columns = (step, BarColumn(20), TaskProgressColumn(), note, TimeRemainingColumn())
+        self._bar = Progress(*columns, console=console, disable=not console.is_terminal, transient=True)
+        self._task = self._bar.add_task("checking", total=None, note="")
+        self.total = 0
+
+    def __enter__(self) -> Self:
+        self._bar.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def begin(self, what: str, total: int) -> None:
+        """The time starts again, because the remaining time depends on this step alone."""
+        self._bar.reset(self._task, description=what, total=total, note="")
+        self._bar.start()
+
+    def advance(self, count: int) -> None:
+        self.total += count
+        self._bar.advance(self._task, count)
+
+    def stop(self) -> None:
+        """Remove the bar until the next step."""
+        self._bar.stop()
+
+    def say(self, text: str) -> None:
+        """Print a line above the bar."""
+        self._bar.console.print(text, markup=False, highlight=False, soft_wrap=True)

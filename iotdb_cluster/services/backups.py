@@ -1,0 +1,144 @@
+"""The calls of `iotdb-cluster backup`, `restore` and `publish`. Only the administrator may make them.
+
+The called node passes them on to the members of the data groups, so the command needs only one client port.
+"""
+
+from collections.abc import Sequence
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.errors import (
+    MalformedInput,
+    MetadataRefused,
+    NoLeader,
+    PathExists,
+    RequestError,
+    RowsNotWritten,
+    Unsupported,
+)
+from iotdb_cluster.metagroup.backups import BackupMade, Restore, RestoreBegun, decode_step, encode_step
+from iotdb_cluster.metagroup.member import plan_of
+from iotdb_cluster.payloads.plans import target_of
+from iotdb_cluster.requests.permissions import Permissions
+from iotdb_cluster.requests.sessions import Session
+from iotdb_cluster.services.raft import READ_FILE_MAX_BYTES, ClusterPorts
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.formats import FORMAT_3
+from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
+from iotdb_cluster.types.plans import PlanKind
+from iotdb_cluster.wire import structs
+
+log = structlog.get_logger()
+
+
+class BackupService:
+    def __init__(self, parts: ClusterPorts) -> None:
+        self._parts = parts
+        self._node = parts.node
+        self._context = parts.node.context
+
+    def _admitted(self, session: Session) -> Deadline:
+        """The deadline of a call; raises `NotPermitted`."""
+        Permissions(self._node, session).require_all()
+        return Deadline.after(self._context.clock, self._context.settings.connection_time_out_ms)
+
+    async def catalog(self, session_id: int, session: Session) -> structs.CatalogAnswer:
+        """The state of the meta group, with everything that was acknowledged before this call."""
+        await self._node.cluster.catch_up(self._admitted(session))
+        state = self._node.cluster.ready_state()
+        ports = [(node.ip, self._context.directory.client_port_of(node.identifier)) for node in state.nodes]
+        nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
+        return structs.CatalogAnswer(state=state.to_snapshot(), nodes=nodes)
+
+    async def offer(self, session_id: int, database: str, preferred: int, session: Session) -> structs.OfferAnswer:
+        """Let a member of a database's group flush everything that was acknowledged, and offer its files.
+
+        Each member has other files. With those of the `preferred` one, an earlier backup has most of them already.
+        """
+        deadline = self._admitted(session)
+        await self._node.cluster.catch_up(deadline)
+        group, me = self._node.cluster.group_of_storage_group(database), self._context.me.identifier
+        members = sorted(
+            self._node.cluster.members_of(group), key=lambda node: (node.identifier != preferred, node.identifier != me)
+        )
+        index = await self._read_index(group, deadline)
+        refusal: RequestError | None = None
+        for node in members:
+            try:
+                return structs.OfferAnswer(
+                    node=node.identifier, snapshot=await self._offer(node, group, index, deadline)
+                )
+            except RequestError as error:
+                refusal = error
+        raise NoLeader(f"no replica of {database} offers its files: {refusal}")
+
+    async def _read_index(self, group: GroupId, deadline: Deadline) -> LogIndex:
+        member = self._node.groups.serving(group)
+        if member is not None:
+            return await member.read_index(deadline)
+
+        async def ask(node: Node, timeout_ms: int) -> LogIndex:
+            index = await self._context.peers.read_index(node, group, timeout_ms)
+            if index is None:
+                raise NoLeader(f"{node} does not lead the data group of header {group}")
+            return index
+
+        return await self._node.reach.any_member(group, ask, deadline)
+
+    async def _offer(self, node: Node, group: GroupId, index: LogIndex, deadline: Deadline) -> bytes:
+        if node.identifier != self._context.me.identifier:
+            return await self._context.peers.offer_store(node, group, index)
+        member = self._node.groups.serving(group)
+        if member is None:
+            raise NoLeader(f"the replica of {node} is still empty")
+        return await member.offer_store(index, deadline)
+
+    async def read(self, session_id: int, identifier: int, path: str, offset: int, session: Session) -> bytes:
+        """A part of a file that a node has offered."""
+        context, deadline = self._context, self._admitted(session)
+        if identifier == context.me.identifier:
+            return self._parts.offered_files.read(path, max(0, offset), READ_FILE_MAX_BYTES)
+        node = context.directory.find(NodeId(identifier))
+        if node is None:
+            raise NoLeader(f"node {identifier} has left the cluster")
+        left_ms = deadline.left_ms(context.clock.now_ms())
+        return await context.peers.read_file(node, META_GROUP, path, offset, READ_FILE_MAX_BYTES, left_ms)
+
+    async def log_step(self, session_id: int, body: bytes, session: Session) -> None:
+        """Enter a step into the meta log. Each one may be repeated."""
+        deadline, step = self._admitted(session), decode_step(body)
+        await self._node.cluster.catch_up(deadline)
+        if self._node.cluster.ready_state().format < FORMAT_3:
+            if isinstance(step, BackupMade):
+                return  # a backup works during an upgrade, but its age cannot be recorded yet
+            raise Unsupported("a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')")
+        if isinstance(step, BackupMade):
+            # The age is measured by the clocks of the nodes.
+            step = BackupMade(self._context.clock.wall_ns() // 1_000_000)
+        if isinstance(step, RestoreBegun):
+            paths.check_storage_group(step.path)
+        await self._node.reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
+        log.info("backup_step", step=type(step).__name__, database=getattr(step, "path", None), user=session.user)
+
+    async def restore(self, session_id: int, source: str, plans: Sequence[bytes], session: Session) -> None:
+        """Write series and points to a database that is being restored from `source`. It may be repeated."""
+        deadline = self._admitted(session)
+        await self._node.cluster.catch_up(deadline)
+        kinds, databases = zip(*map(target_of, plans), strict=True) if plans else ((), ())
+        if len(set(databases)) != 1 or not set(kinds) <= {PlanKind.CREATE_SERIES, PlanKind.BLOCK}:
+            raise MalformedInput("a restore writes series and blocks of one database")
+        database = databases[0]
+        if self._node.cluster.state.backups.restore_of(database) != Restore(database, source, is_done=False):
+            raise MetadataRefused(f"{database} was dropped while it was restored, or another restore has finished it")
+
+        async def attempt() -> None:
+            group = self._node.cluster.group_of_storage_group(database)
+            for outcome in await self._node.reach.leader(group, plans, deadline):
+                error = outcome.refusals[0][0] if isinstance(outcome, RowsNotWritten) else outcome
+                # An earlier attempt may have created the series.
+                if error is not None and (isinstance(outcome, RowsNotWritten) or error.code != PathExists.code):
+                    raise error
+
+        await self._node.reach.until_open(attempt, deadline)

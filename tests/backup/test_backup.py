@@ -1,0 +1,258 @@
+"""`backup` and `restore` at a running node."""
+
+import errno
+import json
+import os
+import shutil
+import time
+
+import pytest
+
+from iotdb_cluster.backup import restores
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.storage import disk
+from tests.backup.conftest import Server, command, fill_plant
+from tests.nodes.rig import one_node
+
+
+@pytest.fixture
+def dest(tmp_path):
+    return tmp_path / "backup"
+
+
+def data_files(dest):
+    return sorted(dest.glob("files/*/*.parquet"))
+
+
+def flip_a_bit(file):
+    data = bytearray(file.read_bytes())
+    data[len(data) // 2] ^= 1
+    file.write_bytes(data)
+
+
+def test_another_cluster_gets_points_schema_settings_and_accounts(server, other, dest):
+    fill_plant(server)
+    server.sql(
+        "CREATE DATABASE root.empty",
+        "SET TTL TO root.empty 86400000",
+        "CREATE USER anna 'first-word'",
+        "CREATE USER bert 'first-word'",
+        "CREATE ROLE readers",
+        "GRANT READ ON root.plant.** TO ROLE readers",
+        "GRANT ROLE readers TO anna",
+    )
+    with server.session() as session:
+        keys = session.tag_keys("root.plant.cpu", ["host"])
+    other.sql("CREATE USER bert 'own-word'")
+
+    assert "2 databases" in server.run("backup", dest)
+    assert "root.plant: 13 points restored" in other.run("restore", dest)
+
+    assert server.content("root.plant") == other.content("root.plant")
+    assert server.sql("SHOW ALL TTL") == other.sql("SHOW ALL TTL")
+    with other.session("anna", "first-word") as anna, other.session("bert", "own-word"), other.session() as root:
+        assert [(3,)] == list(anna.query("SELECT count(force) FROM root.plant.press"))
+        assert keys == root.tag_keys("root.plant.cpu")
+    assert 0o700 == dest.stat().st_mode & 0o777
+
+
+def test_a_wrong_delete_is_undone_beside_the_database(server, dest):
+    fill_plant(server)
+    before = server.content("root.plant")
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.plant.**")
+    server.run("backup", dest)
+
+    assert "--as root.plant_old" in server.refusal("restore", dest)
+    server.run("restore", dest, "--database", "root.plant", "--as", "root.plant_old", "--at", "1")
+
+    assert before == server.content("root.plant_old")
+    assert [] == server.sql("SELECT force FROM root.plant.press")
+    assert (
+        "restored from this generation before"
+        in command("restore", dest, "--as", "root.plant_old", "--at", "1", "--node", server.address).err
+    )
+
+
+def test_later_generations_copy_only_new_files_and_keep_removes_the_unneeded(server, dest):
+    fill_plant(server)
+    fill_plant(server, "root.short")
+    server.run("backup", dest)
+    first = {file: file.stat().st_ino for file in data_files(dest)}
+    assert "; 0 bytes copied" in server.run("backup", dest)
+    assert first == {file: file.stat().st_ino for file in data_files(dest)}
+
+    server.sql("DROP DATABASE root.short")
+    assert "removed generation 2" in server.run("backup", dest, "--keep", "1")
+
+    assert {"root.plant"} == {file.parent.name for file in data_files(dest)}
+    assert ["3"] == [line.split()[0] for line in server.run("backup", dest, "--list").splitlines()]
+    assert "generation 3 is whole\n" == server.run("backup", dest, "--verify")
+    assert "--list" in server.refusal("restore", dest, "--at", "1")
+    assert [sample for sample in server.node.report().samples if sample.name == "backup_age_seconds"]
+
+
+@pytest.mark.parametrize("harm", [flip_a_bit, lambda file: os.truncate(file, 100), os.remove])
+def test_a_damaged_file_is_named_and_its_database_stays_invisible(server, other, dest, harm):
+    fill_plant(server)
+    server.run("backup", dest)
+    file = data_files(dest)[-1]
+    harm(file)
+
+    assert file.name in server.refusal("backup", dest, "--verify")
+    assert file.name in other.refusal("restore", dest)
+    assert [] == other.sql("SHOW DATABASES")
+
+    file.unlink(missing_ok=True)
+    server.run("backup", dest)
+    other.run("restore", dest, "--at", "1")
+    assert server.content("root.plant") == other.content("root.plant")
+
+
+def test_a_damaged_generation_is_refused_and_does_not_stop_later_backups(server, other, dest):
+    fill_plant(server)
+    server.run("backup", dest)
+    flip_a_bit(next(dest.glob("generations/*")))
+    assert "checksum is wrong" in other.refusal("restore", dest)
+    assert "checksum is wrong" in server.refusal("backup", dest, "--list")
+    server.run("backup", dest, "--keep", "1")
+    other.run("restore", dest)
+    assert server.content("root.plant") == other.content("root.plant")
+
+
+def test_a_backup_of_a_later_release_is_not_called_damaged(server, dest):
+    server.run("backup", dest)
+    file = next(dest.glob("generations/*"))
+    head, _, body = file.read_text().partition("\n")
+    file.write_text(json.dumps(json.loads(head) | {"version": 2, "release": "9.0.0"}) + "\n" + body)
+    for words in (("restore", dest), ("backup", dest, "--keep", "1")):
+        assert "9.0.0" in server.refusal(*words)
+
+
+def test_foreign_places_are_refused_and_stay_unchanged(server, other, dest, tmp_path):
+    server.run("backup", dest)
+    assert "another cluster" in other.refusal("backup", dest)
+    home = tmp_path / "home"
+    home.mkdir()
+    (home / "letter.txt").write_text("dear")
+    for name in ("backup", "restore", "publish"):
+        assert "letter.txt" in server.refusal(name, home)
+    assert ["letter.txt"] == os.listdir(home)
+    assert "is not a directory" in server.refusal("restore", tmp_path / "nothing")
+
+
+def test_a_cluster_with_another_unit_of_time_is_refused(server, dest, tmp_path):
+    fill_plant(server)
+    server.run("backup", dest)
+    with one_node(tmp_path / "fine", timestamp_precision="ns") as node:
+        assert "timestamp_precision: ms" in Server(node.client_address).refusal("restore", dest)
+
+
+def test_a_full_destination_harms_no_earlier_generation(server, other, dest, monkeypatch):
+    fill_plant(server)
+    server.run("backup", dest)
+    before = server.content("root.plant")
+    server.sql("INSERT INTO root.plant.press(time, force) VALUES (9, 9)")
+    write_all = disk._write_all
+
+    def until_full(descriptor, data, at):
+        if os.readlink(f"/proc/self/fd/{descriptor}").startswith(str(dest)):
+            write_all(descriptor, data[: len(data) // 2], at)
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        write_all(descriptor, data, at)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(disk, "_write_all", until_full)
+        assert "No space left" in server.refusal("backup", dest, "--keep", "1")
+    other.run("restore", dest)
+    assert before == other.content("root.plant")
+
+    server.run("backup", dest)
+    other.run("restore", dest, "--as", "root.later")
+    assert server.content("root.plant") == other.content("root.later")
+
+
+@pytest.fixture
+def interrupted(server, other, dest, monkeypatch):
+    """`other` has all points of root.plant, but its restore did not end."""
+    fill_plant(server)
+    server.run("backup", dest)
+    with monkeypatch.context() as patch:
+        patch.setattr(restores, "RestoreDone", lambda *_: (_ for _ in ()).throw(OSError("power cut")))
+        assert "power cut" in other.refusal("restore", dest)
+
+
+@pytest.mark.usefixtures("interrupted")
+def test_a_half_restored_database_is_invisible_until_the_restore_is_repeated(server, other, dest):
+    other.sql("INSERT INTO root.own.d(time, force) VALUES (1, 1)")
+    assert ["root.own"] == [row[0] for row in other.sql("SHOW DATABASES")]
+    assert ["root.own.d.force"] == [row[0] for row in other.sql("SHOW TIMESERIES")]
+    assert [(1,)] == other.sql("SELECT count(force) FROM root.**")
+    assert [] == other.sql("SELECT force FROM root.plant.press")
+    with pytest.raises(RequestError, match="is being restored"):
+        other.sql("INSERT INTO root.plant.press(time, force) VALUES (2, 0)")
+    other.sql("DELETE FROM root.**", "DELETE TIMESERIES root.**")
+
+    other.run("restore", dest)
+    assert server.content("root.plant") == other.content("root.plant")
+
+
+@pytest.mark.usefixtures("interrupted")
+def test_a_dropped_half_leaves_nothing_behind(other):
+    other.sql("DROP DATABASE root.plant", "INSERT INTO root.plant.press(time, force) VALUES (7, 'text')")
+    assert ["press.force"] == list(other.content("root.plant"))
+    assert 1 == len(other.sql("SELECT force FROM root.plant.press"))
+
+
+def test_a_time_to_live_does_not_silently_delete_restored_points(server, other, dest, monkeypatch):
+    now_ns = time.time_ns()
+    server.sql(f"INSERT INTO root.a.d(time, s) VALUES ({now_ns // 10**6}, 1)", "SET TTL TO root.a 3600000")
+    server.run("backup", dest)
+    with monkeypatch.context() as patch:
+        patch.setattr("iotdb_cluster.cli.backup_commands.time_ns", lambda: now_ns + 2 * 3600 * 10**9)
+        assert "--without-ttl" in other.refusal("restore", dest)
+        assert [] == other.sql("SHOW DATABASES")
+        other.run("restore", dest, "--without-ttl")
+        other.run("restore", dest, "--with-ttl", "--as", "root.b")
+    assert [("root.b", "3600000")] == other.sql("SHOW ALL TTL")
+    assert [(1,)] == other.sql("SELECT count(s) FROM root.a.d")
+
+
+def test_only_the_administrator_may_copy_or_restore(server, dest, tmp_path):
+    server.sql("CREATE USER anna 'first-word'", "GRANT READ, WRITE ON root.** TO USER anna")
+    server.run("backup", dest)
+    for words in (("backup", tmp_path / "stolen"), ("publish", tmp_path / "stolen"), ("restore", dest)):
+        assert "PERMISSION" in server.refusal(*words, "--user", "anna", "--password", "first-word")
+    assert not (tmp_path / "stolen").exists()
+
+
+def test_many_rows_and_long_texts_arrive_in_several_calls(server, other, dest):
+    with server.session() as session:
+        for device in range(3):
+            times = list(range(device, 90_000, 2))
+            columns = [[time * 0.5 for time in times], [f"{time:040}" for time in times]]
+            session.insert_tablet(f"root.big.d{device}", ["n", "t"], ["DOUBLE", "TEXT"], times, columns)
+    server.run("backup", dest)
+    other.run("restore", dest)
+    question = "SELECT * FROM root.big.** ALIGN BY DEVICE"
+    with server.session() as first, other.session() as second:
+        assert first.query(question).to_arrow().equals(second.query(question).to_arrow())
+
+
+def test_a_stopped_node_gives_what_is_only_in_its_log_and_stays_unchanged(server, other, dest):
+    fill_plant(server)
+    before, folder = server.content("root.plant"), server.node.folder
+    assert "the node runs" in command("backup", dest, "--from-dir", folder).err
+    server.node.stop()
+    files = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+    done = command("backup", dest, "--from-dir", folder)
+
+    assert (0, True) == (done.status, "may lack the last acknowledged writes" in done.out)
+    assert files == {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    other.node.stop()
+    assert "different clusters" in command("backup", dest, "--from-dir", folder, "--from-dir", other.node.folder).err
+    shutil.rmtree(folder)
+    other.node.start()
+    other.run("restore", dest)
+    assert before == other.content("root.plant")
