@@ -112,16 +112,17 @@ def _alike(data: bytes, begins: Positions, sizes: Positions, names: RowNames) ->
     found = find_values(data, own_begins.tolist(), (own_begins + sizes[samples]).tolist(), own_counts)
     if found.odd or any(_WIDTHS[each] == _TEXT for each in set(found.types)):
         return None
-    offsets = np.array(found.starts, np.int64) - own_begins.repeat(own_counts)
+    offsets = np.array(found.starts, np.int64) - 1 - own_begins.repeat(own_counts)
     bounds = list(accumulate(own_counts, initial=0))
     if len(samples) == 1:
-        starts, types = (begins[:, None] + offsets).ravel(), found.types * len(list_of)
+        type_places, types = (begins[:, None] + offsets).ravel(), found.types * len(list_of)
     else:
         in_sample = (np.array(bounds[1:])[list_of] - np.cumsum(counts)).repeat(counts) + np.arange(counts.sum())
-        starts = begins.repeat(counts) + offsets[in_sample]
+        type_places = begins.repeat(counts) + offsets[in_sample]
         types = np.frombuffer(found.types, np.uint8)[in_sample].tobytes()
-    if np.frombuffer(data, np.uint8)[starts - 1].tobytes() != types:
+    if np.frombuffer(data, np.uint8).take(type_places).tobytes() != types:
         return None
+    starts = np.add(type_places, 1, out=type_places)
     kinds = [(number, found.types[low:high]) for number, (low, high) in enumerate(pairwise(bounds))]
     return TypedRecords(kinds, list_of, starts, starts[:0])
 

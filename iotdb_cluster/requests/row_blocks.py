@@ -339,7 +339,7 @@ def _numbers(layout: _ColumnLayout, data: NDArray[np.uint8], starts: Positions) 
     assert data_type is not None
     # A number may begin at any byte: this array has one for each.
     anywhere = np.ndarray((len(data) - WIDTH_BYTES[data_type] + 1,), PACKED[data_type], data, 0, (1,))
-    return [packed(column) for column in native(anywhere[starts[layout.values]], data_type)]
+    return [packed(column) for column in native(anywhere[starts.take(layout.values)], data_type)]
 
 
 def _texts(layout: _ColumnLayout, data: NDArray[np.uint8], starts: Positions, lengths: Positions) -> Sequence[Packed]:

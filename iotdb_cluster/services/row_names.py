@@ -24,6 +24,7 @@ DEVICES_MAX_BYTES = 32 << 20
 LISTS_MAX_BYTES = 8 << 20
 LAYOUTS_MAX_BYTES = 24 << 20
 """About 70 requests of 10,000 values."""
+_KEY_BYTES = 4_096
 _ENTRY_BYTES = 200
 _NAME_BYTES = 64
 """The memory of an entry of a cache, and of a name in a list, without their characters."""
@@ -39,6 +40,7 @@ _SHORT = bytes(3)
 
 
 class _Earlier(NamedTuple):
+    written: bytes
     names: RowNames
     types: object
     layout: RowLayout
@@ -50,7 +52,8 @@ class RequestHead(NamedTuple):
     session_id: int
     names: RowNames
     written: bytes
-    """The bytes of the names."""
+    """The bytes of the names, and of the head of the values."""
+    key: bytes
     end: int
 
 
@@ -63,6 +66,7 @@ class RowNamesReader:
         """Valid devices in stored form, by the last byte of their length and their name."""
         self._lists: BoundedCache[bytes, tuple[str, ...]] = BoundedCache(LISTS_MAX_BYTES)
         self._earlier: BoundedCache[bytes, _Earlier] = BoundedCache(LAYOUTS_MAX_BYTES)
+        """By the first bytes of their names."""
 
     def read(self, data: bytes, at: int, values: Kind) -> RequestHead:
         """`values` is the type of the values of a row. Raises one of `GAVE_UP` for an unusual request."""
@@ -73,30 +77,32 @@ class RowNamesReader:
         if not 0 < 4 * rows <= self._limits.elements:
             raise NotCanonical
         begin, values_head = at + _HEAD.size, LIST_HEAD.pack(Kind.LIST, 4, values, rows)
-        written = data[begin : max(begin, data.find(values_head, begin))]
-        earlier = self._earlier.get(written)
-        if earlier is not None:
-            return RequestHead(session_id, earlier.names, written, begin + len(written) + LIST_HEAD.size)
+        # Hashing all names would take longer than comparing them.
+        key = data[begin : begin + _KEY_BYTES].partition(values_head)[0]
+        earlier = self._earlier.get(key)
+        if earlier is not None and data.startswith(earlier.written, begin):
+            return RequestHead(session_id, earlier.names, earlier.written, key, begin + len(earlier.written))
         following = LIST_HEAD.pack(Kind.LIST, 3, Kind.LIST, rows)
         devices, are_checked, at = self._read_devices(data, begin + LIST_HEAD.size, rows, following)
         if not data.startswith(following, at):
             raise NotCanonical
         lists, list_of, at = self._read_lists(data, at + LIST_HEAD.size, rows)
-        if not written or at != begin + len(written):
+        if not data.startswith(values_head, at):
             raise NotCanonical
-        return RequestHead(session_id, RowNames(devices, lists, list_of, are_checked), written, at + LIST_HEAD.size)
+        end = at + LIST_HEAD.size
+        return RequestHead(session_id, RowNames(devices, lists, list_of, are_checked), data[begin:end], key, end)
 
     def layout(self, head: RequestHead, types: object, arrange: Callable[[], RowLayout]) -> RowLayout:
         """The layout of an earlier request with the same names and `types`, or else the result of `arrange`."""
-        earlier = self._earlier.get(head.written)
-        if earlier is not None and earlier.types == types:
+        earlier = self._earlier.get(head.key)
+        if earlier is not None and earlier.names is head.names and earlier.types == types:
             return earlier.layout
         layout = arrange()
         if not layout.refusals:
             names = len(head.names.devices) + sum(map(len, head.names.lists))
             size = 2 * len(head.written) + _NAME_BYTES * names + layout.size_bytes
             if size <= LAYOUTS_MAX_BYTES:
-                self._earlier.put(head.written, _Earlier(head.names, types, layout), size)
+                self._earlier.put(head.key, _Earlier(head.written, head.names, types, layout), size)
         return layout
 
     def _read_devices(self, data: bytes, at: int, rows: int, following: bytes) -> tuple[list[str], bool, int]:

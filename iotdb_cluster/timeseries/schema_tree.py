@@ -249,8 +249,9 @@ class SchemaTree:
         shared = tuple([each.path for each in map(self.devices.get, devices) if each is not None])
         if len(shared) < len(devices):
             return CheckedLayout(devices, missing)  # not kept: the new devices are about to change the schema
-        size = 500 + (8 + len(missing)) * len(devices) + sum([250 + len(name) for name, _ in keys])
-        return layouts.put((shared, keys), CheckedLayout(shared, missing), size)
+        size = 500 + sum(map(len, devices)) + (70 + len(missing)) * len(devices)
+        size += sum([250 + len(name) for name, _ in keys])
+        return layouts.put((devices, keys), CheckedLayout(shared, missing), size)
 
     def check_new_storage_group(self, path: str) -> bool:
         """True if the storage group must be created, False if it exists. Raise an error if it is not allowed."""

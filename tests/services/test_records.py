@@ -178,6 +178,13 @@ def test_names_that_look_like_the_bytes_between_names_are_read_as_the_codec_does
             assert meaning(read(data, PLAIN)) == meaning(read(data, codec)) == meaning(read(data, codec))
 
 
+def test_requests_that_differ_only_in_their_last_row_are_told_apart() -> None:
+    codec, cells = current_codec(Limits()), [(DataType.INT32, 1)]
+    for device, name in (("root.sg.a", "s"), ("root.sg.b", "s"), ("root.sg.b", "t")) * 2:
+        rows = [*fleet(500, *cells), (device, 1, [name], cells)]
+        assert expected(rows) == meaning(read(frame(rows), codec))[0]
+
+
 def test_other_types_for_the_same_measurements_are_noticed() -> None:
     codec = current_codec(Limits())
     for cell in ((DataType.DOUBLE, 1.5), (DataType.INT64, 1), (DataType.TEXT, b"x"), (DataType.DOUBLE, 2.5)) * 2:
@@ -226,6 +233,7 @@ def test_what_is_kept_of_requests_is_bounded_by_bytes(monkeypatch: pytest.Monkey
         head = reader.read(data, read_head(data)[-1], Kind.STRING)
         assert [f"root.sg.d{number:0200}"] == head.names.devices
         layout = reader.layout(head, None, partial(layout_of_texts, head.names))
+        head = reader.read(data, read_head(data)[-1], Kind.STRING)
         assert layout is reader.layout(head, None, partial(layout_of_texts, head.names))
     for cache in (reader._devices, reader._lists, reader._earlier):
         assert 0 < sum(map(len, cache._values)) < 10_000
