@@ -46,9 +46,9 @@ from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import Proposal
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.rpc.transport import Transport
-from iotdb_cluster.services.fragment_calls import RemoteFragments
-from iotdb_cluster.services.peer_calls import PeerCalls
-from iotdb_cluster.services.raft import ClusterPorts
+from iotdb_cluster.services.peers.calls import PeerCalls
+from iotdb_cluster.services.peers.fragments import RemoteFragments
+from iotdb_cluster.services.peers.raft import ClusterPorts
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.group_log import RecoveredGroup
 from iotdb_cluster.storage.identity import Identity, IdentityStore, LocalAddress, Tombstone

@@ -30,10 +30,10 @@ from iotdb_cluster.rpc.dispatch import Service
 from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.listener import ThriftServer
 from iotdb_cluster.services.backups import BackupService
-from iotdb_cluster.services.client_v0 import ClientService
+from iotdb_cluster.services.current.record_batches import current_codec
 from iotdb_cluster.services.methods import client_service, current_client_service, data_service, meta_service
-from iotdb_cluster.services.record_batches import current_codec
-from iotdb_cluster.services.row_batches import node_codec
+from iotdb_cluster.services.v2020.client import ClientService
+from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.storage.journal import Journal

@@ -1,4 +1,4 @@
-"""The calls that a node can make to another one. `services/peer_calls.py` implements them."""
+"""The calls that a node can make to another one. `services/peers/calls.py` implements them."""
 
 from collections.abc import Callable, Sequence
 from typing import Protocol

@@ -12,9 +12,9 @@ from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotReady, RequestError
 from iotdb_cluster.metagroup.passwords import matches_secret
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.requests.block_writes import with_likely_times
+from iotdb_cluster.requests.ingest.layout import RowBlocks
+from iotdb_cluster.requests.ingest.router import with_likely_times
 from iotdb_cluster.requests.permissions import Permissions, permitted_rows
-from iotdb_cluster.requests.row_blocks import RowBlocks
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions, WrongLogin
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes

@@ -6,7 +6,7 @@ from typing import assert_never
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.metagroup.accounts import CURRENT_PRIVILEGES, GRANT_OPTIONS
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.requests.row_blocks import RowBlocks
+from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql

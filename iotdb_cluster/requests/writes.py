@@ -24,8 +24,8 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan, target_of
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.reach import Reach
-from iotdb_cluster.requests.block_writes import Router
-from iotdb_cluster.requests.row_blocks import RowBlocks
+from iotdb_cluster.requests.ingest.layout import RowBlocks
+from iotdb_cluster.requests.ingest.router import Router
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP

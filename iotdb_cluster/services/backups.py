@@ -22,7 +22,7 @@ from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.payloads.plans import target_of
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
-from iotdb_cluster.services.raft import READ_FILE_MAX_BYTES, ClusterPorts
+from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_3

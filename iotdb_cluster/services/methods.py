@@ -11,14 +11,14 @@ from iotdb_cluster.requests.sessions import Sessions
 from iotdb_cluster.rpc.dispatch import Access, Method, Service
 from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1
 from iotdb_cluster.services.backups import BackupService
-from iotdb_cluster.services.client_v0 import PROTOCOL_V1, ClientService
-from iotdb_cluster.services.client_v3 import PROTOCOL_V3, CurrentClientService
 from iotdb_cluster.services.convert import status, status_of_error
-from iotdb_cluster.services.data import DataService
-from iotdb_cluster.services.fragment_calls import FragmentService
-from iotdb_cluster.services.meta import MetaService
-from iotdb_cluster.services.raft import Caller, ClusterPorts, RaftService
-from iotdb_cluster.services.writes_v3 import CurrentWriteService
+from iotdb_cluster.services.current.client import PROTOCOL_V3, CurrentClientService
+from iotdb_cluster.services.current.writes import CurrentWriteService
+from iotdb_cluster.services.peers.data import DataService
+from iotdb_cluster.services.peers.fragments import FragmentService
+from iotdb_cluster.services.peers.meta import MetaService
+from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
+from iotdb_cluster.services.v2020.client import PROTOCOL_V1, ClientService
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.wire import structs, structs_v3
 from iotdb_cluster.wire.codec import Call

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.requests.row_blocks import Positions, RowLayout, RowNames, stored_device
+from iotdb_cluster.requests.ingest.layout import Positions, RowLayout, RowNames, stored_device
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.wire.binary_readers import NotCanonical, read_strings
 from iotdb_cluster.wire.idl import Kind

@@ -27,7 +27,7 @@ from iotdb_cluster.payloads.batches import decode_batch
 from iotdb_cluster.payloads.filters import encode_filter
 from iotdb_cluster.payloads.tables import TableLayout, decode_table
 from iotdb_cluster.rpc.handshake import Handshake, Side, new_nonce
-from iotdb_cluster.services.row_batches import node_codec
+from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import Node

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.payloads.filters import encode_filter
-from iotdb_cluster.services.fragment_calls import RemoteFragments
+from iotdb_cluster.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, at_every_node

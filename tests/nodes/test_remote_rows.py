@@ -9,7 +9,7 @@ from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, TimeTest, ValueT
 from iotdb_cluster.query.remote.condition_bytes import encode_condition
 from iotdb_cluster.query.scan.row_scan import SERIES_OF_A_CALL
 from iotdb_cluster.query.scan.sources import RemoteRows
-from iotdb_cluster.services.fragment_calls import RemoteFragments
+from iotdb_cluster.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, at_every_node, fetch, request

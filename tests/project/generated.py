@@ -15,7 +15,7 @@ from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.gateway.__main__ import app as gateway_command
 from iotdb_cluster.node.config_text import SECTIONS, UNITS, as_yaml
-from iotdb_cluster.services.status_v3 import CODES
+from iotdb_cluster.services.current.status import CODES
 from iotdb_cluster.settings import Settings
 from tests.gateway.rig import gateway
 from tests.nodes.rig import new_nodes, running, wait_for

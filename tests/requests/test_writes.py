@@ -29,9 +29,9 @@ from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
-from iotdb_cluster.requests.row_blocks import blocks_of_plans
+from iotdb_cluster.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.requests.writes import Writes, row_plan
-from iotdb_cluster.services.peer_calls import PeerCalls
+from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.timeseries.deletions import LEAST_TIME
 from iotdb_cluster.types.entries import Entry, EntryKind

@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, PathIllegal, RequestError
-from iotdb_cluster.requests.row_blocks import RowBlocks
+from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.services.convert import status
-from iotdb_cluster.services.row_batches import RowBatch, answer_to_rows, node_codec, rows_of_request
+from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, node_codec, rows_of_request
 from iotdb_cluster.timeseries.texts import Texts
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import Codec

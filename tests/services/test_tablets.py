@@ -2,7 +2,7 @@
 
 import struct
 
-from iotdb_cluster.services.tablets import Tablet, blocks_of_tablets
+from iotdb_cluster.services.current.tablets import Tablet, blocks_of_tablets
 from iotdb_cluster.timeseries.blocks import rows_of
 from iotdb_cluster.types.schema import DataType
 

@@ -23,10 +23,10 @@ from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.requests.block_writes import with_likely_times
-from iotdb_cluster.requests.literal_rows import LiteralRows, blocks_of_literals
+from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_plans
+from iotdb_cluster.requests.ingest.literals import LiteralRows, blocks_of_literals
+from iotdb_cluster.requests.ingest.router import with_likely_times
 from iotdb_cluster.requests.permissions import Permissions
-from iotdb_cluster.requests.row_blocks import RowBlocks, blocks_of_plans
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
 from iotdb_cluster.requests.statements.running_queries import RunningQueries

@@ -16,8 +16,8 @@ from iotdb_cluster.query.plan.scopes import BoundQuery
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.selection import OutputColumn
+from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, Permissions
-from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.statements.into_targets import Copy, copies_of
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.settings import MIB

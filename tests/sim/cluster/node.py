@@ -15,8 +15,8 @@ from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.runtime import Runtime, Steppable
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.services.backups import BackupService
-from iotdb_cluster.services.client_v0 import ClientService
 from iotdb_cluster.services.methods import client_service, data_service, meta_service
+from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.settings import JournalSettings
 from iotdb_cluster.timeseries.settings import StoreSettings

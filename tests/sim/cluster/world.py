@@ -14,7 +14,7 @@ from iotdb_cluster.controllers.loop import IDLE_CHECK_MS
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.services.row_batches import node_codec
+from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
 from iotdb_cluster.wire.codec import Codec

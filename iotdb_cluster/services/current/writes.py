@@ -5,15 +5,15 @@ from collections.abc import Mapping, Sequence
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.clients import Clients
-from iotdb_cluster.requests.records import block_of_record, blocks_of_records
-from iotdb_cluster.requests.row_blocks import RowBlocks
+from iotdb_cluster.requests.ingest.layout import RowBlocks
+from iotdb_cluster.requests.ingest.records import block_of_record, blocks_of_records
+from iotdb_cluster.requests.ingest.texts import TextRow, typed_rows
 from iotdb_cluster.requests.sessions import Caller, Session
-from iotdb_cluster.requests.text_rows import TextRow, typed_rows
 from iotdb_cluster.rpc.dispatch import PartsRefused
-from iotdb_cluster.services.encoded_tablets import plain_tablet
-from iotdb_cluster.services.record_batches import RecordBatch
-from iotdb_cluster.services.status_v3 import Statuses
-from iotdb_cluster.services.tablets import Tablet, blocks_of_tablets
+from iotdb_cluster.services.current.encoded_tablets import plain_tablet
+from iotdb_cluster.services.current.record_batches import RecordBatch
+from iotdb_cluster.services.current.status import Statuses
+from iotdb_cluster.services.current.tablets import Tablet, blocks_of_tablets
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.paths import stored_path

@@ -15,7 +15,7 @@ from iotdb_cluster.query.scan.slot_checks import series_of_group
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
-from iotdb_cluster.services.raft import Caller, ClusterPorts, RaftService
+from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.series_reader import SeriesReader
 from iotdb_cluster.types import paths

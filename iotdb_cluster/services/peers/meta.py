@@ -4,7 +4,7 @@ from iotdb_cluster.payloads.tables import encode_table, layout_of
 from iotdb_cluster.requests.node_changes import NodeChanges
 from iotdb_cluster.rpc.nodes import node_of, node_struct
 from iotdb_cluster.rpc.transport import Port
-from iotdb_cluster.services.raft import Caller, ClusterPorts, RaftService
+from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.wire import structs
 

@@ -20,8 +20,8 @@ from iotdb_cluster.pending import gather
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks
-from iotdb_cluster.requests.ttl_refusals import with_ttl
+from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.timeseries.blocks import chosen_rows
 from iotdb_cluster.timeseries.values import TIME
 from iotdb_cluster.types import paths

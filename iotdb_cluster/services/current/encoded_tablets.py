@@ -14,9 +14,9 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from iotdb_cluster.errors import MalformedInput, Unsupported
-from iotdb_cluster.requests.records import TYPES
+from iotdb_cluster.requests.ingest.records import TYPES
 from iotdb_cluster.services.columns import column_end
-from iotdb_cluster.services.tablets import Tablet
+from iotdb_cluster.services.current.tablets import Tablet
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding
 
 GORILLA = 8

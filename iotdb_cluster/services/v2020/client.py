@@ -17,6 +17,7 @@ from iotdb_cluster.metagroup.tag_keys import PathKeys
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.query.show.metadata import MetadataQueries
 from iotdb_cluster.requests.clients import Clients
+from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.permissions import (
     CREATE_TIMESERIES,
     DELETE_TIMESERIES,
@@ -24,15 +25,14 @@ from iotdb_cluster.requests.permissions import (
     SET_STORAGE_GROUP,
     Permissions,
 )
-from iotdb_cluster.requests.row_blocks import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.rpc.caller import shared_codec
 from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.convert import refused_rows, status, status_of_error
 from iotdb_cluster.services.ordinals import ordinal
-from iotdb_cluster.services.row_batches import RowBatch, answer_to_rows, rows_of_request
-from iotdb_cluster.services.values_v0 import first_reply, next_reply, tablet_of
+from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
+from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_of
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.dialect import SQL, Dialect, SqlDialect

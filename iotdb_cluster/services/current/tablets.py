@@ -9,8 +9,15 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.requests.records import TYPES, columns_of
-from iotdb_cluster.requests.row_blocks import PlacedBlock, Refusals, RowBlocks, RowColumn, parts_by_block, stored_device
+from iotdb_cluster.requests.ingest.layout import (
+    PlacedBlock,
+    Refusals,
+    RowBlocks,
+    RowColumn,
+    parts_by_block,
+    stored_device,
+)
+from iotdb_cluster.requests.ingest.records import TYPES, columns_of
 from iotdb_cluster.services.columns import column_end
 from iotdb_cluster.timeseries.blocks import ENDS, ColumnKey, DeviceRows, block_of, chosen_rows, packed_texts, rows_of
 from iotdb_cluster.timeseries.frames import Column

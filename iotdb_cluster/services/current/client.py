@@ -13,10 +13,10 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.rpc.dispatch import PartsRefused
-from iotdb_cluster.services.encoded_tablets import GORILLA
+from iotdb_cluster.services.current.encoded_tablets import GORILLA
+from iotdb_cluster.services.current.status import SqlDialectRefused, Statuses
+from iotdb_cluster.services.current.values import first_reply, next_reply, nothing_found
 from iotdb_cluster.services.ordinals import ordinal
-from iotdb_cluster.services.status_v3 import SqlDialectRefused, Statuses
-from iotdb_cluster.services.values_v3 import first_reply, next_reply, nothing_found
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, text_of
 from iotdb_cluster.sql.times import CalendarDuration

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.requests import row_blocks
-from iotdb_cluster.requests.row_blocks import RowBlocks, blocks_of_rows
+from iotdb_cluster.requests.ingest import layout
+from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_rows
 from iotdb_cluster.timeseries.blocks import present_of, texts_of
 
 Row = tuple[str, int, list[str]]
@@ -49,9 +49,9 @@ def test_the_last_row_counts_however_many_blocks_there_are(rows: list[Row]) -> N
     expected = {(device, time, name): str(at) for at, (device, time, names) in enumerate(rows) for name in names}
     with pytest.MonkeyPatch.context() as patch:
         for limits in ((65_536, 4_096), (0, 8), (0, 0)):
-            patch.setattr(row_blocks, "_SPARSE_CELLS", limits[0])
-            patch.setattr(row_blocks, "_SPLIT_CELLS", limits[1])
-            patch.setattr(row_blocks, "_SPARSE_FACTOR", 1)
+            patch.setattr(layout, "_SPARSE_CELLS", limits[0])
+            patch.setattr(layout, "_SPLIT_CELLS", limits[1])
+            patch.setattr(layout, "_SPARSE_FACTOR", 1)
             assert expected == cells_of(blocks_of(rows), rows)
 
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.requests.row_blocks import (
+from iotdb_cluster.requests.ingest.layout import (
     PlacedBlock,
     Positions,
     RowBlocks,

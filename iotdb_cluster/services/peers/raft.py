@@ -32,7 +32,7 @@ from iotdb_cluster.rpc.handshake import OTHER_SECRET, Handshake, Side, new_nonce
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.convert import refused_rows, status, status_of, status_of_error
-from iotdb_cluster.services.peer_calls import PeerCalls
+from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId

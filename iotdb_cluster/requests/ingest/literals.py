@@ -11,7 +11,7 @@ from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.requests.row_blocks import RowBlocks, RowColumn, layout_of
+from iotdb_cluster.requests.ingest.layout import RowBlocks, RowColumn, layout_of
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import InsertRows
 from iotdb_cluster.timeseries.values import TIME, array_of

@@ -8,7 +8,7 @@ from functools import partial
 import numpy as np
 
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.requests.row_blocks import RowBlocks, blocks_of_rows, layout_of_texts
+from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_rows, layout_of_texts
 from iotdb_cluster.services.convert import status, status_of_error
 from iotdb_cluster.services.row_names import LIST_HEAD, RowNamesReader
 from iotdb_cluster.timeseries.values import TIME

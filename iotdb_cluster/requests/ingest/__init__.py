@@ -1,0 +1,1 @@
+"""Turns the rows of clients into blocks, and brings blocks to their data groups."""
