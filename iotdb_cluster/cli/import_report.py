@@ -1,21 +1,20 @@
-"""Shows the progress of an import at a terminal."""
+"""Shows the layout and the progress of an import at a terminal."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Self
 
+from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
 
 from iotdb_cluster.cli.text import short_names
-from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.files import importer
-from iotdb_cluster.files.input_file import InputFile, Survey
-from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.files.layout import PLAIN, Layout, printable
 from iotdb_cluster.types.report import counted, plural
-from iotdb_cluster.types.schema import DataType
 
-EXCEL_DAYS = range(20_000, 80_000)
-"""How Excel counts the days from 1954 to 2119."""
+_NAMES_SHOWN = 30
+_PREVIEW_WIDTH, _CELL_WIDTH = 116, 48
+_SEPARATORS = {"\t": "tabs", " ": "blanks"}
 
 
 class ImportProgress:
@@ -30,14 +29,18 @@ class ImportProgress:
             TextColumn("{task.fields[rows]}"),
             TimeRemainingColumn(),
         )
-        self._bar = Progress(*columns, console=console, disable=not console.is_terminal)
-        self._task = self._bar.add_task("looking through", total=None, rows="")
+        self._bar = Progress(*columns, console=console, disable=not console.is_terminal, transient=True)
+        self._task = self._bar.add_task("checking", total=None, rows="")
 
     def __enter__(self) -> Self:
         self._bar.start()
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def stop(self) -> None:
+        """Remove the bar."""
         self._bar.stop()
 
     def say(self, line: str) -> None:
@@ -53,43 +56,70 @@ class ImportProgress:
         rate = f", {at.rows / seconds:,.0f} a second" if at.rows and seconds > 1 else ""
         points = f"{at.points:,} {plural(at.points, 'point')}"
         rows = f"{at.rows:,} {plural(at.rows, 'row')}, {points}{rate}" if at.rows else ""
-        self._bar.update(self._task, completed=at.done, total=at.total, rows=rows)
+        self._bar.update(self._task, completed=at.done, total=at.total or at.done * 2, rows=rows)
 
 
-def describe(file: InputFile, survey: Survey) -> Iterator[str]:
-    """Describe in lines how a file is read, and what looks wrong in it."""
-    if survey.first is None or survey.last is None:
-        yield "has no rows"
-        return
-    first, last = (time_text(at, file.zone, file.precision) for at in (survey.first, survey.last))
-    span = f"{survey.rows:,} {plural(survey.rows, 'row')} from {first} to {last}"
-    devices = (
-        f"{counted(len(survey.devices), 'device')} below {path_text(file.columns.path_above(survey.devices))}"
-        if survey.devices
-        else ""
-    )
-    yield ", ".join(filter(None, (span, devices, file.form)))
-    names = short_names([path_text(each.name) for each in file.columns.measured])
+def describe(layouts: Sequence[Layout]) -> Iterator[str]:
+    """The layouts in lines. Of several files that are read alike, only the first one is described in full."""
+    before: list[str] = []
+    for layout in (each for each in layouts if each.column_types):
+        span = f"{layout.rows:,} {plural(layout.rows, 'row')} from {layout.first} to {layout.last}"
+        devices = f", {counted(layout.devices, 'device')} below {layout.below}" if layout.devices else ""
+        lines = [*_form(layout), *_types(layout)]
+        details = [*lines, *_preview(layout)] if lines != before else []
+        before = lines
+        yield printable(f"{layout.file}: {span + devices if layout.rows else 'has no rows'}")
+        yield from (printable(f"  {line}") for line in [*details, *(f"note: {note}" for note in layout.notes)])
+
+
+def _form(layout: Layout) -> Iterator[str]:
+    parts = [layout.format, layout.member and f"'{layout.member}'"]
+    if layout.form:
+        separator = _SEPARATORS.get(layout.separator, repr(layout.separator))
+        parts += [layout.encoding, f"separated by {separator}", f"decimal mark '{layout.decimal}'"]
+        parts += [f"form {layout.form}"] if layout.form != PLAIN else []
+    if layout.header_line and layout.data_line > layout.header_line:
+        parts += [f"names in line {layout.header_line}", f"data from line {layout.data_line}"]
+    yield ", ".join(filter(None, parts))
+    times = [_quoted(layout.time_columns), layout.time_format and f"format {layout.time_format}"]
+    yield "time: " + ", ".join(filter(None, [*times, f"times in {layout.time_zone}" * layout.has_local_times]))
+    for label, names in (
+        ("device", layout.device_columns),
+        ("series", [layout.series_column]),
+        ("skipped", layout.skip_columns),
+    ):
+        if names and any(names):
+            yield f"{label}: {_quoted(names)}"
+
+
+def _quoted(names: Sequence[str]) -> str:
+    return ", ".join(f"'{name}'" for name in names)
+
+
+def _types(layout: Layout) -> Iterator[str]:
+    paths = layout.preview.get("columns", [])[-len(layout.column_types) :]
+    names = short_names(paths if layout.time_columns else list(layout.column_types))
     by_type: dict[str, list[str]] = {}
-    for each, name in zip(file.columns.measured, names.names, strict=True):
-        kind = "no values" if survey.types[each.heading] is None else file.types[each.heading].name
-        by_type.setdefault(kind, []).append(name)
+    for name, types in zip(names.names, layout.column_types.values(), strict=False):
+        by_type.setdefault(" or ".join(types) or "no values", []).append(name)
     for kind, found in by_type.items():
-        yield f"  {kind}: {', '.join(found)}"
+        more = f" and {len(found) - _NAMES_SHOWN:,} more" if len(found) > _NAMES_SHOWN else ""
+        yield f"{kind}: {', '.join(found[:_NAMES_SHOWN])}{more}"
     if names.prefix:
-        yield f"  all below {names.prefix}"
-    for heading, (line, text) in survey.odd.items():
-        if file.types[heading] is DataType.TEXT:
-            yield (
-                f"  note: '{heading}' is TEXT because of '{text[:60]}' in line {line}. If that is not a value, "
-                f"say --null '{text[:60]}'; to set such rows aside, say --types '{heading}=DOUBLE' --bad-rows FILE"
-            )
-    if survey.first < 365 * file.precision.per_day and survey.last >= 0:
-        yield "  note: there are times in 1970. Numbers are milliseconds here; --time-format s, us or ns says otherwise"
-        if all(time * 1_000 // file.precision.per_second in EXCEL_DAYS for time in (survey.first, survey.last)):
-            yield "  note: Excel writes days as such numbers. Give that column a date format in Excel, and save again"
-    if survey.repeated * 100 > survey.rows:
-        yield (
-            f"  note: {survey.repeated:,} rows have the time of the row before them, and only the last value of a time "
-            "stays. If a column names the machine, say --device-column COLUMN --prefix root.plant"
-        )
+        yield f"all below {names.prefix}"
+
+
+def _preview(layout: Layout) -> Iterator[str]:
+    """The first rows, with as many columns as fit."""
+    if not layout.preview:
+        return
+    time, *series = layout.preview["columns"]
+    rows = [[time, *short_names(series).names], *([printable(cell) for cell in row] for row in layout.preview["rows"])]
+    lines = [""] * len(rows)
+    for place, column in enumerate(zip(*rows, strict=True)):
+        width = min(_CELL_WIDTH, max(map(cell_len, column)))
+        if place > 2 and cell_len(lines[0]) + width > _PREVIEW_WIDTH:
+            lines[0] += "  ..."
+            break
+        lines = [f"{line}  {set_cell_size(cell, width)}" for line, cell in zip(lines, column, strict=True)]
+    yield from map(str.rstrip, lines)

@@ -9,7 +9,8 @@ import typer
 
 from iotdb_cluster.cli.backup_commands import backup, publish, restore
 from iotdb_cluster.cli.cluster_commands import remove, replicas, status
-from iotdb_cluster.cli.file_commands import export, import_, read
+from iotdb_cluster.cli.file_commands import export, read
+from iotdb_cluster.cli.import_command import import_
 from iotdb_cluster.cli.node_commands import (
     add,
     check,

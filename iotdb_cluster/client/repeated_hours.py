@@ -14,10 +14,11 @@ from iotdb_cluster.types.precision import Precision
 
 @dataclass(slots=True)
 class RepeatedHours:
-    """Converts rows whose times ascend. They may come in pieces."""
+    """Converts rows whose times ascend or descend. They may come in pieces."""
 
     are_hourly: bool = True
     """Equal times are two hours. Otherwise, a device may have several rows at the same time."""
+    is_descending: bool = False
     _last: dict[str | None, int] = field(default_factory=dict)
     """For each device, the last local time that exists twice."""
     _in_second_hour: set[str | None] = field(default_factory=set)
@@ -33,7 +34,9 @@ class RepeatedHours:
         if devices is not None:
             # Arrow can't take rows of string views, the texts of Polars. It can take their codes.
             names = devices.dictionary_encode().take(pa.array(rows)).to_pylist()
-        second = rows[self._is_second(local[rows], names, precision)]
+        # With the newest row first, the hour that comes second in the file is the earlier one.
+        in_order = -local[rows] if self.is_descending else local[rows]
+        second = rows[self._is_second(in_order, names, precision) != self.is_descending]
         times[second] = later[second]
         return times
 

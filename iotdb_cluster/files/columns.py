@@ -1,153 +1,158 @@
-"""Finds out which columns of a file are the time, the device and the measurements, and which series these are."""
+"""Maps the columns of a file to series, as its layout says."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from itertools import takewhile
-from pathlib import Path
+from typing import NamedTuple
 
 from iotdb_cluster.errors import PathIllegal, ValueRefused
+from iotdb_cluster.files.layout import STORED_AS, Layout, listed, shown
+from iotdb_cluster.files.sources.table import Table
 from iotdb_cluster.types.paths import (
     ROOT,
     check_device,
     check_series,
     name_of,
+    node_of,
     nodes_of,
     series_path,
     split_series,
     stored_node,
     stored_path,
 )
-from iotdb_cluster.types.schema import DataType, LogicalType
-
-TIME = "\0time"
-"""The name of the column of times in a table for the cluster. No series can have this name."""
 
 WHOLE = f"{ROOT}."
 """A name that begins with this is a whole path, so it needs no prefix."""
 
-_TIMES = ("time", "timestamp", "datetime", "date time", "zeit", "zeitstempel", "ts")
-_DATES, _CLOCKS = ("date", "datum"), ("time", "uhrzeit", "zeit")
-
-_BLOB = LogicalType.BLOB.name
-_TYPES = "|".join([*DataType.__members__, _BLOB])
-_TYPED = re.compile(rf"(.*?)\s*(?:\(({_TYPES})\)|:({_TYPES}))", re.DOTALL)
+_TYPES = "|".join(STORED_AS)
+_TYPED = re.compile(rf"(.*?)(?:\(({_TYPES})\)|:({_TYPES}))", re.DOTALL)
 """A heading with a type: `root.a.b(FLOAT)` or `root.a.b:FLOAT`."""
+_TAG = re.compile(r"(?:^|,)(?:[^,=\\]|\\.)+=((?:[^,\\]|\\.)*)")
+"""One of the tags that InfluxDB 1 writes into one cell: `host=a,room=hall`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ImportOptions:
-    """The options that the user has given for a file. Everything else is detected."""
+class Key(NamedTuple):
+    """What the cells of a row say about its series, in stored form. A part is empty if the heading says it."""
 
-    types: Mapping[str, DataType] = field(default_factory=dict)
-    """By heading, by path, or by the last node of the path."""
-    prefix: str = ""
-    device_column: str = ""
-    time_columns: tuple[str, ...] = ()
-    """Several columns are joined by a space, such as a date and a time of day."""
-    time_format: str = ""
-    time_zone: str = ""
-    no_value: tuple[str, ...] = ()
-    encoding: str = "utf-8"
-    tool: bool = False
-    """The file has the form of the original's CSV tool."""
+    device: str = ""
+    measurement: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class ValueColumn:
-    """A column with the values of one series, or of one series for each device. Its names have their stored form."""
+    """A column with the values of one series, or of one series for each key. Its names have their stored form."""
 
     place: int
     heading: str
     device: str
-    """Empty if a column of the file names it."""
     measurement: str
-    given: DataType | None
-    is_blob: bool = False
-    """The heading says BLOB: a CSV file has these bytes as 0x0aff."""
+    given: str
+    """The type that an option or the heading gives; empty for none."""
+    declared: str
+    """The type that it has in the file; empty if its strings decide."""
+    aliases: tuple[str, ...]
+    """The names by which --types may call it."""
 
-    @property
-    def name(self) -> str:
-        """The name of the column in a table for the cluster."""
-        return series_path(self.device, self.measurement) if self.device else self.measurement
+    def series_of(self, key: Key) -> str:
+        return series_path(key.device or self.device, key.measurement or self.measurement)
 
 
 @dataclass(frozen=True, slots=True)
 class Columns:
-    """The columns of a file by their places."""
+    """The columns of a file by their positions."""
 
     times: tuple[int, ...]
+    devices: tuple[int, ...]
+    series: tuple[int, ...]
+    """The column that names the measurement, if there is one."""
     measured: tuple[ValueColumn, ...]
-    device: int | None = None
-    prefix: str = ""
+    unnamed: tuple[int, ...]
+    """These must be empty. A separator at the end of each line makes such a column."""
+    prefix: str
+    tag_list: int | None
+    """The position among `devices` of a column that has several tags in each cell."""
 
     @classmethod
-    def of(cls, path: Path, headings: Sequence[str], options: ImportOptions) -> "Columns":
+    def of(cls, layout: Layout, table: Table) -> "Columns":
         """Raises `ValueRefused` or `PathIllegal` with the name of the column."""
-        twice = next((each for place, each in enumerate(headings) if each in headings[:place]), None)
-        if twice is not None:
-            if not twice:
-                raise _no_name(path, headings.index(twice))
-            raise ValueRefused(f"{path}: two columns are called '{twice}'")
-        device = _place_of(path, headings, options.device_column, "--device-column") if options.device_column else None
-        prefix = stored_path(options.prefix)
+        times = tuple(layout.place_of(name, "--time-column") for name in layout.time_columns)
+        devices = tuple(layout.place_of(name, "--device-column") for name in layout.device_columns or ())
+        series = tuple(layout.place_of(name, "--series-column") for name in [layout.series_column] if name)
+        used = {*times, *devices, *series, *(layout.place_of(name, "--skip-column") for name in layout.skip_columns)}
+        prefix = stored_path(layout.prefix)
         if prefix:
-            check_device(prefix if device is None else f"{prefix}.device")
-        times = _times(path, headings, options, device)
+            check_device(f"{prefix}.device" if devices else prefix)
+        rest = {place: heading for place, heading in enumerate(layout.headings) if place not in used}
         measured = tuple(
-            _measured(path, place, heading, prefix, options, has_device=device is not None)
-            for place, heading in enumerate(headings)
-            if place != device and place not in times
+            _measured(layout, place, table.declared.get(place, ""), prefix, has_device=bool(devices))
+            for place, heading in rest.items()
+            if heading
         )
         if not measured:
-            found = repr(", ".join(headings)[:60]) if headings else "it is empty"
-            raise ValueRefused(f"{path}: the first line must name the time and at least one series: {found}")
-        names = [each.name for each in measured]
-        twice = next((each for place, each in enumerate(names) if each in names[:place]), None)
-        if twice is not None:
-            raise ValueRefused(f"{path}: two columns are the series '{twice}'")
-        known = {name for each in measured for name in (each.heading, each.name, name_of(each.measurement))}
-        if unknown := [name for name in options.types if name not in known]:
-            found = ", ".join(each.heading for each in measured[:10])
-            raise ValueRefused(f"--types: {path} has no column '{unknown[0]}'; it has {found}")
-        return cls(times, measured, device, prefix)
-
-    def device_path(self, name: str) -> str:
-        """The path of a device that the column of devices names: a whole path, or a name below the prefix."""
-        if name.startswith(WHOLE):
-            return stored_path(name)
-        if not self.prefix:
-            raise PathIllegal(
-                f"device '{name[:60]}' is not a whole path, such as root.plant.press. Say --prefix PATH, where it is"
+            raise ValueRefused(f"{layout.file}: no column is left for values; it has {listed(layout.headings)}")
+        if series and len(measured) > 1:
+            found = listed([each.heading for each in measured])
+            raise ValueRefused(
+                f"--series-column needs one column of values, but {layout.file} has {found}; pass --skip-column"
             )
-        return stored_path(f"{self.prefix}.{name}")
+        # Devices may have a measurement with different types, each in a column of its own.
+        names = [(each.series_of(Key()), each.given if devices else "") for each in measured]
+        (name, count), *_ = Counter(names).most_common(1)
+        if count > 1:
+            last = [each for each, other in zip(measured, names, strict=True) if other == name][-1]
+            raise ValueRefused(
+                f"{layout.file}: two columns are the series '{shown(name[0].lstrip('.'))}'; pass --skip-column "
+                f"{last.place + 1}, or other --names"
+            )
+        tag_list = next((at for at, place in enumerate(devices) if at and layout.headings[place] == "tags"), None)
+        return cls(times, devices, series, measured, tuple(at for at in rest if not rest[at]), prefix, tag_list)
 
-    def path_above(self, devices: Iterable[str]) -> str:
-        """The longest path that all of these devices are below."""
-        levels = zip(*(nodes_of(self.device_path(name))[:-1] for name in devices), strict=False)
-        return ".".join(nodes[0] for nodes in takewhile(lambda nodes: len(set(nodes)) == 1, levels)) or ROOT
+    def key_of(self, cells: Sequence[str]) -> Key:
+        """The key of a row with these cells in `devices` and `series`; raises `PathIllegal`."""
+        names, measurement = list(cells[: len(self.devices)]), "".join(cells[len(self.devices) :])
+        if (self.devices and not any(names)) or (self.series and not measurement):
+            raise PathIllegal("it has no device" if self.devices and not any(names) else "it has no name of a series")
+        if self.tag_list is not None:
+            tags = _TAG.findall(names[self.tag_list]) or [names[self.tag_list]]
+            names[self.tag_list : self.tag_list + 1] = [re.sub(r"\\(.)", r"\1", tag) for tag in tags]
+        try:
+            key = Key(self._device_path(names) if names else "", node_of(measurement))
+            check_series(self.measured[0].series_of(key))
+        except PathIllegal as error:
+            raise PathIllegal(f"'{shown(' '.join(cells))}' cannot be the name of a device: {error.message}") from error
+        return key
+
+    def _device_path(self, names: Sequence[str]) -> str:
+        """One name may have several nodes, or be a whole path. Several names are one node each."""
+        if len(self.devices) == 1 and names[0].startswith(WHOLE):
+            return stored_path(names[0])
+        if not self.prefix:
+            raise PathIllegal("it is not a whole path, such as root.plant.press. Pass --prefix PATH, where it is")
+        if len(self.devices) == 1:
+            return stored_path(f"{self.prefix}.{names[0]}")
+        return ".".join([self.prefix, *(node_of(name) for name in names if name)])
 
 
-def parse_types(text: str) -> dict[str, DataType]:
-    """The types in `name=TYPE,...`; raises `ValueRefused`."""
-    types: dict[str, DataType] = {}
-    for part in filter(None, (part.strip() for part in text.split(","))):
-        name, equals, kind = part.rpartition("=")
-        if not equals or not name or kind.upper() not in DataType.__members__:
-            allowed = ", ".join(DataType.__members__)
-            raise ValueRefused(f"--types: '{part}' is not name=TYPE with a TYPE out of {allowed}")
-        types[name] = DataType[kind.upper()]
-    return types
+def is_series_heading(heading: str) -> bool:
+    """True for a whole path or a heading with a type. IoTDB's tools write such headings."""
+    return heading.startswith(WHOLE) or _TYPED.fullmatch(heading) is not None
 
 
-def _measured(
-    path: Path, place: int, heading: str, prefix: str, options: ImportOptions, *, has_device: bool
-) -> ValueColumn:
-    if not heading:
-        raise _no_name(path, place)
+def path_above(devices: Iterable[str]) -> str:
+    """The longest path that all of these devices are below."""
+    levels = zip(*(nodes_of(device)[:-1] for device in devices), strict=False)
+    return ".".join(nodes[0] for nodes in takewhile(lambda nodes: len(set(nodes)) == 1, levels)) or ROOT
+
+
+def _measured(layout: Layout, place: int, declared: str, prefix: str, *, has_device: bool) -> ValueColumn:
+    heading = layout.headings[place]
     found = _TYPED.fullmatch(heading)
-    name, kind = (found[1], found[2] or found[3]) if found else (heading, "")
-    given = DataType.TEXT if kind == _BLOB else DataType[kind] if kind else None
+    name, given = (found[1].rstrip(), found[2] or found[3]) if found else (heading, "")
+    # A cell of a spreadsheet may have its heading on several lines.
+    name = re.sub(r"[ \t]*\r?\n\s*", " ", name)
+    column = f"{layout.file}: column '{shown(heading)}'"
     if has_device:
         device, measurement = "", stored_node(name)
     elif name.startswith(WHOLE):
@@ -156,41 +161,18 @@ def _measured(
         device, measurement = prefix, stored_node(name)
     else:
         raise PathIllegal(
-            f"{path}: column '{heading}' is not the path of a series, such as root.plant.press.temperature. Say "
-            "--prefix root.plant.press if the file is about one device, --device-column COLUMN --prefix root.plant "
-            "if a column names the device. Names that begin with root. need no --prefix"
+            f"{column} is not the path of a series, such as root.plant.press.temperature. Pass --prefix "
+            "root.plant.press, or --prefix root.plant if a column names the device"
         )
     try:
         check_series(series_path(device or f"{prefix or ROOT}.device", measurement))
     except PathIllegal as error:
-        raise PathIllegal(f"{path}: column '{heading}' cannot be the name of a series: {error.message}") from error
-    for key in (name_of(measurement), name, heading, series_path(device, measurement)):
-        given = options.types.get(key, given)
-    return ValueColumn(place, heading, device, measurement, given, kind == _BLOB)
-
-
-def _no_name(path: Path, place: int) -> ValueRefused:
-    return ValueRefused(
-        f"{path}: column {place + 1} has no name. The first line must name every column: delete lines above "
-        "the names, and columns without a name"
-    )
-
-
-def _times(path: Path, headings: Sequence[str], options: ImportOptions, device: int | None) -> tuple[int, ...]:
-    """The columns of the time: those that were given, or those with a usual name, or the first one."""
-    if options.time_columns:
-        return tuple(_place_of(path, headings, name, "--time-column") for name in options.time_columns)
-    lower = [heading.lower() for heading in headings]
-    both = [next((lower.index(name) for name in names if name in lower), None) for names in (_DATES, _CLOCKS)]
-    if both[0] is not None and both[1] is not None:
-        return both[0], both[1]
-    named = next((place for place, heading in enumerate(lower) if heading in _TIMES), None)
-    if named is not None:
-        return (named,)
-    return (1 if device == 0 else 0,) if headings else ()
-
-
-def _place_of(path: Path, headings: Sequence[str], name: str, option: str) -> int:
-    if name not in headings:
-        raise ValueRefused(f"{option}: {path} has no column '{name}'; it has {', '.join(headings[:10])}")
-    return headings.index(name)
+        raise PathIllegal(f"{column} cannot be the name of a series: {error.message}") from error
+    if declared and declared not in STORED_AS:
+        raise ValueRefused(
+            f"{column} has values of type {shown(declared)}, which no series holds; pass --skip-column {place + 1}"
+        )
+    aliases = (name_of(measurement), name, heading, series_path(device, measurement))
+    for alias in aliases:
+        given = layout.types.get(alias, given)
+    return ValueColumn(place, heading, device, measurement, given, declared, aliases)

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from itertools import chain
 from pathlib import Path
@@ -13,9 +14,12 @@ import pyarrow.parquet
 
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.files.binary_columns import joined, with_binary
-from iotdb_cluster.files.formats import CSV, WRITERS, format_of, is_part
+from iotdb_cluster.files.formats import CSV, PARQUET, WRITERS, format_of, is_part, with_types
+from iotdb_cluster.files.guard import guarded_tables
+from iotdb_cluster.files.mixed_types import split_by_types
 from iotdb_cluster.files.tool_form import write_tool_csv
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_text
@@ -103,33 +107,34 @@ def export_query(
     *,
     resume: bool = False,
     tool: bool = False,
+    typed_header: bool = False,
+    guard: bool = True,
 ) -> int:
     """Write a query, or the series of a path or pattern, into a new file; returns the number of rows.
 
     The file appears when it is complete. `on_progress` is called with the number of fetched rows. After an
     interruption, `resume` continues. Series are read from the last time on. A query runs again and skips the rows that
-    are there.
+    are there. `guard` keeps spreadsheets from computing strings of a CSV file.
     """
     kind = shape or format_of(target)
     if kind not in WRITERS or (tool and kind != CSV):
         allowed = CSV if tool else "csv, json or parquet"
-        raise CommandRefused(f"{target}: say --format {allowed}, or end the name with it")
+        raise CommandRefused(f"{target}: pass --format {allowed}, or end the name with it")
     if not target.parent.is_dir():
-        raise CommandRefused(f"{target}: there is no folder {target.parent}; make it first")
+        raise CommandRefused(f"{target}: there is no directory {target.parent}; make it first")
     write = write_tool_csv if tool else WRITERS[kind]
     parts = Parts(target)
     state = parts.begin(source, resume=resume)
-    is_query = source.split(None, 1)[:1] and source.split(None, 1)[0].lower() == "select"
-    with session.query(
-        source
-        if is_query
-        else select_of(source, session.precision, None if state.last_time is None else state.last_time + 1)
-    ) as result:
-        result.keeps_bytes = True
-        schema = result.schema
+    is_query = source.lower().split(None, 1)[:1] == ["select"]
+    begin = None if state.last_time is None else state.last_time + 1
+    query = source if is_query else select_of(source, session.precision, begin)
+    if not is_query:
+        # In this dialect, a path means all series below it.
+        session.dialect = "2020"
+    with _rows_of(session, query) as (schema, tables):
         if state.parts and state.columns != columns_of(schema):
             raise CommandRefused(f"{source}: has other columns than when the export began; run it without --resume")
-        tables = skip_rows(result.tables(), state.rows, state.last_time) if is_query else result.tables()
+        tables = skip_rows(tables, state.rows, state.last_time) if is_query else tables
         rest: list[pa.Table] = []
         on_progress(state.rows)
         for table in tables:
@@ -139,16 +144,36 @@ def export_query(
                 rest = []
             on_progress(parts.state.rows + sum(map(len, rest)))
     schema = with_binary(schema, [*parts.schemas(), *(table.schema for table in rest)])
+    tables = (table.cast(schema) for table in chain(parts.tables(), rest))
+    labelled = with_types(schema) if typed_header and kind != PARQUET else schema
+    tables = (table.rename_columns(labelled.names) for table in tables)
+    if guard and kind == CSV and not tool:
+        labelled, tables = guarded_tables(labelled, tables)
     unfinished = target.with_name(target.name + ".part")
     try:
         with unfinished.open("wb") as out:
-            rows = write(schema, (table.cast(schema) for table in chain(parts.tables(), rest)), out)
+            rows = write(labelled, tables, out)
     except BaseException:
         unfinished.unlink(missing_ok=True)
         raise
     os.replace(unfinished, target)
     parts.remove()
     return rows
+
+
+@contextmanager
+def _rows_of(session: Session, query: str) -> Iterator[tuple[pa.Schema, Iterator[pa.Table]]]:
+    with ExitStack() as opened:
+        try:
+            result = opened.enter_context(session.query(query))
+            result.keeps_bytes = True
+            found = result.schema, result.tables()
+        except RequestError as error:
+            split = None if is_transient(error) else split_by_types(session, query)
+            if split is None:
+                raise
+            found = split
+        yield found
 
 
 def select_of(path: str, precision: Precision, first: int | None = None, last: int | None = None) -> str:

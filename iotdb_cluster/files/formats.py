@@ -11,11 +11,15 @@ import pyarrow.csv
 import pyarrow.parquet
 
 from iotdb_cluster.client.pages import plain_floats
+from iotdb_cluster.client.tables import type_name_of
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.files.binary_columns import as_digits
 from iotdb_cluster.types.schema import LogicalType
 
 CSV, JSON, PARQUET = "csv", "json", "parquet"
+
+DEVICE = "Device"
+"""The column of devices in the result of a query by device."""
 
 PART_ROWS = 100_000
 PART_BYTES = 64 * 1024 * 1024
@@ -71,6 +75,19 @@ Writer = Callable[[pa.Schema, Iterator[pa.Table], BinaryIO], int]
 WRITERS: dict[str, Writer] = {CSV: write_csv, JSON: write_json, PARQUET: write_parquet}
 
 
+def with_types(schema: pa.Schema) -> pa.Schema:
+    """Give each column of a series a heading such as `name(FLOAT)`, from which an import takes the type."""
+    return pa.schema(
+        field if _is_time(field.type) or (place < 2 and field.name == DEVICE) else _typed(field)
+        for place, field in enumerate(schema)
+    )
+
+
+def _typed(field: pa.Field) -> pa.Field:
+    kind = LogicalType.BLOB.name if pa.types.is_binary(field.type) else type_name_of(field)
+    return field.with_name(f"{field.name.removesuffix(f'({type_name_of(field)})').removesuffix(f'({kind})')}({kind})")
+
+
 def format_of(path: Path) -> str | None:
     """The format that a file name ends with; None for another ending."""
     kind = path.suffix.removeprefix(".").lower()
@@ -100,7 +117,7 @@ def _is_time(kind: pa.DataType) -> bool:
 
 def _csv_field(field: pa.Field) -> pa.Field:
     if pa.types.is_binary(field.type):
-        return pa.field(f"{field.name}({LogicalType.BLOB.name})", pa.string())
+        return _typed(field).with_type(pa.string())
     return field.with_type(pa.string()) if _is_time(field.type) else field
 
 

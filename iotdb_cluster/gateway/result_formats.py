@@ -14,6 +14,7 @@ from iotdb_cluster.client.pages import Column
 from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.files.guard import guarded_tables
 from iotdb_cluster.types.datetimes import date_text
 
 CSV = "text/csv"
@@ -76,9 +77,14 @@ def _json_values(column: Column, type_name: str, *, has_bytes: bool) -> list[Any
     return values
 
 
-def csv_parts(result: Result) -> Iterator[bytes]:
-    """The result as CSV, page by page. Times are in ISO 8601, so that `iotdb-cluster import` can read them."""
+def csv_parts(result: Result, *, guard: bool = False) -> Iterator[bytes]:
+    """The result as CSV, page by page. Times are in ISO 8601, so that `iotdb-cluster import` can read them.
+
+    `guard` keeps a spreadsheet from computing strings.
+    """
     schema, tables = _tables(result, {BLOB: pa.string(), DATE: pa.string()})
+    if guard:
+        schema, tables = guarded_tables(schema, tables)
     if result.has_time:
         schema = schema.set(0, pa.field(TIME, pa.string()))
         tables = (table.set_column(0, schema.field(0), time_texts(table.column(0))) for table in tables)

@@ -111,8 +111,8 @@ def test_a_wrong_password(complaint: Callable[..., str]) -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "the first line must name the time and at least one series: it is empty"),
-        ("time root.a.b.x\n1 1\n", "the first line must name the time and at least one series: 'time root.a.b.x'"),
+        ("", "a line must name the time and at least one series: it is empty"),
+        ("time^root.a.b.x\n1^1\n", "a line must name the time and at least one series: 'time^root.a.b.x'"),
         (
             "time,temperature\n1,1\n",
             "column 'temperature' is not the path of a series, such as root.plant.press.temperature",
@@ -120,8 +120,7 @@ def test_a_wrong_password(complaint: Callable[..., str]) -> None:
         ("time,root.a.b.x\n2024-13-01 00:00:00,1\n", "line 2, column 'time': '2024-13-01 00:00:00' is not a time"),
         ("time,root.a.b.x(INT32)\n1,one\n", "line 2, column 'root.a.b.x(INT32)': 'one' is not of type INT32"),
         ("time,root.a.b.x(INT32)\n1\n", "line 2: 1 cell, but 2 columns"),
-        ("time,root.a.b.x,\n1,2,\n", "column 3 has no name. The first line must name every column"),
-        ("My plant,,\ntime,root.a.b.x,root.a.b.y\n1,2,3\n", "column 2 has no name"),
+        ("time,root.a.b.x,\n1,2,3\n", "line 2, column 3 has a value but no name"),
     ],
 )
 def test_a_bad_file(complaint: Callable[..., str], text: str, said: str) -> None:
@@ -136,7 +135,7 @@ def test_a_bad_file(complaint: Callable[..., str], text: str, said: str) -> None
 def test_a_type_or_a_time_that_is_none(complaint: Callable[..., str]) -> None:
     Path("x.csv").write_text("time,root.a.b.x\n1,1\n")
     said = complaint("import", "x.csv", "--types", "x=INTEGER")
-    assert "--types: 'x=INTEGER' is not name=TYPE with a TYPE out of BOOLEAN, INT32, INT64, FLOAT, DOUBLE, TEXT" == said
+    assert said.startswith("--types: 'x=INTEGER' is not name=TYPE with a TYPE out of BOOLEAN, INT32, INT64, FLOAT,")
     assert "'yesterday' is not a time: 2024-01-01T00:00:00+08:00 is one" in complaint(
         "read", "root.a", "--start", "yesterday"
     )
@@ -146,7 +145,7 @@ def test_a_type_or_a_time_that_is_none(complaint: Callable[..., str]) -> None:
 def test_files_and_folders_that_are_not_there(complaint: Callable[..., str]) -> None:
     assert "none.csv: No such file or directory" == complaint("import", "none.csv")
     Path("folder").mkdir()
-    assert "folder: Is a directory" == complaint("import", "folder")
+    assert "folder: is a directory without Parquet files" == complaint("import", "folder")
     Path("x.csv").write_text("time,root.a.b.x\n1,1\n")
     assert "none/bad.csv: No such file or directory" == complaint("import", "x.csv", "--bad-rows", "none/bad.csv")
     assert "folder: is not the folder of a node" == complaint("check", "folder")

@@ -78,7 +78,7 @@ def test_a_series_is_read_by_its_name_with_and_without_quotes(run: Run, series: 
 
 
 def test_what_an_import_prints_can_be_put_into_a_statement(run: Run) -> None:
-    Path("in.csv").write_text("at,speed km/h\n1,20\n")
+    Path("in.csv").write_text("time,speed km/h\n1,20\n")
     said = run("import", "in.csv", "--prefix", "root.print.press-1").stderr
     assert "  DOUBLE: root.print.`press-1`.`speed km/h`" in said.splitlines()
     refused = str(run("import", "in.csv", "--prefix", "root.print.press-1", "--types", "speed km/h=TEXT").exception)

@@ -20,7 +20,8 @@ from iotdb_cluster.cli.shell.table import lines_of_label, show_table
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, NoLeader, OutcomeUnknown
-from iotdb_cluster.files import csv_text, importer
+from iotdb_cluster.files import loader
+from iotdb_cluster.files.sources import csv_table
 from iotdb_cluster.sql.rules import CURRENT, V2020
 from tests.nodes.rig import RunningNode, one_node
 
@@ -341,10 +342,10 @@ def test_an_import_that_ended_early_goes_on_where_it_was(
         written.append(len(rows))
         return insert(self, rows, **names)
 
-    monkeypatch.setattr(csv_text, "PIECE_BYTES", 10_000)
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 10_000)
     monkeypatch.setattr(Session, "insert_table", loses_the_third)
     assert 1 == run("import", str(file)).exit_code
-    state = file.with_name(file.name + importer.STATE_SUFFIX)
+    state = file.with_name(file.name + loader.STATE_SUFFIX)
     assert sum(written) == json.loads(state.read_text())["rows"] < 3_500
     assert "3500 points\n" == run("import", str(file), "--resume").stdout
     assert (3_500, 0) == (sum(written), written[2])

@@ -19,10 +19,12 @@ from iotdb_cluster.cli import main
 from iotdb_cluster.client import result as results
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, OutcomeUnknown, RequestError
-from iotdb_cluster.files import csv_text, formats
-from iotdb_cluster.files.columns import ImportOptions
+from iotdb_cluster.files import formats
 from iotdb_cluster.files.exporter import PARTS_SUFFIX, State
-from iotdb_cluster.files.importer import STATE_SUFFIX, import_file
+from iotdb_cluster.files.importer import open_import
+from iotdb_cluster.files.layout import ImportOptions
+from iotdb_cluster.files.loader import STATE_SUFFIX, load
+from iotdb_cluster.files.sources import csv_table
 from iotdb_cluster.files.tool_form import quoted, unquoted
 from iotdb_cluster.types.precision import Precision
 from tests.nodes.rig import RunningNode, one_node
@@ -42,7 +44,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
 @pytest.fixture
 def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
     """Pieces of a thousand short lines."""
-    monkeypatch.setattr(csv_text, "PIECE_BYTES", 10_000)
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 10_000)
 
 
 @pytest.fixture
@@ -90,7 +92,8 @@ class NoSeries(list[Any]):
 
 def take(file: Path, **options: Any) -> Taker:
     taker = Taker()
-    import_file(file, taker, ImportOptions(**options), UTC, on_progress=lambda at: None, say=lambda line: None)  # type: ignore[arg-type]
+    with open_import({file.name: file}, ImportOptions(**options), "UTC", taker) as job:
+        load(job, taker)
     return taker
 
 
@@ -113,7 +116,7 @@ def test_a_large_csv_file_needs_the_memory_of_a_piece(tmp_path: Path) -> None:
     finally:
         tracemalloc.stop()
     assert (1_000_000, 25_000_000) < (taker.rows + 1, file.stat().st_size)
-    assert peak_bytes + taker.peak_bytes - before < 5 * csv_text.PIECE_BYTES + 5_000_000
+    assert peak_bytes + taker.peak_bytes - before < 5 * csv_table.PIECE_BYTES + 5_000_000
 
 
 def test_long_lines_make_small_tables(tmp_path: Path) -> None:
@@ -185,7 +188,7 @@ def test_bytes_that_are_no_text_are_a_bad_line_alone(
     file, bad = tmp_path / "latin.csv", tmp_path / "bad.csv"
     file.write_bytes("time,root.latin.d.t(TEXT)\n1,grün\n".encode() + "2,grün\n".encode("latin-1") + b"3,ok\n")
     refused = run("import", file)
-    assert "line 3: column 'root.latin.d.t(TEXT)': 'gr\\udcfcn' is not UTF-8" in str(refused.exception)
+    assert "line 3, column 'root.latin.d.t(TEXT)': 'gr\\udcfcn' is not UTF-8" in str(refused.exception)
     assert 1 == run("import", file, "--bad-rows", bad).exit_code
     assert ["grün", "ok"] == [row["root.latin.d.t"] for row in rows_of("SELECT t FROM root.latin.d")]
     assert "2,grün\n".encode("latin-1").strip() in bad.read_bytes()
@@ -202,7 +205,7 @@ def test_parquet_takes_the_types_that_are_given(
     assert "root.typed.d.y is INT64 in the cluster, not INT32. To change the type, export" in str(refused.exception)
     pq.write_table(pa.table({"time": [1], "root.typed.e.y": [2**40]}), file)
     refused = run("import", file, "--types", "y=INT32")
-    assert "rows 1 to 1, column 'root.typed.e.y': no INT32: Integer value 1099511627776" in str(refused.exception)
+    assert "row 1, column 'root.typed.e.y': '1099511627776' is not of type INT32" in str(refused.exception)
     refused = run("import", file, "--types", "z=INT32")
     assert "has no column 'z'; it has root.typed.e.y" in str(refused.exception)
 
@@ -250,7 +253,7 @@ def test_an_import_does_not_go_on_in_a_cluster_without_its_series(
 ) -> None:
     file = tmp_path / "some.csv"
     heading = "time,machine,x" if names else "time,root.gone.d.t,root.gone.d.x"
-    file.write_text(f"{heading}\n" + "".join(f"{n},d,{n}\n" for n in range(2_500)))
+    file.write_text(f"{heading}\n" + "".join(f"{1_700_000_000 + n},d,{n}\n" for n in range(2_500)))
     insert, written = Session.insert_table, itertools.count(1)
 
     def loses_some(self: Session, rows: pa.Table, **columns: str) -> int:
@@ -539,9 +542,9 @@ def test_an_export_that_needs_too_much_memory_names_the_form_that_needs_less(tmp
 def test_an_export_into_a_folder_that_is_not_there_or_of_no_known_form_is_refused(
     run: Callable[..., Result], tmp_path: Path
 ) -> None:
-    assert "there is no folder" in str(run("export", "root.out.d", tmp_path / "none" / "x.csv").exception)
-    assert "say --format csv, json or parquet" in str(run("export", "root.out.d", tmp_path / "x.txt").exception)
-    assert "say --format csv" in str(run("export", "root.out.d", tmp_path / "x.json", "--form", "tool").exception)
+    assert "there is no directory" in str(run("export", "root.out.d", tmp_path / "none" / "x.csv").exception)
+    assert "pass --format csv, json or parquet" in str(run("export", "root.out.d", tmp_path / "x.txt").exception)
+    assert "pass --format csv" in str(run("export", "root.out.d", tmp_path / "x.json", "--form", "tool").exception)
     assert "one of plain, tool" in str(run("export", "root.out.d", tmp_path / "x.csv", "--form", "other").exception)
 
 
@@ -593,7 +596,7 @@ def test_a_text_that_the_tool_could_not_read_is_refused(text: str) -> None:
 
 
 def test_errors_of_the_system_are_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    def full() -> None:
+    def full(**_: object) -> None:
         raise OSError(28, "No space left on device", "/data/x.csv")
 
     monkeypatch.setattr(main, "app", full)

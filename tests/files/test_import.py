@@ -1,5 +1,6 @@
 """`iotdb-cluster import` with the files that people have, against a real node: what it says, and what is written."""
 
+import gzip
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -10,6 +11,8 @@ from typer.testing import CliRunner, Result
 
 from iotdb_cluster.cli import main
 from iotdb_cluster.examples import EXAMPLES
+from iotdb_cluster.files.sources import csv_table
+from tests.files.rig import SAMPLES
 from tests.nodes.rig import RunningNode, one_node
 
 Run = Callable[..., Result]
@@ -42,17 +45,24 @@ def types(run: Run, prefix: str) -> dict[str, str]:
 def test_the_table_of_a_factory_as_excel_writes_it(run: Run) -> None:
     lines = ["Zeit;Maschine;Temperatur;Strom;Zustand"]
     for minute in range(3):
-        lines += [f"01.07.2024 10:{minute:02};presse_{n};2{n},{minute};{'n/a' if minute else n};läuft" for n in (1, 2)]
+        lines += [f"01.07.2024 10:{minute:02};p_{n};2{n},{minute};{'n/a' if minute else n};läuft" for n in (1, 2)]
     Path("werk.csv").write_text("\n".join(lines))
     done = run("import", "werk.csv", "--device-column", "Maschine", "--prefix", "root.werk")
     assert (0, "14 points\n") == (done.exit_code, done.stdout), done.exception
-    first, *kinds = done.stderr.splitlines()
-    assert "werk.csv: 6 rows from 2024-07-01T10:00:00.000+02:00 to 2024-07-01T10:02:00.000+02:00" in first
-    assert first.endswith(", 2 devices below root.werk, separated by ';', times in Europe/Berlin")
-    assert ["  DOUBLE: Temperatur, Strom", "  TEXT: Zustand"] == kinds
-    (first, *_) = rows(run, "SELECT Temperatur, Zustand FROM root.werk.presse_2")
-    assert {"Time": "2024-07-01T10:00:00.000+02:00", "root.werk.presse_2.Temperatur": 22.0} == {
-        name: first[name] for name in ("Time", "root.werk.presse_2.Temperatur")
+    span = "from 2024-07-01T10:00:00.000+02:00 to 2024-07-01T10:02:00.000+02:00"
+    assert [
+        f"werk.csv: 6 rows {span}, 2 devices below root.werk",
+        "  CSV, utf-8, separated by ';', decimal mark ',', names in line 1, data from line 2",
+        "  time: 'Zeit', format dmy, times in Europe/Berlin",
+        "  device: 'Maschine'",
+        "  DOUBLE: Temperatur, Strom",
+        "  TEXT: Zustand",
+        "    Time                           Device         Temperatur  Strom  Zustand",
+        "    2024-07-01T10:00:00.000+02:00  root.werk.p_1  21          1      läuft",
+    ] == done.stderr.splitlines()[:8]
+    (first, *_) = rows(run, "SELECT Temperatur, Zustand FROM root.werk.p_2")
+    assert {"Time": "2024-07-01T10:00:00.000+02:00", "root.werk.p_2.Temperatur": 22.0} == {
+        name: first[name] for name in ("Time", "root.werk.p_2.Temperatur")
     }
     assert {"DOUBLE", "TEXT"} == set(types(run, "root.werk").values())
 
@@ -104,12 +114,11 @@ def test_a_series_that_is_there_with_another_type_is_named_with_the_way_out(run:
     assert "3 points\n" == run("import", "new.csv").stdout
 
 
-def test_one_column_has_one_type_for_all_devices(run: Run) -> None:
+def test_each_device_keeps_the_type_of_its_series(run: Run) -> None:
     run("sql", "-e", "CREATE TIMESERIES root.mixed.a.x WITH DATATYPE=INT64, ENCODING=RLE")
-    run("sql", "-e", "CREATE TIMESERIES root.mixed.b.x WITH DATATYPE=DOUBLE, ENCODING=PLAIN")
-    Path("x.csv").write_text("time,m,x\n1,a,1\n1,b,2\n")
-    refused = run("import", "x.csv", "--device-column", "m", "--prefix", "root.mixed")
-    assert "root.mixed.a.x is INT64 in the cluster and root.mixed.b.x is DOUBLE" in str(refused.exception)
+    Path("x.csv").write_text("time,m,x\n1,a,1\n1,b,2\n1,c,on\n")
+    assert "3 points\n" == run("import", "x.csv", "--device-column", "m", "--prefix", "root.mixed").stdout
+    assert {"root.mixed.a.x": "INT64", "root.mixed.b.x": "DOUBLE", "root.mixed.c.x": "TEXT"} == types(run, "root.mixed")
 
 
 def test_a_type_that_is_too_narrow_is_answered_with_the_one_that_fits(run: Run) -> None:
@@ -122,23 +131,53 @@ def test_a_type_that_is_too_narrow_is_answered_with_the_one_that_fits(run: Run) 
 
 
 def test_what_looks_odd_is_said(run: Run) -> None:
-    Path("x.csv").write_text("time,machine,x\n1,a,1\n1,b,n.v.\n2,a,3\n2,b,4\n")
+    Path("x.csv").write_text("time,x\n1,1\n2,n.v.\n3,3\n")
     said = run("import", "x.csv", "--prefix", "root.odd.d").stderr
-    assert "'x' is TEXT because of 'n.v.' in line 3. If that is not a value, say --null 'n.v.'" in said
-    assert "there are times in 1970" in said
-    assert "2 rows have the time of the row before them" in said
-    assert "--device-column COLUMN" in said
-    said = run("import", "x.csv", "--prefix", "root.even", "--device-column", "machine", "--null", "n.v.").stderr
-    assert ["note: there are times in 1970"] == [
-        line.strip().split(".")[0] for line in said.splitlines() if "note" in line
-    ]
+    assert "note: 'x' is TEXT because of 'n.v.' in line 3. If that is not a value, pass --null 'n.v.'" in said
+    assert "note: there are times in 1970" in said
 
 
-def test_day_numbers_of_excel_are_recognised(run: Run) -> None:
-    for number, is_named in (("45123", True), ("451", False)):
-        Path("x.csv").write_text(f"time;x\n{number};20,5\n")
-        said = run("import", "x.csv", "--prefix", "root.excel.d").stderr
-        assert is_named == ("Give that column a date format in Excel" in said)
+def test_a_dry_run_and_a_refusal_show_the_layout_and_write_nothing(run: Run) -> None:
+    Path("x.csv").write_text("time,x\n2024-03-14,1\n2024-03-14,2\n")
+    refused = run("import", "x.csv", "--prefix", "root.dry.d")
+    assert (1, True) == (refused.exit_code, "x.csv: 2 rows from 2024-03-14" in refused.stderr)
+    done = run("import", "x.csv", "--prefix", "root.dry.d", "--keep-last", "--dry-run")
+    assert (0, True) == (done.exit_code, "  DOUBLE: root.dry.d.x" in done.stdout)
+    assert {} == types(run, "root.dry")
+    assert "1 point\n" == run("import", "x.csv", "--prefix", "root.dry.d", "--keep-last").stdout
+    assert [2] == [row["root.dry.d.x"] for row in rows(run, "SELECT x FROM root.dry.d")]
+
+
+def test_standard_input_and_several_files_are_one_import(run: Run) -> None:
+    Path("x.csv").write_text("time,x\n2024-03-14,1\n")
+    packed = gzip.compress(b"time,x\n2024-03-14,1\n2024-03-15,2\n")
+    done = CliRunner().invoke(main.app, ["import", "x.csv", "-", "--prefix", "root.piped.d"], input=packed)
+    assert ("2 points\n", True) == (done.stdout, "standard input: 2 rows" in done.stderr)
+    assert [Path("x.csv")] == list(Path().iterdir())
+
+
+def test_line_protocol_gets_the_paths_of_the_gateway(run: Run) -> None:
+    export = str(SAMPLES / "influx_export.lp")
+    for database, options in ("root.house", ()), ("root.samples.lines", ("--prefix", "root.samples.lines")):
+        done = run("import", export, *options)
+        assert ("2 points\n", True) == (done.stdout, f"2 devices below {database}\n" in done.stderr), done.exception
+        values = {f"{database}.air.hall.temp": 20.5, f"{database}.air.lab.temp": 18.25}
+        assert [{"Time": "2024-03-14T11:00:00.000+01:00", **values}] == rows(run, f"SELECT * FROM {database}")
+
+
+def test_line_protocol_is_checked_before_it_is_written(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 30)
+    good = 'm,a=1,b=2 x=1i,s="two\nlines" 1710410400\nm,b=2,a=1 x=2i 1710410400\n'
+    arguments = ("import", "x", "--prefix", "root.lp")
+    for last, message in ("m x=1\n", "x, line 4: has no time"), ("m x= 5\n", "x, line 4: 'm x= 5'"):
+        Path("x").write_text(good + last)
+        assert message in str(run(*arguments).exception)
+    assert {} == types(run, "root.lp")
+    done = run(*arguments, "--bad-rows", "bad.csv")
+    assert (1, "2 points\n", True) == (done.exit_code, done.stdout, "\n4," in Path("bad.csv").read_text())
+    assert [[2, "two\nlines"]] == [list(row.values())[1:] for row in rows(run, "SELECT x, s FROM root.lp.m.1.2")]
+    Path("x").write_text('m,a=1,b=2 x="high" 1710410401\n')
+    assert "1 row could not be written, such as line 1: " in run(*arguments).stderr
 
 
 def test_another_run_with_resume_wants_the_same_options(run: Run) -> None:

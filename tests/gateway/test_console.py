@@ -14,7 +14,7 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_playwright
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.files.time_text import TimeReader
+from iotdb_cluster.files.cells.times import TimeReader
 from tests.gateway.rig import Http, gateway
 from tests.nodes.rig import new_nodes, one_node, running
 
@@ -385,7 +385,7 @@ def test_times_in_files_are_read_as_by_the_command_import(
         *("2024-02-13", "2024-02-13T15:05:07.123456+05:30", "2024-02-13 15-08", "2024-07-01 24:00", "2024-07-01 24:01"),
         *("13.02.24", "31.04.2024", "2024-13-01", "13-02/2024", "2024-02-13T15:05Z", "never", ""),
     ]
-    times, bad = TimeReader(ZoneInfo("Europe/Berlin"), day_first=day_first).read(pa.array(texts))
+    times, bad = TimeReader(ZoneInfo("Europe/Berlin"), "dmy" if day_first else "mdy").read(pa.array(texts))
     found = visit(http, "/icon.svg", timezone_id="Europe/Berlin").evaluate(
         "([texts, dayFirst]) => import('/import.js').then(({ timeOf }) =>"
         " texts.map((text) => timeOf(text, dayFirst)).map((time) => (Number.isNaN(time) ? null : time)))",

@@ -157,6 +157,13 @@ def test_times_beyond_the_calendar_are_numbers_in_csv(http: Http, session: Sessi
     assert [str(times[0]), "1970-01-01T00:00:00.000Z", str(times[2])] == found
 
 
+def test_csv_keeps_formulas_from_a_spreadsheet_on_request(http: Http, session: Session, database: str) -> None:
+    session.insert_tablet(f"root.{database}.m", ["s", "v"], ["TEXT", "INT32"], [1], [["=1+1"], [-1]])
+    query, headers = {"sql": f"select s, v from root.{database}.m"}, {**ROOT, "Accept": "text/csv"}
+    for path, ending in ("/rest/v2/query", ',"=1+1",-1\n'), ("/rest/v2/query?guard=true", ',"\'=1+1",-1\n'):
+        assert http.post(path, query, headers=headers).body.decode().endswith(ending)
+
+
 def test_records_of_many_devices_have_the_types_that_they_declare(http: Http, session: Session, database: str) -> None:
     assert SUCCESS == http.post("/rest/v2/insertRecords", of(database, RECORDS)).json
     found = session.query(f"SELECT a.t, a.s, b.t, b.n, `c.d`.f, `c.d`.b FROM root.{database}")

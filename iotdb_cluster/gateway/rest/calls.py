@@ -7,6 +7,7 @@ the status 401, and an error that may pass has 503. Clients such as EMQX keep th
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from http import HTTPStatus
 from typing import Any
 
@@ -168,7 +169,8 @@ class Rest:
 
     def _answer(self, call: Call, sql: str, row_limit: int) -> Response:
         accept = call.request.headers.get("accept", "")
-        for media_type, write in ((CSV, csv_parts), (ARROW, arrow_parts)):
+        guard = call.parameter("guard").lower() in ("true", "1")
+        for media_type, write in ((CSV, partial(csv_parts, guard=guard)), (ARROW, arrow_parts)):
             if media_type in accept:
                 return streamed(call, sql, media_type, write)
         with call.session(for_user_sql=True) as session, session.query(sql) as result:

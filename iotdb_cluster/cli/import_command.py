@@ -1,0 +1,138 @@
+"""The command `iotdb-cluster import`."""
+
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from iotdb_cluster.cli.file_commands import resumable
+from iotdb_cluster.cli.import_report import ImportProgress, describe
+from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
+from iotdb_cluster.cli.target import logged_in
+from iotdb_cluster.errors import CommandRefused, Unreachable
+from iotdb_cluster.files.importer import open_import
+from iotdb_cluster.files.layout import FORMS, ImportOptions, parse_types
+from iotdb_cluster.files.loader import StateFile, load, state_path
+from iotdb_cluster.files.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
+from iotdb_cluster.files.sources.table import UnreadableRow
+from iotdb_cluster.types.report import counted
+
+Texts = list[str] | None
+
+
+def _option(metavar: str, text: str, *names: str) -> Any:
+    return typer.Option(*names, metavar=metavar, help=text, show_default=False)
+
+
+def import_(
+    files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="Files, directories of Parquet files, or -.")],
+    prefix: Annotated[str, _option("PATH", "The device of the columns, or the path above the devices.")] = "",
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Print the layout and write nothing.")] = False,
+    time_column: Annotated[Texts, _option("COLUMN", "The time; repeat it for a date and a time of day.")] = None,
+    time_format: Annotated[
+        str, _option("FORMAT", "dmy, mdy, ymd; s, ms, us, ns, excel; or as in '%d/%m/%Y %H:%M'.")
+    ] = "",
+    time_zone: ZoneOption = None,
+    device_column: Annotated[Texts, _option("COLUMN", "Names the device of each row; repeatable; '' for none.")] = None,
+    series_column: Annotated[str, _option("COLUMN", "Names the measurement of each row.")] = "",
+    types: Annotated[str, _option("NAME=TYPE,...", "Types of columns or series.")] = "",
+    null: Annotated[Texts, _option("TEXT", "Stands for no value, besides n/a, null, - and the like.")] = None,
+    decimal: Annotated[str, _option(".|,", "The decimal mark.")] = "",
+    separator: Annotated[str, _option("CHARACTER", "Separates the cells; also 'tab' or 'space'.")] = "",
+    encoding: Annotated[str, _option("NAME", "Such as utf-8, utf-16, cp1252 or gbk.")] = "",
+    header_line: Annotated[int, _option("NUMBER", "The line with the names of the columns.")] = 0,
+    names: Annotated[str, _option("NAME,...", "Names for the columns, instead of those in the file.")] = "",
+    skip_lines: Annotated[str, _option("LINES", "A number of lines at the top, or ranges as in 3-4,90-.")] = "",
+    skip_column: Annotated[Texts, _option("COLUMN", "Leave a column out; repeatable.")] = None,
+    member: Annotated[str, _option("NAME", "A sheet, or a pattern of files in a zip.", "--sheet", "--member")] = "",
+    form: Annotated[str, _option("|".join(FORMS), "CSV of IoTDB 0.10's tool (tool) or of later ones (iotdb).")] = "",
+    guard: Annotated[bool, typer.Option(help="Read '=1+1 as =1+1, the counterpart of export's guard.")] = True,
+    keep_last: Annotated[
+        bool, typer.Option("--keep-last", help="Let rows of the same time overwrite each other.")
+    ] = False,
+    bad_rows: Annotated[Path | None, _option("FILE", "Set rows aside that cannot be read, with the reason.")] = None,
+    max_unpacked: Annotated[
+        float, typer.Option(metavar="GB", min=0, max=1e9, help="Limit for unpacked archives.")
+    ] = UNPACKED_MAX_BYTES / 10**9,
+    resume: Annotated[bool, typer.Option("--resume", help="Continue an import that was interrupted.")] = False,
+    node: NodeOption = None,
+    user: UserOption = "root",
+    password: PasswordOption = "root",
+) -> None:
+    """Import CSV, Excel, JSON, Parquet or line protocol files.
+
+    It first reads everything and prints the layout that it has found. If something is in doubt, it names the option
+    that decides, and writes nothing. A COLUMN is a heading or a number.
+
+    \b
+    iotdb-cluster import press.csv --prefix root.plant.press --dry-run
+    iotdb-cluster import historian.zip --prefix root.plant --device-column Tag
+    """
+    options = ImportOptions(
+        prefix=prefix,
+        member=member,
+        encoding=encoding,
+        form=form,
+        separator=separator,
+        decimal=decimal,
+        skip_lines=skip_lines,
+        header_line=header_line,
+        names=[name.strip() for name in names.split(",")] if names else [],
+        skip_columns=skip_column or [],
+        time_columns=time_column or [],
+        time_format=time_format,
+        time_zone=time_zone or "",
+        device_columns=[name for name in device_column if name] if device_column else None,
+        series_column=series_column,
+        types=parse_types(types),
+        no_value=null or [],
+        keep_last=keep_last,
+        guard=guard,
+    )
+    zone = zone_named(time_zone)
+    can_resume = all(file != STANDARD_INPUT and (file.is_file() or file.is_dir()) for file in files)
+    if bad_rows is not None and bad_rows.exists() and any(file.exists() and bad_rows.samefile(file) for file in files):
+        raise CommandRefused(f"--bad-rows {bad_rows}: is the file to import; name another one")
+    if bad_rows is not None and not bad_rows.parent.is_dir():
+        raise CommandRefused(f"{bad_rows}: No such file or directory")
+    with resumable("import", state_path(files[0])), ExitStack() as opened:
+        session = None
+        try:
+            session = opened.enter_context(logged_in(node, user, password, time_zone=zone))
+        except CommandRefused as error:
+            if not dry_run or not isinstance(error.__cause__, Unreachable):
+                raise
+            complain("no node answers, so this assumes that no series exists and that times are milliseconds")
+        progress = opened.enter_context(ImportProgress())
+        state_file = StateFile(files, options, progress.say, resume=resume) if can_resume else None
+        job = opened.enter_context(
+            open_import(
+                {"standard input" if file == STANDARD_INPUT else str(file): file for file in files},
+                options,
+                zone,
+                session,
+                skip_bad=bad_rows is not None,
+                on_progress=progress.show,
+                unpacked_max_bytes=int(max_unpacked * 10**9),
+            )
+        )
+        lines = "\n".join(describe(job.layouts))
+        if dry_run and job.refusal is None:
+            progress.stop()
+            print(lines)
+            return
+        if lines and (dry_run or not isinstance(job.refusal, UnreadableRow)):
+            progress.say(lines)
+        if job.refusal is not None:
+            raise job.refusal
+        assert session is not None
+        done = load(job, session, on_progress=progress.show, bad_rows=bad_rows, state_file=state_file)
+    print(counted(done.points, "point"))
+    for each in done.expired:
+        complain(each)
+    if done.bad:
+        where = f"read; see {bad_rows}" if bad_rows else f"written, such as {done.first_bad}. --bad-rows FILE lists all"
+        complain(f"{counted(done.bad, 'row')} could not be {where}")
+    if done.bad or done.expired:
+        raise typer.Exit(1)

@@ -1,0 +1,1 @@
+"""Reads columns of strings as dates, times and values."""

@@ -1,0 +1,35 @@
+"""Keeps a spreadsheet from computing strings of a CSV file as formulas.
+
+A string that begins like a formula gets an apostrophe in front. So does one with apostrophes before such a beginning,
+which makes the guard reversible.
+"""
+
+from collections.abc import Iterator
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+_FORMULA = r"('*[=+\-@\t\r])"
+
+
+def guarded(table: pa.Table) -> pa.Table:
+    """The table with the guard on its headings and strings."""
+    columns = [_guarded(each) if pa.types.is_string(each.type) else each for each in table.columns]
+    return pa.table(columns, names=_guarded(pa.array(table.column_names, pa.string())).to_pylist())
+
+
+def guarded_tables(schema: pa.Schema, tables: Iterator[pa.Table]) -> tuple[pa.Schema, Iterator[pa.Table]]:
+    """The same for the columns and the pages of a result."""
+    names = guarded(schema.empty_table()).column_names
+    return pa.schema(map(pa.Field.with_name, schema, names)), map(guarded, tables)
+
+
+def unguarded(texts: pa.Array) -> pa.Array:
+    """The strings as they were before the guard."""
+    if not pc.any(pc.starts_with(texts, "'")).as_py():
+        return texts
+    return pc.replace_substring_regex(texts, f"^'{_FORMULA}", r"\1")
+
+
+def _guarded(texts: pa.Array) -> pa.Array:
+    return pc.replace_substring_regex(texts, f"^{_FORMULA}", r"'\1")

@@ -1,0 +1,154 @@
+"""How a file is read: what the user has said about it, and what the import has found."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field, fields
+from typing import Any, Self
+
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.schema import DataType, LogicalType
+
+STORED_AS = {**DataType.__members__, **{kind.name: kind.stored_as for kind in LogicalType}}
+"""The names of all types that a column can have."""
+
+PLAIN, TOOL, IOTDB = FORMS = ("plain", "tool", "iotdb")
+"""Dialects of CSV: the usual one, that of IoTDB 0.10's CSV tool, and that of later ones, which has backslashes."""
+
+_SEPARATOR_NAMES = {"tab": "\t", "\\t": "\t", "space": " "}
+
+
+@dataclass(slots=True, kw_only=True)
+class ImportOptions:
+    """What the user has said about a file. Whatever is empty is detected.
+
+    A column is given by its heading or by its number, which counts from 1.
+    """
+
+    prefix: str = ""
+    member: str = ""
+    """The sheet of a workbook, or a pattern for the files in a zip archive."""
+    encoding: str = ""
+    form: str = ""
+    separator: str = ""
+    decimal: str = ""
+    skip_lines: str = ""
+    """The number of lines at the top, or ranges such as `3-4,90-`."""
+    header_line: int = 0
+    names: Sequence[str] = ()
+    """Headings for a file that has none, or that replace its own."""
+    skip_columns: Sequence[str] = ()
+    time_columns: Sequence[str] = ()
+    """Several columns are joined by a space, such as a date and a time of day."""
+    time_format: str = ""
+    time_zone: str = ""
+    device_columns: Sequence[str] | None = None
+    """Their values are the nodes of the device below `prefix`. None means detect them; empty means there are none."""
+    series_column: str = ""
+    """Names the measurement of each row, in a file with one column of values."""
+    types: Mapping[str, str] = field(default_factory=dict)
+    """By heading, by path, or by the last node of the path."""
+    no_value: Sequence[str] = ()
+    keep_last: bool = False
+    """Rows may overwrite each other."""
+    guard: bool = True
+    """Remove the apostrophe that keeps a spreadsheet from computing a string."""
+
+    def __post_init__(self) -> None:
+        self.separator = _SEPARATOR_NAMES.get(self.separator, self.separator)
+        if len(self.separator.encode(errors="replace")) > 1 or self.separator in ('"', "\r", "\n", "\0"):
+            raise ValueRefused(f"--separator '{shown(self.separator)}': pass one ASCII character, 'tab' or 'space'")
+        if self.decimal not in ("", ".", ","):
+            raise ValueRefused(f"--decimal '{shown(self.decimal)}': pass '.' or ','")
+        if self.form not in ("", *FORMS):
+            raise ValueRefused(f"--form {shown(self.form)}: one of {', '.join(FORMS)} is needed")
+        for name, kind in self.types.items():
+            if not name or kind.upper() not in STORED_AS:
+                raise _not_a_type(f"{name}={kind}")
+        self.types = {name: kind.upper() for name, kind in self.types.items()}
+
+    @classmethod
+    def from_json(cls, given: Mapping[str, Any]) -> Self:
+        """Options from an untrusted JSON object; raises `ValueRefused`."""
+        defaults = asdict(cls())
+        for key, value in given.items():
+            if key not in defaults:
+                raise ValueRefused(f"an import has no option '{shown(key)}'; it has {', '.join(defaults)}")
+            kind = list if isinstance(defaults[key], tuple | None) else type(defaults[key])
+            items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+            if value is not None and (type(value) is not kind or not all(isinstance(each, str) for each in items)):
+                raise ValueRefused(f"the option '{key}' must be a {kind.__name__}, not {shown(repr(value))}")
+        return cls(**{key: value for key, value in given.items() if value is not None})
+
+
+@dataclass(slots=True, kw_only=True)
+class Layout(ImportOptions):
+    """The options with the detected values filled in, and a summary of the content. It has only plain values."""
+
+    file: str
+    format: str = ""
+    """Such as `CSV`, `Parquet` or `JSON in gzip`."""
+    headings: Sequence[str] = ()
+    data_line: int = 0
+    """The first line after the headings and their units."""
+    rows: int = 0
+    first: str = ""
+    """The earliest time."""
+    last: str = ""
+    has_local_times: bool = False
+    """Some times have no offset, so `time_zone` matters."""
+    devices: int = 0
+    """The number of devices that the rows name."""
+    below: str = ""
+    """The longest path that all of them are below."""
+    column_types: dict[str, list[str]] = field(default_factory=dict)
+    """By heading: the types of the column's series. A column without values has none."""
+    notes: list[str] = field(default_factory=list)
+    preview: dict[str, list[Any]] = field(default_factory=dict)
+    """The first rows as they will be stored: `columns` has names, and `rows` a string for each."""
+
+    @classmethod
+    def of(cls, file: str, options: ImportOptions) -> Self:
+        """A layout in which nothing is detected yet."""
+        return cls(file=file, **{each.name: getattr(options, each.name) for each in fields(ImportOptions)})
+
+    def to_json(self) -> dict[str, Any]:
+        return asdict(self)
+
+    def place_of(self, name: str, option: str) -> int:
+        """The position of a column that an option names; raises `ValueRefused`."""
+        if name in self.headings:
+            return self.headings.index(name)
+        if name.isascii() and name.isdecimal() and len(name) < 9 and 0 < int(name) <= len(self.headings):
+            return int(name) - 1
+        raise ValueRefused(f"{option}: {self.file} has no column '{shown(name)}'; it has {listed(self.headings)}")
+
+    def name_of(self, place: int) -> str:
+        """The counterpart of `place_of`: the heading if it is unique, otherwise the number."""
+        heading = self.headings[place]
+        return heading if heading and self.headings.count(heading) == 1 else str(place + 1)
+
+
+def parse_types(text: str) -> dict[str, str]:
+    """The types in `name=TYPE,...`; raises `ValueRefused`."""
+    parts = [part.strip() for part in text.split(",") if part.strip()]
+    if wrong := [part for part in parts if "=" not in part]:
+        raise _not_a_type(wrong[0])
+    return {name: kind for name, _, kind in (part.rpartition("=") for part in parts)}
+
+
+def _not_a_type(part: str) -> ValueRefused:
+    return ValueRefused(f"--types: '{shown(part)}' is not name=TYPE with a TYPE out of {', '.join(STORED_AS)}")
+
+
+def printable(text: str) -> str:
+    """Escape control characters and undecodable bytes, which a terminal must not get."""
+    return text if text.isprintable() else "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+
+
+def shown(text: str) -> str:
+    """The beginning of a user's text, for a message."""
+    return printable(text[:60])
+
+
+def listed(names: Sequence[str]) -> str:
+    """The first few names, for a message."""
+    return ", ".join(map(shown, names[:10]))

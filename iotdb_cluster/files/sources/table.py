@@ -1,0 +1,65 @@
+"""The interface of all sources: named columns, read in batches as often as needed."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol, TypeAlias
+
+import pyarrow as pa
+
+from iotdb_cluster.errors import ValueRefused
+
+BadRow: TypeAlias = Callable[[int, Sequence[str], str], None]
+"""Gets a row that is left out: its number, its cells, and the reason."""
+
+SAMPLE_ROWS = 2_000
+
+
+class UnreadableRow(ValueRefused):
+    """A row that cannot be read, in an import that does not set such rows aside."""
+
+    def __init__(self, problem: str) -> None:
+        super().__init__(f"{problem}. Nothing was written; --bad-rows FILE sets such rows aside")
+
+
+@dataclass(frozen=True, slots=True)
+class Batch:
+    """Some rows. An empty cell is null."""
+
+    columns: Sequence[pa.Array]
+    done: int
+    """How much of the table is read, in the unit of `Table.size`."""
+    record: Callable[[int], tuple[int, Sequence[str]]]
+    """The number in the file and the cells of a row. It is slow, and meant for messages."""
+
+
+class Table(Protocol):
+    """A file as columns."""
+
+    size: int
+    """How much there is to read, in any unit."""
+    unit: str
+    """What the number of a row counts: `line` or `row`."""
+    declared: Mapping[int, str]
+    """The types that the file itself gives to columns, by position. The other columns have strings."""
+
+    def batches(self, on_bad: BadRow) -> Iterator[Batch]:
+        """All rows in file order. Those that cannot be split into the columns go to `on_bad`."""
+
+    def is_filler(self, cells: Sequence[str]) -> bool:
+        """True if an unreadable row is no data at all, such as a comment or the headings once more."""
+
+
+def ignore_row(number: int, cells: Sequence[str], reason: str) -> None:
+    """A `BadRow` for passes that come before the one that reports."""
+
+
+def sample_of(table: Table) -> list[pa.Array]:
+    """The columns of the first rows; none if there are no rows."""
+    batches: list[Sequence[pa.Array]] = []
+    rows = 0
+    for batch in table.batches(ignore_row):
+        batches.append(batch.columns)
+        rows += len(batch.columns[0])
+        if rows >= SAMPLE_ROWS:
+            break
+    return [pa.concat_arrays(parts)[:SAMPLE_ROWS] for parts in zip(*batches, strict=True)] if rows else []
