@@ -1,4 +1,4 @@
-"""The client port for current official clients: sessions, schema and queries. `writes_v3.py` has the rows.
+"""The client port for current official clients: sessions, schema and queries. `writes.py` has the rows.
 
 A session belongs to its connection. The session id in a request is ignored, because some clients send a wrong one.
 `services/methods.py` says who may call each handler.
