@@ -26,7 +26,7 @@ DEVICES, FIELDS, ROWS = 100, 10, 8_640
 START_MS, STEP_MS = 1_700_006_400_000, 10_000
 END_MS = START_MS + ROWS * STEP_MS
 HOURS = f"GROUP BY ([{START_MS}, {END_MS}), 1h)"
-ROUNDS = 5
+ROUNDS = 7
 
 
 class Case(NamedTuple):
@@ -49,12 +49,13 @@ CASES = (
     Case("stddev of all series", True, "SELECT stddev(*) FROM root.fleet.*", 1, 1),
     Case("avg(* * 2) of all series", True, "SELECT avg(* * 2) FROM root.fleet.*", 1, 1),
     *[
-        Case(f"{name}, {'current' if is_current else 2020}", is_current, sql, 100, rows)
+        Case(f"{name}, {'current' if is_current else 2020}", is_current, sql, DEVICES, rows)
         for is_current in (False, True)
         for name, sql, rows in (
             ("small: repeated", f"SELECT s0 FROM root.fleet.d0 WHERE time >= {END_MS - 10 * STEP_MS}", 10),
             ("small: other times", "SELECT s0, s1 FROM root.fleet.d0 WHERE time > {n} LIMIT 10", 10),
             ("small: other devices", "SELECT s0, s1 FROM root.fleet.d{d} WHERE time > {n} AND s0 > 0 LIMIT 10", 10),
+            ("small: never repeated", "SELECT s0, s1 FROM root.fleet.d{d} WHERE s0 > 0.{n} LIMIT 10", 10),
             ("small: aggregate", "SELECT max_value(s0), count(s1) FROM root.fleet.d{d} WHERE time > {n}", 1),
         )
     ],

@@ -37,25 +37,6 @@ Catalog = Mapping[str, Sequence[KnownSeries]]
 """The matching series of each pattern, in the order of creation."""
 
 
-class CatalogKey:
-    """A catalog as an argument of a cached function. Equal ones have the same series."""
-
-    __slots__ = ("catalog", "matches")
-
-    def __init__(self, catalog: Catalog) -> None:
-        self.catalog = catalog
-        self.matches = sum(map(len, catalog.values()))
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, CatalogKey) and self.catalog == other.catalog
-
-    def __hash__(self) -> int:
-        # To hash each series would take longer than to compare them.
-        return self.matches
-
-
-BOUND_STATEMENTS = 16
-"""The number of bound statements in the cache. Clients repeat their statements."""
 BOUND_MATCHES = 4_000
 """A statement that matches more series than this is not cached."""
 

@@ -163,11 +163,10 @@ class _Moments:
                 is_new = (known == 0) & (np.abs(first.astype(np.float64)) > 2.0**32)
                 self._origins[at[is_new]] = first[is_new]
                 values = subtract(values, self._origins[at].repeat(counts))
-            else:
-                values = values - self._origins[at].astype(np.float64).repeat(counts)
             with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid results
                 means = runs.reduced("sum", values) / counts
-                squares = runs.reduced("sum", (values - means.repeat(counts)) ** 2)
+                deviations = values - (means if len(means) == 1 else means.repeat(counts))
+                squares = runs.reduced("sum", np.square(deviations, out=deviations))
                 total, delta = known + counts, np.where(known > 0, means - self._means[at], 0)
                 self._squares[at] += squares + delta * delta * counts * known / total
                 self._means[at] = (counts * means + known * self._means[at]) / total

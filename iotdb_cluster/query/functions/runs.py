@@ -80,6 +80,9 @@ class Runs:
 def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Positions, Runs, Positions]]:
     """Some runs at a time: their numbers, the positions of their values, the runs among these, and their lengths."""
     counts = ends - begins
+    if len(counts) == 1:
+        yield np.zeros(1, np.int64), np.arange(begins[0], ends[0]), Runs(begins - begins, counts), counts
+        return
     cuts = np.flatnonzero(np.diff(counts.cumsum() // _GATHERED_VALUES)) + 1
     for some in np.split(np.arange(len(counts)), cuts) if len(counts) else ():
         after = counts[some].cumsum()

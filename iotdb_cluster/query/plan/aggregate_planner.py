@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
-from itertools import groupby, product, repeat
+from itertools import groupby, islice, product, repeat
 
 from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
 from iotdb_cluster.query.aggregate.operators import AggregateRows, CombineAggregates, Input
@@ -22,13 +22,17 @@ from iotdb_cluster.query.predicates import Predicate, all_of, time_range
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.row_scan import RowScan
-from iotdb_cluster.query.selection import BOUND_MATCHES, BOUND_STATEMENTS, Selection
+from iotdb_cluster.query.selection import BOUND_MATCHES, Selection
 from iotdb_cluster.sql.expressions import Call, Expression, Path, merged_in, parts_of, paths_in, replaced
 from iotdb_cluster.sql.tree import Grouping, TimeGroups
+from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
 
 _NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
 """Functions whose result is null if an argument is."""
+
+_SERIES_TOGETHER = 16
+"""About so many series are open at once for aggregates of rows. Each holds a batch in memory."""
 
 
 def filtered_rows(
@@ -150,9 +154,12 @@ class AggregatePlanner:
             of_paths.setdefault(tuple(paths_in(*feed[1])), []).append(feed)
         known = {series.path: series for series in scope.series}
         inputs: list[Input] = []
-        for paths, own in of_paths.items():
-            part = replace(scope, series=tuple([known[path] for path in paths]))
-            inputs.append(Input(partial(self._between, part), part.layout, own))
+        # Series of one device mostly have the same times, so their rows are joined at no cost.
+        for _, run in groupby(of_paths, key=lambda paths: split_series(paths[0])[0]):
+            while some := list(islice(run, _SERIES_TOGETHER)):
+                part = replace(scope, series=tuple({path: known[path] for each in some for path in each}.values()))
+                own = [feed for each in some for feed in of_paths[each]]
+                inputs.append(Input(partial(self._between, part), part.layout, own))
         return inputs
 
     def _between(self, scope: Scope, first: int, last: int) -> RowStream:
@@ -181,7 +188,7 @@ def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
     return is_strict and any(isinstance(part, Path) for part in parts)
 
 
-@lru_cache(BOUND_STATEMENTS)
+@lru_cache(8)
 def _joined(scopes: tuple[Scope, ...]) -> Scope:
     """One scope with the series and the aggregates of several."""
     series = tuple([each for scope in scopes for each in scope.series])

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import cache, lru_cache, partial
+from functools import cache, partial
 from typing import TypeVar
 
 from iotdb_cluster.errors import StatusCode
@@ -26,9 +26,7 @@ from iotdb_cluster.query.plan.scope_binder import (
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.query.selection import (
     BOUND_MATCHES,
-    BOUND_STATEMENTS,
     Catalog,
-    CatalogKey,
     KnownSeries,
     OutputColumn,
 )
@@ -47,6 +45,7 @@ from iotdb_cluster.sql.expressions import (
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.sql.tree import Item, Query, SortBy, TimeGroups
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import lists_in_hash_order
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import TAG, DataType, LogicalType
@@ -78,7 +77,9 @@ class Binder:
         self._times, where = without_times(query.where, rules)
         grouping = _ANY_WINDOWS if isinstance(query.grouping, TimeGroups) else query.grouping
         is_same = where is query.where and grouping is query.grouping
-        self._shape = _shape_of(query if is_same else replace(query, where=where, grouping=grouping), rules)
+        self._key = query if is_same else replace(query, where=where, grouping=grouping), rules
+        self._known = _KNOWN.get(self._key)
+        self._shape = _Shape(*self._key) if self._known is None else self._known[0]
 
     @property
     def patterns(self) -> Sequence[str]:
@@ -96,8 +97,13 @@ class Binder:
 
     def bind(self, catalog: Catalog) -> BoundQuery:
         """The query with its series. Without any, it has no scope."""
-        key = CatalogKey(catalog)
-        found = (_bind_known if key.matches <= BOUND_MATCHES else _bind)(self._shape, key)
+        if self._known is not None and self._known[1] == catalog:
+            found = self._known[2]
+        else:
+            found = _bind(self._shape, catalog)
+            size = self._shape.size + sum(map(len, catalog.values()))
+            if size <= BOUND_MATCHES:
+                _KNOWN.put(self._key, (self._shape, catalog, found), size)
         return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self._times)
 
 
@@ -109,24 +115,33 @@ class _Shape:
         self.query = query
         self.rules = rules
         keys = [key.by for key in query.order if not isinstance(key.by, SortBy)]
-        self.other_paths = _all_paths([query.where, query.having, control_of(query.grouping), *keys])
-        self.paths = _all_paths([item.expression for item in query.items]) + self.other_paths
+        others = _parts([query.where, query.having, control_of(query.grouping), *keys])
+        selected = _parts([item.expression for item in query.items])
+        self.size = len(repr(query)) // _CHARACTERS_PER_SERIES
+        self.other_paths = _paths(others)
+        self.paths = _paths(selected) + self.other_paths
         check_matches(len(self.paths) * len(query.prefixes))
         found = [pattern for path in dict.fromkeys(self.paths) for pattern in patterns_below(path, query.prefixes)]
         self.patterns = list(dict.fromkeys(found))
 
 
-_shape_of = lru_cache(BOUND_STATEMENTS)(_Shape)
+_KNOWN: BoundedCache[tuple[Query, Rules], tuple[_Shape, Catalog, BoundQuery]] = BoundedCache(4 * BOUND_MATCHES)
+"""Bound statements, with the series that they were bound to. The size counts series."""
+_CHARACTERS_PER_SERIES = 40
+"""So many characters of a statement's `repr` take about as much memory as a series."""
 
 
-def _all_paths(expressions: Iterable[Expression | None]) -> list[str]:
-    """The paths in some expressions, with repeats."""
-    parts = [part for each in expressions if each is not None for part in parts_of(each)]
-    return [part.path for part in parts if isinstance(part, Path) and part != END_OF_GROUP]
+def _parts(expressions: Iterable[Expression | None]) -> list[Expression]:
+    return [part for each in expressions if each is not None for part in parts_of(each)]
 
 
-def _bind(shape: _Shape, key: CatalogKey) -> BoundQuery:
-    query, catalog = shape.query, key.catalog
+def _paths(parts: Sequence[Expression]) -> list[str]:
+    """The paths of series, with repeats."""
+    return [part.path for part in parts if isinstance(part, Path) and part.path != END_OF_GROUP.path]
+
+
+def _bind(shape: _Shape, catalog: Catalog) -> BoundQuery:
+    query = shape.query
     check_matches(sum(len(catalog[each]) for path in shape.paths for each in patterns_below(path, query.prefixes)))
     binder = _QueryBinder(query, catalog, shape.rules)
     if query.last:
@@ -134,9 +149,6 @@ def _bind(shape: _Shape, key: CatalogKey) -> BoundQuery:
     if query.by_device:
         return binder.by_device()
     return binder.by_tags() if query.tags else binder.by_time()
-
-
-_bind_known = lru_cache(BOUND_STATEMENTS)(_bind)
 
 
 def _check(query: Query) -> None:

@@ -283,7 +283,7 @@ def patterns_below(path: str, prefixes: Sequence[str]) -> list[str]:
 
 def is_full(path: str) -> bool:
     """True if a path begins with `root`, so that FROM does not matter."""
-    return path == ROOT or path.startswith(ROOT + ".")
+    return path.startswith(ROOT + ".")
 
 
 def check_matches(count: int) -> None:

@@ -13,7 +13,7 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import SeriesRequest
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, only_owned, owner_of, storage_groups_met
-from iotdb_cluster.query.selection import BOUND_MATCHES, BOUND_STATEMENTS, Catalog, CatalogKey, KnownSeries
+from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries
 from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import tree_order
@@ -23,6 +23,22 @@ from iotdb_cluster.types.paths import Pattern, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 Found = dict[str, dict[GroupId, Sequence[KnownSeries]]]
+
+
+class _Matches:
+    """Series as an argument of a cached function."""
+
+    __slots__ = ("series",)
+
+    def __init__(self, series: Sequence[KnownSeries]) -> None:
+        self.series = series
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Matches) and self.series == other.series
+
+    def __hash__(self) -> int:
+        # To hash each series would take longer than to compare them.
+        return len(self.series)
 
 
 class _Routes:
@@ -52,7 +68,7 @@ class _Routes:
 
 
 _ROUTES: BoundedCache[tuple[str, ...], _Routes] = BoundedCache(BOUND_MATCHES)
-_ROUTES_LEAST_SIZE = BOUND_MATCHES // (4 * BOUND_STATEMENTS)
+_ROUTES_LEAST_SIZE = BOUND_MATCHES // 64
 """Routes keep their state alive, so there are only a few of them."""
 
 _KNOWN: BoundedCache[tuple[str, GroupId], tuple[Sequence[TimeseriesSchema], tuple[KnownSeries, ...]]]
@@ -102,8 +118,8 @@ class CatalogReader:
         catalog = await self.find([wide.get(pattern, pattern) for pattern in patterns])
         found = {pattern: catalog[wide.get(pattern, pattern)] for pattern in patterns}
         for pattern in exact:
-            key = CatalogKey({pattern: found[pattern]})
-            found[pattern] = (_matched_known if key.matches <= BOUND_MATCHES else _matched)(key, rules)
+            select = _matched_known if len(found[pattern]) <= BOUND_MATCHES else _matched
+            found[pattern] = select(pattern, _Matches(found[pattern]), rules)
         return found
 
     async def named(self, patterns: Sequence[str]) -> Catalog:
@@ -212,20 +228,19 @@ def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[Kn
     return sorted(series, key=lambda each: owners[split_series(each.path)[0]])
 
 
-def _matched(key: CatalogKey, rules: Rules) -> Sequence[KnownSeries]:
+def _matched(pattern: str, found: _Matches, rules: Rules) -> Sequence[KnownSeries]:
     """The series that a pattern matches, among those of its wider form."""
-    ((pattern, found),) = key.catalog.items()
     wanted = [_node_pattern(pattern)]
     if rules.matches_below:
         wanted.append(NodePattern((*wanted[0].nodes, ANY_NODES)))
-    series = [known for known in found if any(each.matches(known.named_as(pattern)) for each in wanted)]
+    series = [known for known in found.series if any(each.matches(known.named_as(pattern)) for each in wanted)]
     if len(series) > 1 and not rules.in_creation_order:
         return tuple([series[position] for position in tree_order([known.path for known in series])])
     return tuple(series)
 
 
-_matched_known = lru_cache(8 * BOUND_STATEMENTS)(_matched)
-_node_pattern = lru_cache(8 * BOUND_STATEMENTS)(NodePattern.parse)
+_matched_known = lru_cache(128)(_matched)
+_node_pattern = lru_cache(128)(NodePattern.parse)
 _NEWER_WILDCARD = re.compile(r"\*[^.]|[^.]\*")
 """Finds `**` and `a*`, which stores do not know."""
 
