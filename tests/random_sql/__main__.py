@@ -17,6 +17,7 @@ from pathlib import Path
 
 from tests.random_sql.cluster import Cluster, Refused
 from tests.random_sql.database import Database, Mistake
+from tests.random_sql.queries import Consistent, Query
 from tests.random_sql.scenario import scenario
 from tests.random_sql.shrinking import shortest
 from tests.random_sql.steps import Ask, Sentence, Show, Step, Wrong
@@ -103,7 +104,8 @@ def main() -> int:
         except Failure as failure:
             print(failure)
             return 1
-    print(f"{played[Ask] + played[Show]} answers as expected; {played[Sentence]} other statements, no internal error")
+    answers = sum(played[kind] for kind in (Ask, Show, Query, Consistent))
+    print(f"{answers} answers as expected; {played[Sentence]} other statements, no internal error")
     return 0
 
 

@@ -1,4 +1,4 @@
-"""A real cluster of node processes, and what a plain Thrift client gets from it."""
+"""A real cluster of node processes, and what a plain Thrift client and our own one get from it."""
 
 import struct
 from contextlib import ExitStack
@@ -10,6 +10,8 @@ from thriftpy2.thrift import TApplicationException, TException
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import fetch, request
@@ -50,6 +52,7 @@ class Cluster:
     def __init__(self, folder: Path) -> None:
         self._local = LocalCluster.open(folder, node_count=NODES, ask=ask_report, settings=SETTINGS)
         self._connections: dict[int, tuple[ExitStack, LoggedIn]] = {}
+        self._sessions: dict[tuple[int, str], Session] = {}
 
     def __enter__(self) -> Self:
         self._local.start()
@@ -75,7 +78,9 @@ class Cluster:
         return tuple(found)
 
     def clear(self, storage_groups: tuple[str, ...]) -> None:
-        """Nothing but these storage groups, empty."""
+        """Nothing but these storage groups, empty, and new sessions: a scenario may have set their time zones."""
+        for node in range(len(self._local.nodes)):
+            self._disconnect(node)
         there = [cells[0] for _, cells in self.ask("SHOW STORAGE GROUP").rows]
         if there:
             self.do(f"DELETE STORAGE GROUP {', '.join(there)}")
@@ -163,6 +168,21 @@ class Cluster:
             self._disconnect(node)
             return Found(500, f"node {node + 1} did not answer: {error!r}")
 
+    def session(self, node: int, dialect: str) -> Session:
+        """Our own client, which has every clause in both dialects."""
+        if (node, dialect) not in self._sessions:
+            address = self._local.nodes[node].ip, self._local.nodes[node].client_port
+            self._sessions[node, dialect] = Session([address], time_zone=str(ZONE), dialect=dialect)
+        return self._sessions[node, dialect]
+
+    def rows(self, statement: str, node: int, dialect: str) -> list[tuple[Any, ...]]:
+        """All rows of a query of our own client. Raises `Refused`."""
+        try:
+            with self.session(node, dialect).query(statement) as result:
+                return list(result)
+        except RequestError as error:
+            raise Refused(f"{statement}: {error}") from None
+
     def _session(self, node: int) -> LoggedIn:
         if node not in self._connections:
             stack = ExitStack()
@@ -174,6 +194,8 @@ class Cluster:
         return self._connections[node][1]
 
     def _disconnect(self, node: int) -> None:
+        for key in [key for key in self._sessions if key[0] == node]:
+            self._sessions.pop(key).close()
         if node in self._connections:
             self._connections.pop(node)[0].close()
 

@@ -16,6 +16,8 @@ class Series:
     path: str
     data_type: str
     points: dict[int, Value] = field(default_factory=dict)
+    hall: str = "NULL"
+    """Its tag."""
 
     @property
     def device(self) -> str:

@@ -106,7 +106,7 @@ def _by_time(select: Select, database: Database) -> Answer:
         return Answer("QUERY", listed, apart=apart)
     if select.windows:
         # There may be more windows than anybody could count.
-        starts = _limited(select, _starts(select.windows))
+        starts = _limited(select, starts_of(select.windows))
         return Answer("GROUPBY", listed, _windows(select.windows, starts, distinct, holds))
     return Answer(_operation(select), listed, _limited(select, _rows(select, distinct, holds)))
 
@@ -240,7 +240,7 @@ def _rows(select: Select, columns: list[Column], holds: Callable[[int], bool]) -
         time = int(select.where.constant)
         return [(time, [_filled(column.series, time, select.fill) for column in columns])]
     if select.windows:
-        return _windows(select.windows, _starts(select.windows), columns, holds)
+        return _windows(select.windows, starts_of(select.windows), columns, holds)
     if select.items[0].function:
         row = [_gathered(column, FIRST_TIME, LAST_TIME, holds) for column in columns]
         return [] if all(cell is None for cell in row) else [(0, row)]
@@ -248,7 +248,7 @@ def _rows(select: Select, columns: list[Column], holds: Callable[[int], bool]) -
     return [(time, [column.series.points.get(time) for column in columns]) for time in times]
 
 
-def _starts(windows: Windows) -> Sequence[int]:
+def starts_of(windows: Windows) -> Sequence[int]:
     if windows.unit == "ms":
         return range(windows.start, windows.last + 1, windows.step)
     days = (windows.last - windows.start) // DAY + 2
@@ -262,7 +262,7 @@ def _days_later(time: int, days: int) -> int:
     return (later - EPOCH) // timedelta(milliseconds=1)
 
 
-def _end(start: int, windows: Windows) -> int:
+def end_of(start: int, windows: Windows) -> int:
     """The last time of the window that begins at `start`."""
     next_start = start + windows.length if windows.unit == "ms" else _days_later(start, windows.length)
     return min(next_start - 1, windows.last)
@@ -271,7 +271,9 @@ def _end(start: int, windows: Windows) -> int:
 def _windows(
     windows: Windows, starts: Sequence[int], columns: list[Column], holds: Callable[[int], bool]
 ) -> list[tuple[int, list[Cell]]]:
-    return [(start, [_gathered(column, start, _end(start, windows), holds) for column in columns]) for start in starts]
+    return [
+        (start, [_gathered(column, start, end_of(start, windows), holds) for column in columns]) for start in starts
+    ]
 
 
 # ---- functions

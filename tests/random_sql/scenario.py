@@ -8,6 +8,7 @@ from tests.random_sql.cluster import text_of
 from tests.random_sql.database import Database, Mistake, Value
 from tests.random_sql.listing import Listing
 from tests.random_sql.oracle import DAY, as_float32
+from tests.random_sql.queries import Tag, drawn
 from tests.random_sql.select import Between, Both, Compare, Condition, Either, FillRule, Item, Not, Select, Windows
 from tests.random_sql.sentences import Sentences
 from tests.random_sql.steps import (
@@ -43,7 +44,7 @@ FIRST_TIME, LAST_TIME = -(2**63), 2**63 - 1
 
 CHANGES = 12
 QUESTIONS = 12
-"""After each change."""
+"""After each change, so many of a plain client of 2020, and as many of our own client."""
 SENTENCES = 60
 
 
@@ -58,7 +59,7 @@ class _Scenario:
         self._database = Database(storage_groups)
         self._groups = storage_groups
         self._devices = tuple(f"{group}.{device}" for group in storage_groups for device in DEVICES)
-        self._eras = ERAS if self._draw.random() < 0.3 else ERAS[:1]
+        self._eras = ERAS if self._draw.random() < 0.4 else ERAS[:1]
         self._has_event = self._draw.random()
         self._is_flushed = self._draw.random() < 0.25
         """True if there is a new file after each change, so that files are merged, too."""
@@ -81,6 +82,7 @@ class _Scenario:
                 yield Show(self._listing(), self._draw.randrange(NODES))
             for _ in range(QUESTIONS):
                 yield Ask(self._select(), self._draw.randrange(NODES), self._draw.choice((1, 3, 10_000, 10_000)))
+                yield self._query()
         # At the end, since nobody knows what they leave behind.
         sentences = Sentences(self._draw, tuple(self._database.series), self._groups)
         for _ in range(SENTENCES):
@@ -99,6 +101,8 @@ class _Scenario:
                 if self._draw.random() < 0.5:
                     data_type = of_name[name] if self._draw.random() < 0.9 else self._draw.choice(TYPES)
                     yield Create(f"{device}.{name}", data_type)
+                    if self._draw.random() < 0.4:
+                        yield Tag(f"{device}.{name}", self._draw.choice("ns"))
         if not self._database.series:
             yield Create(f"{self._devices[0]}.{MEASUREMENTS[0]}", "INT64")
 
@@ -159,7 +163,8 @@ class _Scenario:
                 return draw.choice(TEXTS)
             case "INT32" | "INT64":
                 limit = 2 ** (31 if data_type == "INT32" else 63)
-                return draw.choice((-limit, limit - 1)) if draw.random() < 0.03 else draw.randint(-9, 9)
+                large = (-limit, limit - 1, *((2**53 + 1, 2**53 + 3) if data_type == "INT64" else ()))
+                return draw.choice(large) if draw.random() < 0.04 else draw.randint(-9, 9)
         if draw.random() < 0.1:
             return draw.choice((float("nan"), float("inf"), float("-inf"), -0.0, as_float32(1e30), as_float32(0.1)))
         return draw.randint(-36, 36) / 4
@@ -215,6 +220,15 @@ class _Scenario:
                 windows = replace(windows, end=draw.choice((ERAS[2] + SPAN, LAST_TIME)))
                 select = replace(select, windows=windows, limit=10, offset=draw.choice((0, 1_000_000, 2**31 - 1)))
         return select
+
+    def _query(self) -> Step:
+        draw, start = self._draw, self._draw.choice(self._eras)
+        length, step = draw.randint(1, 20), draw.randint(1, 20)
+        windows = Windows(start, start + draw.randint(1, SPAN), length, draw.choice((length, step)), open=True)
+        if start == ERAS[1] and draw.random() < 0.7:
+            length, step = draw.choice(((1, 1), (7, 7), (1, 3), (2, 1)))
+            windows = Windows(start, start + DAYS * DAY, length, step, open=True, unit="d")
+        return drawn(draw, self._database, [self._time() for _ in range(3)], windows)
 
     def _paths(self, *, by_device: bool) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """FROM paths, and paths to stand behind them; mostly such that each pair meets a series."""

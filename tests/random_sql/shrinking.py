@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
+from tests.random_sql import queries
 from tests.random_sql.select import simpler
 from tests.random_sql.steps import Ask, Show, Step, Write
 
@@ -19,7 +20,7 @@ def shortest(steps: Sequence[Step], fails: Fails, seconds: float) -> Sequence[St
         return time.monotonic() < ends_at and fails(fewer)
 
     # Questions change nothing, and there are many of them.
-    changes = [step for step in steps[:-1] if not isinstance(step, Ask | Show)]
+    changes = [step for step in steps[:-1] if not isinstance(step, Ask | Show | queries.Query | queries.Consistent)]
     if still_fails([*changes, steps[-1]]):
         steps = [*changes, steps[-1]]
     while True:
@@ -36,6 +37,8 @@ def _shorter(steps: Sequence[Step]) -> Iterator[Sequence[Step]]:
     while size := size // 2 if size > 1 else 0:
         for at in range(0, len(before), size):
             yield [*before[:at], *before[at + size :], last]
+    if isinstance(last, queries.Query):
+        yield from ([*before, query] for query in queries.simpler(last))
     if isinstance(last, Ask):
         for select in simpler(last.select):
             yield [*before, replace(last, select=select)]
