@@ -217,6 +217,10 @@ def test_conditions_follow_the_rule_for_nan(dialects, value, condition, in_curre
     assert [in_current, in_2020] == [ask.column(select, 0) for ask in dialects.values()]
 
 
+def test_of_both_infinities_the_positive_one_is_extreme(ask):
+    assert [(math.inf,)] == ask("SELECT extreme((f - 1) / 0) FROM DB.f")
+
+
 def test_nan_swallows_no_later_rows(ask):
     assert [1, 1, 2] == ask.column("SELECT count(v) FROM DB.n GROUP BY VARIATION(v, 100)")
 

@@ -102,6 +102,7 @@ def best_places(partial: str, values: Values, begins: Positions, ends: Positions
 def farthest(least: Values, greatest: Values) -> Values:
     """EXTREME: the value with the greater absolute value. If both are equal, the positive one. NaN is the greatest."""
     # `abs` of the smallest integer would overflow. The sum only matters if the signs differ, and then it does not.
+    # The sum of both infinities is NaN.
     with np.errstate(over="ignore", invalid="ignore"):
-        is_positive = (least >= 0) | ((greatest > 0) & (greatest + least >= 0)) | is_nan(greatest)
+        is_positive = (least >= 0) | ((greatest > 0) & ~(greatest + least < 0)) | is_nan(greatest)
     return np.where(is_positive, greatest, least)
