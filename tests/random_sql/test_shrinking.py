@@ -10,8 +10,8 @@ GROUPS = ("root.a1", "root.b1", "root.c1")
 
 
 def test_a_scenario_is_made_of_its_seed():
-    assert scenario(7, GROUPS) == scenario(7, GROUPS)
-    assert scenario(7, GROUPS) != scenario(8, GROUPS)
+    # As texts, because NaN does not equal itself.
+    assert repr(scenario(7, GROUPS)) == repr(scenario(7, GROUPS)) != repr(scenario(8, GROUPS))
 
 
 def test_what_a_failure_does_not_need_is_left_out():

@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+import structlog
+
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.query.aggregate.aggregators import Aggregator, SequentialAggregator
 from iotdb_cluster.query.context import QueryContext
@@ -14,6 +16,8 @@ from iotdb_cluster.query.remote.calls import WindowsOfSeries, WindowsRequest
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId
+
+log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,9 +62,10 @@ class RemoteAggregator:
         if self._is_pushed_down and grid.count == self._count:
             try:
                 return await self._aggregate_there(grid)
-            except RequestError:
+            except RequestError as error:
                 # Do not start the fallback if the query has ended or has no time left.
                 self._context.check()
+                log.info("aggregates_fall_back_to_points", group=self._group, why=error.message)
                 self._is_pushed_down = False
         return await self._by_points.aggregate(grid)
 
