@@ -12,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.requests.ingest import records
 from iotdb_cluster.requests.ingest.layout import RowBlocks, layout_of_texts
 from iotdb_cluster.requests.ingest.records import block_of_record, blocks_of_records
 from iotdb_cluster.services import row_names
@@ -183,6 +184,21 @@ def test_requests_that_differ_only_in_their_last_row_are_told_apart() -> None:
     for device, name in (("root.sg.a", "s"), ("root.sg.b", "s"), ("root.sg.b", "t")) * 2:
         rows = [*fleet(500, *cells), (device, 1, [name], cells)]
         assert expected(rows) == meaning(read(frame(rows), codec))[0]
+
+
+@given(rows=ROWS, place=st.integers(0, 200), byte=st.integers(0, 255))
+def test_many_records_are_read_as_each_one_alone_even_if_one_is_damaged(rows: list[Row], place: int, byte: int) -> None:
+    devices, times, names, cells = (list(each) * 2 for each in zip(*rows, strict=True))
+    values = list(map(record, cells))
+    at = place % len(values[-1] or b" ")
+    for last in (values[-1], values[-1][:at] + bytes([byte]) + values[-1][at + 1 :], values[-1][:at]):
+        values[-1] = last
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(records, "_VALUES_PER_STEP", 0)
+            together = repr(meaning(blocks_of_records(devices, times, names, values, is_aligned=False))[:2])
+            patch.setattr(records, "_in_step", lambda *_: None)
+            patch.setattr(records, "_alike", lambda *_: None)
+            assert together == repr(meaning(blocks_of_records(devices, times, names, values, is_aligned=False))[:2])
 
 
 def test_other_types_for_the_same_measurements_are_noticed() -> None:

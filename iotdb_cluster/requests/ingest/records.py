@@ -35,6 +35,9 @@ _UNKNOWN = -2
 _WIDTHS = [WIDTH_BYTES.get(TYPES[each][0], _TEXT) if each in TYPES else _UNKNOWN for each in range(256)]
 """The size of a value, by the number of its type."""
 
+_VALUES_PER_STEP = 100
+"""One step over all records takes as long as a loop over so many values."""
+
 _ONE_ROW = np.ones(1, ENDS).tobytes()
 
 
@@ -42,8 +45,8 @@ class RecordValues(NamedTuple):
     """The positions of the values of some records, one record after the other."""
 
     types: bytes
-    starts: Sequence[int]
-    lengths: Sequence[int]
+    starts: Sequence[int] | Positions
+    lengths: Sequence[int] | Positions
     odd: frozenset[int]
     """Malformed records. The positions of their values are meaningless."""
 
@@ -94,7 +97,7 @@ class TypedRecords(NamedTuple):
 
 def typed_records(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords:
     """Decode the records in `data`. Record i has `sizes[i]` bytes from `begins[i]` on."""
-    return _alike(data, begins, sizes, names) or _one_by_one(data, begins, sizes, names)
+    return _alike(data, begins, sizes, names) or _different(data, begins, sizes, names)
 
 
 def _alike(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords | None:
@@ -127,8 +130,11 @@ def _alike(data: bytes, begins: Positions, sizes: Positions, names: RowNames) ->
     return TypedRecords(kinds, list_of, starts, starts[:0])
 
 
-def _one_by_one(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords:
-    found = find_values(data, begins.tolist(), (begins + sizes).tolist(), names.counts.tolist())
+def _different(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords:
+    ends = begins + sizes
+    found = _in_step(data, begins, ends, names.counts)
+    if found is None:
+        found = find_values(data, begins.tolist(), ends.tolist(), names.counts.tolist())
     kinds: dict[tuple[int, bytes | None], int] = {}
     bounds = pairwise(accumulate(names.counts.tolist(), initial=0))
     kind_of = [
@@ -137,6 +143,29 @@ def _one_by_one(data: bytes, begins: Positions, sizes: Positions, names: RowName
     ]
     starts, lengths = np.array(found.starts, np.int64), np.array(found.lengths, np.int64)
     return TypedRecords(list(kinds), np.array(kind_of, np.int64), starts, lengths)
+
+
+def _in_step(data: bytes, begins: Positions, ends: Positions, counts: Positions) -> RecordValues | None:
+    """As `find_values`, but it takes one value of all records at a time. None for few or malformed records."""
+    most = int(counts.max(initial=0))
+    if counts.sum() <= most * max(_VALUES_PER_STEP, len(counts) // 4) or len(data) < 4:
+        return None
+    content, widths = np.frombuffer(data, np.uint8), np.array(_WIDTHS)
+    text_lengths = np.ndarray((len(data) - 3,), ">i4", data, 0, (1,))
+    has_value = np.arange(most) < counts[:, None]
+    types, starts, lengths = (np.empty(has_value.shape, dtype) for dtype in (np.uint8, np.int64, np.int64))
+    at = begins
+    for step in range(most):
+        types[:, step] = content.take(at, mode="clip")
+        width = widths[types[:, step]]
+        is_text = width == _TEXT
+        starts[:, step] = at + 1 + 4 * is_text
+        lengths[:, step] = np.where(is_text, text_lengths[(at + 1).clip(0, len(text_lengths) - 1)], width)
+        at = np.where(has_value[:, step], starts[:, step] + lengths[:, step], at)
+    # Without negative lengths the offsets only grow. If the last one is the end of a record, all were inside it.
+    if (at != ends).any() or (lengths[has_value] < 0).any():
+        return None
+    return RecordValues(types[has_value].tobytes(), starts[has_value], lengths[has_value], frozenset())
 
 
 def columns_of(measurements: Sequence[str], types: Sequence[int] | None, *, is_aligned: bool) -> RowKind:
