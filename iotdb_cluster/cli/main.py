@@ -82,7 +82,7 @@ def _options(
 def main() -> None:
     """Run the command line. An error is one line on standard error and exit status 1."""
     try:
-        app(prog_name="iotdb-cluster")
+        app()
     except BrokenPipeError:
         # The reader of the output has closed it, as `head` does. Python must not write to it again at its end.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

@@ -30,7 +30,7 @@ def show_status(status: ClusterStatus, console: Console, asked: Address) -> None
         f"as {address_text(asked)} says"
     )
     if status.quorum_ms is None:
-        console.print("[red]no majority answers: nothing can be written now[/]")
+        console.print("[red]no quorum: nothing can be written now[/]")
         console.print(WAY_OUT, soft_wrap=True)
     else:
         console.print(f"writes are possible: a majority agreed within {status.quorum_ms:g} ms")
@@ -57,7 +57,7 @@ def _show_unready(status: ClusterStatus, console: Console) -> None:
     """Say what a node waits for: for all seed nodes before the first start, for a majority later."""
     (node,) = status.nodes
     if status.groups and not status.waits_for:
-        console.print(f"cluster [bold]{status.cluster_name}[/]: no majority of its nodes runs, so it serves nobody")
+        console.print(f"cluster [bold]{status.cluster_name}[/]: no quorum: the cluster is unavailable")
         console.print(WAY_OUT, soft_wrap=True)
         return
     console.print(f"cluster [bold]{status.cluster_name}[/]: not founded yet; all seed nodes have to run for that")
@@ -96,7 +96,7 @@ def _state(node: NodeStatus) -> str:
     if node.alive:
         return f"[green]alive[/]{part}"
     since = "" if node.silent_s is None else f" since {_clock_time(node.silent_s)}"
-    return f"[red]no answer[/]{since}{part}"
+    return f"[red]no response[/]{since}{part}"
 
 
 def _clock_time(seconds_ago: float) -> str:

@@ -76,7 +76,7 @@ class Introductions:
         refusal, removed_at = self.refusal_of(peer), None
         if peer.node.identifier in state.tombstones:
             removed_at = state.applied
-            refusal = f"node {peer.node.identifier} was removed; start with an empty folder and add the node again"
+            refusal = f"node {peer.node.identifier} was removed; start with an empty directory and add the node again"
         return replace(
             self.own(),
             refusal=refusal,
@@ -150,7 +150,7 @@ class Introductions:
                 if last is not None and last.count >= peer.starts[0].count and last not in peer.starts:
                     return (
                         f"node {identifier} does not remember its start number {last.count}: its folder is an old "
-                        "copy; remove the node and add it again with an empty folder"
+                        "copy; remove the node and add it again with an empty directory"
                     )
             # Do not store the starts of unknown nodes: any number of them may call.
             if state.node(identifier) is not None or not state.is_founded:

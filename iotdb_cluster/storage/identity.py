@@ -154,7 +154,7 @@ class IdentityStore:
         if stone is not None:
             raise StartRefused(
                 f"node {self.current.identifier} was removed from its cluster (meta log index {stone.meta_index}): "
-                f"{stone.why}; start with an empty folder and add the node again"
+                f"{stone.why}; start with an empty directory and add the node again"
             )
 
     def record_start(self, random: int, address: LocalAddress | None = None) -> Identity:
@@ -182,7 +182,7 @@ class IdentityStore:
         if current.starts and start.count < current.starts[0].count:
             return current
         raise Fault(
-            f"the cluster knows start {start.count} of node {current.identifier}, this folder does not: "
+            f"the cluster knows start {start.count} of node {current.identifier}, this directory does not: "
             "it is an old copy; 'iotdb-cluster rejoin' brings the node back as a new one"
         )
 
@@ -206,7 +206,7 @@ class IdentityStore:
         if current.cluster_id == cluster_id:
             return current
         if current.cluster_id is not None:
-            raise Fault(f"this folder belongs to cluster {current.cluster_id.hex()}, not to {cluster_id.hex()}")
+            raise Fault(f"this directory belongs to cluster {current.cluster_id.hex()}, not to {cluster_id.hex()}")
         return self._write(replace(current, cluster_id=cluster_id))
 
     def require_format(self, number: int) -> None:

@@ -63,7 +63,7 @@ def refused(text: str, data_type: DataType, measurement: str) -> ValueRefused:
     """The error for a text that cannot be converted. For TEXT, it says to use quotes."""
     shown = text if len(text) <= _SHOWN_CHARACTERS else text[:_SHOWN_CHARACTERS] + "..."
     advice = ": put it in quotes, as in 'text'" if data_type is DataType.TEXT else ""
-    return ValueRefused(f"{measurement}: {shown!r} is not a {data_type.name} value{advice}")
+    return ValueRefused(f"{measurement}: {shown!r} is not a valid {data_type.name} value{advice}")
 
 
 def _boolean(text: str) -> bool:

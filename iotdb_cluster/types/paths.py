@@ -223,10 +223,10 @@ def _check_quotes(path: str, nodes: tuple[str, ...], what: str, *, wildcards: bo
     for node in nodes:
         if node_of(name_of(node)) != node and not (wildcards and node == WILDCARD):
             raise PathIllegal(
-                f"{what} {_shown(path)}: only names with a dot, '*' or quotes have back quotes: {_shown(node)}"
+                f"{what} {_shown(path)}: only names with a dot, '*' or quotes take backticks: {_shown(node)}"
             )
     if ".".join(nodes) != path:
-        raise PathIllegal(f"{what} {_shown(path)}: the back quotes are not closed, or text follows them")
+        raise PathIllegal(f"{what} {_shown(path)}: the backticks are not closed, or text follows them")
 
 
 def _shown(text: str) -> str:

@@ -99,7 +99,7 @@ def test_the_status_is_shown_and_is_json():
     for expected in (
         "weather",
         "1 of 3 nodes alive",
-        "no answer",
+        "no response",
         "data 2",
         "none",
         "root.a, root.c",
@@ -148,7 +148,7 @@ def test_what_a_member_is_and_since_when_it_is_silent():
     console = Console(width=160, record=True, file=open("/dev/null", "w"))  # noqa: SIM115
     show_status(status, console, ("127.0.0.1", 9001))
     text = console.export_text()
-    for expected in ("no answer since", ", leaving", "alive, learner", "under way: node 2 is leaving"):
+    for expected in ("no response since", ", leaving", "alive, learner", "under way: node 2 is leaving"):
         assert expected in text
 
 
@@ -179,7 +179,7 @@ def test_moves_are_shown_with_what_each_member_of_the_target_has_copied():
     ("quorum_ms", "text"),
     [
         (2.5, "writes are possible: a majority agreed within 2.5 ms"),
-        (None, "no majority answers: nothing can be written"),
+        (None, "no quorum: nothing can be written"),
     ],
 )
 def test_it_says_whether_writes_are_possible_now(quorum_ms, text):

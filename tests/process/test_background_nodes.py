@@ -52,7 +52,7 @@ def test_the_first_of_two_nodes_says_for_whom_it_waits_and_the_second_serves(con
         script("stop-node.sh", "-c", str(conf))
     begun = script("start-node.sh", "-c", str(first), "-d")
     assert (0, True) == (begun.returncode, "no majority of its cluster runs yet" in begun.stdout), begun
-    assert "no majority of its nodes runs" in run_command("status", "--meta", f"{LOOPBACK}:{meta}").stdout
+    assert "no quorum" in run_command("status", "--meta", f"{LOOPBACK}:{meta}").stdout
     begun = script("start-node.sh", "-c", str(second), "-d")
     assert (0, True) == (begun.returncode, "it serves" in begun.stdout), begun
 

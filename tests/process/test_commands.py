@@ -91,7 +91,7 @@ def test_status_shows_a_lost_node_and_the_groups_that_go_on(cluster_of, run_comm
         assert alive[group["leader"]]
     text = run_command("status", "--meta", f"127.0.0.1:{asked.meta_port}").stdout
     assert "2 of 3 nodes alive" in text
-    assert "no answer" in text
+    assert "no response" in text
 
 
 @pytest.fixture

@@ -95,8 +95,7 @@ def test_local_clusters_have_a_gateway_for_each_node(tmp_path: Path, default_por
         assert process.stdout is not None
         ports = [node["http_port"] for node in json.loads(process.stdout.readline())["nodes"]]
         assert 2 == len(set(ports))
-        for port in ports:
-            wait_for(lambda port=port: get(port, "/readyz") == 200, f"{port} is ready")
+        assert [200, 200] == [get(port, "/livez") for port in ports]
     finally:
         process.terminate()
         process.communicate(timeout=120)

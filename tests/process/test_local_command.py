@@ -64,7 +64,7 @@ def test_it_prints_one_line_and_runs_until_told(local, stop_signal):
 def test_a_node_that_dies_stays_dead_and_the_others_go_on(local):
     process, nodes = local("--nodes", "3")
     os.kill(nodes[0]["pid"], signal.SIGKILL)
-    wait_for(lambda: "has ended" in process.stderr.readline(), "the message on standard error")
+    wait_for(lambda: "has exited" in process.stderr.readline(), "the message on standard error")
     assert ask_report((nodes[0]["ip"], nodes[0]["meta_port"])) is None
     assert ask_report((nodes[1]["ip"], nodes[1]["meta_port"])) is not None
     assert process.poll() is None

@@ -5,11 +5,10 @@ import subprocess
 import sys
 import venv
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 from tests.gateway.rig import Http
-from tests.nodes.rig import wait_for
 from tests.ports import default_ports
 
 PROJECT = Path(__file__).resolve().parents[2]
@@ -33,19 +32,11 @@ def install(folder: Path, *arguments: str | Path) -> Path:
 
 @contextmanager
 def local_node(command: Path, folder: Path) -> Iterator[tuple[dict, Http]]:
-    """Run `iotdb-cluster local` with one node. Gives what it prints, and its gateway, which starts a little later."""
+    """Run `iotdb-cluster local` with one node. Gives what it prints, and its gateway."""
     arguments = [command, "local", "--nodes", "1", "--dir", folder]
     with default_ports(), subprocess.Popen(arguments, cwd=folder.parent, stdout=subprocess.PIPE, text=True) as process:
         try:
             printed = json.loads(process.stdout.readline())
-            http = Http("http://{ip}:{http_port}".format(**printed["nodes"][0]))
-            wait_for(lambda: _is_ready(http), "the gateway is ready")
-            yield printed, http
+            yield printed, Http("http://{ip}:{http_port}".format(**printed["nodes"][0]))
         finally:
             process.terminate()
-
-
-def _is_ready(http: Http) -> bool:
-    with suppress(ConnectionError):
-        return 200 == http.get("/readyz").status
-    return False

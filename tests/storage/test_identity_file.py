@@ -97,7 +97,7 @@ def test_the_folder_of_a_removed_node_refuses_to_start_and_says_why(disk: SimDis
     store.record_removal(Tombstone("again", 0, 43))
     again = IdentityStore(disk)
     again.load()
-    with pytest.raises(StartRefused, match=r"node 77 was removed .*index 42.*removed by an operator.*empty folder"):
+    with pytest.raises(StartRefused, match=r"node 77 was removed .*index 42.*removed by an operator.*empty directory"):
         again.record_start(1)
 
 

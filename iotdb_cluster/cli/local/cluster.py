@@ -217,6 +217,15 @@ class LocalCluster:
             time.sleep(POLL_S)
         raise StartRefused(f"not ready after {timeout_s:.0f} s: {missing}; see output.txt in {self.folder}/node*")
 
+    def wait_for_gateways(self, *, give_up: Callable[[], bool]) -> None:
+        """Wait until all gateways listen, which is a little after their nodes; raises `StartRefused`."""
+        ends_at = time.monotonic() + READY_TIMEOUT_S
+        for node in self.nodes:
+            while not _listens(node.http_port) and not give_up():
+                if time.monotonic() > ends_at:
+                    raise StartRefused(f"{node.console} is not served; see {node.folder}/log/gateway.log")
+                time.sleep(POLL_S)
+
     def kill(self, node: LocalNode) -> None:
         """Kill the process of a node (SIGKILL), like a crash."""
         if node.process is not None:
@@ -389,6 +398,11 @@ def _free_ports(taken: set[int]) -> Iterator[int]:
         if port not in taken and _is_free(port):
             yield port
     raise StartRefused(f"no free port from {PORTS.start} to {PORTS.stop}")
+
+
+def _listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((LOOPBACK, port)) == 0
 
 
 def _is_free(port: int) -> bool:

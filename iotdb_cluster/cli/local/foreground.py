@@ -29,6 +29,7 @@ def run_local(node_count: int, folder: Path, client_port: int | None) -> None:
     try:
         cluster.start()
         cluster.wait_until_ready(give_up=lambda: bool(told))
+        cluster.wait_for_gateways(give_up=lambda: bool(told))
         if told:
             return
         note_cluster(cluster.folder)
@@ -46,7 +47,7 @@ def run_local(node_count: int, folder: Path, client_port: int | None) -> None:
             for node in cluster.nodes:
                 if not node.is_running and node.name not in dead:
                     dead.add(node.name)
-                    print(f"{node.name} (pid {node.pid}) has ended", file=sys.stderr, flush=True)
+                    print(f"{node.name} (pid {node.pid}) has exited", file=sys.stderr, flush=True)
             time.sleep(LOOK_S)
     finally:
         cluster.stop()
