@@ -5,6 +5,8 @@ from starlette.routing import Mount, Route
 
 from iotdb_cluster.gateway import monitoring
 from iotdb_cluster.gateway.console import Console, cluster, statements, tree
+from iotdb_cluster.gateway.console.imports import Imports
+from iotdb_cluster.gateway.console.uploads import Uploads
 from iotdb_cluster.gateway.influx import calls as collectors
 from iotdb_cluster.gateway.requests import AnswerError, Gateway, Handler
 from iotdb_cluster.gateway.rest import calls as rest
@@ -34,6 +36,7 @@ def application(gateway: Gateway) -> Starlette:
     watch = monitoring.Monitoring(gateway.settings.nodes, gateway.registry)
     influx = collectors.Collectors()
     grafana = Grafana()
+    uploads = Uploads()
     return Starlette(
         routes=[
             route("/ping", READS, collectors.ping, collectors.answer_error),
@@ -58,6 +61,10 @@ def application(gateway: Gateway) -> Starlette:
             route("/api/tree", READS, tree.children, rest.answer_error),
             route("/api/search", READS, tree.search, rest.answer_error),
             route("/api/sql", WRITES, statements.run, rest.answer_error),
+            route("/api/uploads", WRITES, uploads.create, rest.answer_error),
+            route("/api/uploads/{id}", ("PUT",), uploads.append, rest.answer_error),
+            route("/api/uploads/{id}", ("DELETE",), uploads.delete, rest.answer_error),
+            route("/api/uploads/{id}/import", WRITES, Imports(uploads).run, rest.answer_error),
             Mount("/", Console()),
         ]
     )

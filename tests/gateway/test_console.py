@@ -7,14 +7,11 @@ from pathlib import Path
 from time import time_ns
 from typing import Any
 from urllib.parse import urlencode
-from zoneinfo import ZoneInfo
 
-import pyarrow as pa
 import pytest
 from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_playwright
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.files.cells.times import TimeReader
 from tests.gateway.rig import Http, gateway
 from tests.nodes.rig import new_nodes, one_node, running
 
@@ -359,118 +356,31 @@ def test_a_phone_has_everything_within_its_width(visit: Visit, http: Http, machi
 # -- import
 
 
-def test_a_file_is_imported(
-    visit: Callable[..., Page], http: Http, session: Session, database: str, tmp_path: Path
-) -> None:
-    file = tmp_path / "oven.csv"
-    rows = "".join(f"2024-03-04 08:{minute:02}:00;{minute},5;on\n" for minute in range(60))
-    file.write_text(f"Time;temperature (°C);state\n{rows}never;1;off\n", encoding="utf-8")
-    page = visit(http, "/#import", timezone_id="Europe/Berlin")
-    page.locator("input[type=file]").set_input_files(file)
-    page.get_by_label("Device").fill(f"root.{database}.oven")
-    page.get_by_role("button", name="Import", exact=True).click()
-    expect(page.get_by_role("status")).to_contain_text(
-        "60 rows imported; 1 had no readable time or value. Row 62: 'never' is not a time, such as 2024-02-01 10:00"
-    )
-    first, *_ = session.query(f"SELECT `temperature (°C)`, state FROM root.{database}.oven")
-    assert (1_709_535_600_000, 0.5, "on") == first
-
-
-@pytest.mark.parametrize("day_first", [True, False])
-def test_times_in_files_are_read_as_by_the_command_import(
-    visit: Callable[..., Page], http: Http, day_first: bool
-) -> None:
-    texts = [
-        *("2/13/2024 3:05 PM", "13/02/2024 15:05", "3/4/2024 12:30 am", "2024/02/13 15:05", "13.2.2024 9:05"),
-        *("2024-02-13", "2024-02-13T15:05:07.123456+05:30", "2024-02-13 15-08", "2024-07-01 24:00", "2024-07-01 24:01"),
-        *("13.02.24", "31.04.2024", "2024-13-01", "13-02/2024", "2024-02-13T15:05Z", "never", ""),
-    ]
-    times, bad = TimeReader(ZoneInfo("Europe/Berlin"), "dmy" if day_first else "mdy").read(pa.array(texts))
-    found = visit(http, "/icon.svg", timezone_id="Europe/Berlin").evaluate(
-        "([texts, dayFirst]) => import('/import.js').then(({ timeOf }) =>"
-        " texts.map((text) => timeOf(text, dayFirst)).map((time) => (Number.isNaN(time) ? null : time)))",
-        [texts, day_first],
-    )
-    expected = [None if is_bad else int(time) for time, is_bad in zip(times, bad, strict=True)]
-    assert dict(zip(texts, expected, strict=True)) == dict(zip(texts, found, strict=True))
-
-
-def test_later_rows_of_a_file_show_whether_the_day_comes_first(
-    visit: Callable[..., Page], http: Http, session: Session, database: str, tmp_path: Path
-) -> None:
-    file = tmp_path / "press.csv"
-    file.write_text('Time,load,parts\n3/4/2024 10:00,1.5,"1,234"\n')
-    page = visit(http, "/#import", timezone_id="UTC")
-    page.locator("input[type=file]").set_input_files(file)
-    page.get_by_role("button", name="Import", exact=True).click()
-    expect(page.get_by_role("status")).to_contain_text("'3/4/2024 10:00' does not say whether the day or the month")
-    file.write_text('Time,load,parts\n3/4/2024 10:00,1.5,"1,234"\n13/4/2024 10:00,2.5,"1,235"\n')
-    page.locator("input[type=file]").set_input_files([])
-    page.locator("input[type=file]").set_input_files(file)
-    page.get_by_label("Device").fill(f"root.{database}.press")
-    page.get_by_role("button", name="Import", exact=True).click()
-    expect(page.get_by_role("status")).to_contain_text("2 rows imported")
-    # With three digits behind it, a comma may separate thousands.
-    assert [(1_712_138_400_000, 1.5, "1,234"), (1_713_002_400_000, 2.5, "1,235")] == list(
-        session.query(f"SELECT load, parts FROM root.{database}.press")
-    )
-
-
-def test_expired_rows_of_a_file_are_counted_and_left_out(
-    visit: Callable[..., Page], http: Http, session: Session, database: str, tmp_path: Path
-) -> None:
-    session.execute(f"SET STORAGE GROUP TO root.{database}")
-    session.execute(f"SET TTL TO root.{database} 86400000")
-    now = time_ns() // 1_000_000
-    file = tmp_path / "old.csv"
-    file.write_text(f"time,level,unused\n1700000000000,1,\n1700000001000,2,7\n{now - 1},3,\n{now},4,\n")
-    page = visit(http, "/#import")
-    page.locator("input[type=file]").set_input_files(file)
-    page.get_by_label("Device").fill(f"root.{database}.tank")
-    page.get_by_role("button", name="Import", exact=True).click()
-    status = page.get_by_role("status")
-    expect(status).to_contain_text(f"2 rows imported. Rows not written: 2. root.{database} keeps points for 1 day only")
-    assert [(now - 1, 3.0), (now, 4.0)] == list(session.query(f"SELECT level FROM root.{database}.tank"))
-    page.get_by_role("link", name="Look at them").click()
-    expect(page.locator(".legend .name")).to_contain_text(["level"])
-
-
-def test_a_file_from_excel_keeps_its_umlauts(
-    visit: Callable[..., Page], http: Http, session: Session, database: str, tmp_path: Path
+def test_a_file_is_previewed_corrected_and_imported(
+    visit: Visit, http: Http, session: Session, database: str, tmp_path: Path
 ) -> None:
     file = tmp_path / "tank.csv"
-    file.write_text("Zeit;Öl (°C);Schicht\n27.10.2024 08:00;61,5;früh\n", encoding="utf-16")
-    page = visit(http, "/#import")
-    page.locator("input[type=file]").set_input_files(file)
-    expect(page.get_by_role("alert")).to_contain_text("is not UTF-8")
-    file.write_text("Zeit;Öl (°C);Schicht\n27.10.2024 08:00;61,5;früh\n", encoding="cp1252")
-    with page.expect_file_chooser() as chooser:  # A browser tells nothing when the same file is chosen twice.
-        page.get_by_role("button", name="Drop a CSV file here").click()
-    chooser.value.set_files(file)
-    page.get_by_label("Device").fill(f"root.{database}.tank")
-    page.get_by_role("button", name="Import", exact=True).click()
-    expect(page.get_by_role("status")).to_contain_text("imported")
-    assert [(61.5, "früh")] == [
-        row[1:] for row in session.query(f"SELECT `Öl (°C)`, Schicht FROM root.{database}.tank")
-    ]
-
-
-def test_an_hour_that_comes_twice_is_two_hours_in_a_file_that_goes_forward(
-    visit: Callable[..., Page], http: Http, session: Session, database: str, tmp_path: Path
-) -> None:
-    clocks = ["01:30", "02:00", "02:30", "02:00", "02:30", "03:00"]
-    file = tmp_path / "night.csv"
-    rows = "".join(f"27.10.2024 {clock};;{at},5\n" for at, clock in enumerate(clocks))
-    file.write_text(f"Zeit;leer;Strom (A)\n{rows}")
+    rows = "3/4/2024 08:00;61,5;7;früh\n3/4/2024 08:01;62,5;8;=1+1\nnever;1;9;spät\n"
+    file.write_text(f"Zeit;Öl (°C);Nr;Schicht\n{rows}", encoding="cp1252")
     page = visit(http, "/#import", timezone_id="Europe/Berlin")
     page.locator("input[type=file]").set_input_files(file)
-    page.get_by_label("Device").fill(f"root.{database}.night")
-    page.get_by_role("button", name="Import", exact=True).click()
-    expect(page.get_by_role("status")).to_contain_text("6 rows imported")
-    begin = 1_729_985_400_000  # 01:30 in Berlin
-    assert [(begin + 1_800_000 * at, at + 0.5) for at in range(6)] == list(
-        session.query(f"SELECT `Strom (A)` FROM root.{database}.night")
+    start = page.get_by_role("button", name="Import", exact=True)
+    expect(page.get_by_role("alert")).to_contain_text("whether the day or the month comes first")
+    expect(start).to_be_disabled()
+    page.get_by_role("button", name="Time format: day, month, year").click()
+    page.get_by_role("button", name="Leave out rows that cannot be read").click()
+    page.get_by_label("Store below").fill(f"root.{database}.tank")
+    page.get_by_label("Column Nr").select_option("Skip")
+    expect(page.locator(".preview th small")).to_have_text([f"{database}.tank"] * 2)
+    assert [] == session.paths(f"root.{database}")
+    start.click()
+    expect(page.get_by_role("status")).to_contain_text("4 points imported")
+    expect(page.locator(".message .note")).to_contain_text("line 4")
+    assert [(1_712_124_000_000, 61.5, "früh"), (1_712_124_060_000, 62.5, "=1+1")] == list(
+        session.query(f"SELECT `Öl (°C)`, Schicht FROM root.{database}.tank")
     )
-    page.get_by_role("link", name="Look at them").click()
-    expect(page.locator(".legend tbody tr")).to_contain_text(["Strom (A)"])
-    expect(page.locator(".legend tbody .number").first).to_have_text("6")
+    page.get_by_role("link", name="Show the chart").click()
+    expect(counts(page)).to_have_text(["2", "2"])
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download CSV").click()
+    assert "'=1+1" in download.value.path().read_text()

@@ -36,14 +36,14 @@ export function logOut() {
 }
 
 // A plain object as `body` is sent as JSON.
-async function send(method, path, { parameters, body, dialect = "current", accept = "application/json", signal } = {}) {
+async function send(method, path, { parameters, body, dialect = "current", accept = "application/json", signal, keepalive } = {}) {
   const sentAccount = account;
   const headers = { Authorization: `Basic ${sentAccount}`, Accept: accept, "Time-Zone": ZONE, Sql: dialect };
   const isJson = body?.constructor === Object;
   if (isJson) headers["Content-Type"] = "application/json";
   let response;
   try {
-    response = await fetch(parameters ? `${path}?${new URLSearchParams(parameters)}` : path, { method, headers, signal, body: isJson ? JSON.stringify(body) : body });
+    response = await fetch(parameters ? `${path}?${new URLSearchParams(parameters)}` : path, { method, headers, signal, keepalive, body: isJson ? JSON.stringify(body) : body });
   } catch (error) {
     if (isAbort(error)) throw error;
     throw new RequestError(0, { message: "The gateway does not respond." });
@@ -69,6 +69,20 @@ async function json(response) {
 
 export const request = async (method, path, options) => json(await send(method, path, options));
 
+// Posts a request whose response is JSON Lines, and yields each line as it arrives.
+export async function* events(path, options) {
+  const response = await send("POST", path, options);
+  if (!response.headers.get("Content-Type")?.startsWith("application/jsonl")) await json(response);
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = ""; ; ) {
+    const { done, value } = await reader.read().catch((error) => { throw isAbort(error) ? error : new RequestError(0, { message: "The connection to the gateway was lost." }); });
+    if (done) return;
+    const lines = (rest + value).split("\n");
+    rest = lines.pop();
+    yield* lines.map((line) => JSON.parse(line));
+  }
+}
+
 // The console counts in milliseconds, the cluster in its own unit. Only a BigInt holds all digits of nanoseconds.
 export const toCluster = (ms) => BigInt(ms) * BigInt(perMs);
 export const toNs = (time) => BigInt(time) * BigInt(1e6 / perMs);
@@ -89,8 +103,9 @@ export function typed(value, type) {
 
 export const NUMERIC = new Set(["INT32", "INT64", "FLOAT", "DOUBLE"]);
 
+// With the guard, a spreadsheet does not take a string such as "=1+1" for a formula.
 export async function download(sql, name, dialect) {
-  const response = await send("POST", "/rest/v2/query", { body: { sql }, dialect, accept: "text/csv" });
+  const response = await send("POST", "/rest/v2/query", { parameters: { guard: true }, body: { sql }, dialect, accept: "text/csv" });
   if (!response.headers.get("Content-Type")?.startsWith("text/csv")) await json(response);
   const link = document.createElement("a");
   link.href = URL.createObjectURL(await response.blob());

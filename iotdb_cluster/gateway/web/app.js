@@ -5,7 +5,7 @@ import { checkLogin, logIn, logOut, user } from "./api.js";
 import { clusterPage, watchCluster } from "./cluster.js";
 import { dataPage } from "./data.js";
 import { h, icon, loading } from "./dom.js";
-import { importPage } from "./import.js";
+import { forgetImport, importPage } from "./import.js";
 import { forgetStatements, sqlPage } from "./sql.js";
 import { forgetTree } from "./tree.js";
 
@@ -64,6 +64,8 @@ function showLogin(message = "") {
 
 // Another user may log in next.
 function leave(message) {
+  forgetImport();
+  logOut();
   forgetStatements();
   forgetTree();
   history.replaceState(null, "", `#${pageName()}`);
@@ -82,7 +84,7 @@ function showFrame() {
       h("div", { class: "tools" },
         health,
         h("button", { class: "quiet", title: "Light or dark", "aria-label": "Light or dark", onclick: toggleTheme }, icon("theme")),
-        h("button", { class: "quiet", title: `Log out ${user()}`, "aria-label": "Log out", onclick: () => { logOut(); leave(); } }, icon("leave")))),
+        h("button", { class: "quiet", title: `Log out ${user()}`, "aria-label": "Log out", onclick: () => leave() }, icon("leave")))),
     h("main", { id: "page" }));
   frame = new AbortController();
   watchCluster(health, frame.signal);

@@ -172,7 +172,7 @@ export function dataPage(place, signal) {
     const current = restart();
     chart.clear(loading());
     try {
-      const names = await tree.firstSeries();
+      const names = await tree.firstSeries(sqlPath(namesOf(parameters().get("below") ?? "root")));
       current.throwIfAborted();
       if (names) { add(names); tree.reveal(names); }
       load();

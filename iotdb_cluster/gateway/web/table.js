@@ -16,9 +16,9 @@ function cell(value, type) {
 }
 
 // The series' name stands out, and the rest of its path is above it.
-function heading(name, type) {
+export function heading(name, type) {
   const [, device, last] = /^root\.([^(]+)\.(`(?:[^`]|``)+`|[^.\s]+)$/.exec(name) ?? [];
-  return h("th", { title: `${name} (${type})`, class: NUMERIC.has(type) ? "number" : "" }, device ? [h("small", {}, device), last] : name.replaceAll("(root.", "("));
+  return h("th", { title: type ? `${name} (${type})` : name, class: NUMERIC.has(type) ? "number" : "" }, device ? [h("small", {}, device), last] : name.replaceAll("(root.", "("));
 }
 
 export function table(result) {

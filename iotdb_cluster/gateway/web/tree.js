@@ -93,9 +93,9 @@ export class Tree {
     this.draw();
   }
 
-  // The names of a numeric series near the top of the tree, or null. Throws if the tree cannot be loaded.
-  async firstSeries() {
-    const waiting = ["root"];
+  // The names of a numeric series near the top of a subtree, or null. Throws if the tree cannot be loaded.
+  async firstSeries(path) {
+    const waiting = [path];
     for (let count = 0; waiting.length && count < FIRST_SERIES_REQUESTS; count += 1) {
       const listing = this.below(waiting.shift());
       await listing.pending;

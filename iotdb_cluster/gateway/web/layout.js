@@ -1,0 +1,153 @@
+// The form that shows the importer's layout of a file. `options` has only what the user changed; the rest is detected.
+
+import { h } from "./dom.js";
+
+const TYPES = ["DOUBLE", "FLOAT", "INT64", "INT32", "BOOLEAN", "TEXT"];
+const ROLES = { time: "Time", device: "Device", series: "Series name", skip: "Skip" };
+const list = (text) => text.split(",").map((each) => each.trim());
+
+// By option: the label, and the values that are offered, or how to read what is typed.
+const MAIN = {
+  prefix: { label: "Store below" },
+  time_format: { label: "Time format", offers: { ymd: "year, month, day", dmy: "day, month, year", mdy: "month, day, year", s: "seconds since 1970", ms: "milliseconds", us: "microseconds", ns: "nanoseconds", excel: "Excel's day number" } },
+  time_zone: { label: "Time zone", offers: Object.fromEntries(["UTC", ...Intl.supportedValuesOf("timeZone")].map((zone) => [zone, ""])) },
+  decimal: { label: "Decimal mark", choices: { ".": "point", ",": "comma" } },
+};
+const MORE = {
+  separator: { label: "Separator", choices: { ",": "comma", ";": "semicolon", "\t": "tab", " ": "space", "|": "bar" } },
+  encoding: { label: "Encoding", offers: { "utf-8": "", "utf-16": "", cp1252: "Windows, western", cp1250: "Windows, central", shift_jis: "", gb18030: "" } },
+  header_line: { label: "Header line", type: "number", read: Number },
+  skip_lines: { label: "Skip lines", example: "2, or 3-4,90-" },
+  names: { label: "Column names", example: "time, level, state", read: list },
+  no_value: { label: "No value", example: "-9999, error", read: list },
+  member: { label: "Sheet or file in a zip" },
+  skip_bad: { label: "Leave out rows that cannot be read", type: "checkbox" },
+  keep_last: { label: "Keep the last of rows with the same time", type: "checkbox" },
+};
+// The importer's messages name flags of its command, some with a value. Most are called like their field.
+const FLAG = /--([a-z][a-z-]+)(?: '([^']*)'|=([\w/+:-]+)| (ymd|dmy|mdy|\d+)\b| FILE| PATH)?/g;
+const FIELD_OF_FLAG = { "bad-rows": "skip_bad", null: "no_value", sheet: "member" };
+const ROLE_OF_FLAG = { "time-column": "time", "device-column": "device", "series-column": "series", "skip-column": "skip", types: "type" };
+
+export class LayoutForm {
+  options = {};
+  inputs = {};
+  layout = null;
+
+  constructor(onChange) {
+    this.onChange = onChange;
+    const fields = (all) => h("div", { class: "fields" }, Object.entries(all).map(([key, field]) => this.field(key, field)));
+    this.columns = h("div", { class: "fields columns" });
+    this.more = h("details", {}, h("summary", {}, "More options"), fields(MORE));
+    this.element = h("fieldset", { hidden: true }, fields(MAIN), this.more, this.columns);
+  }
+
+  field(key, { label, choices, offers, example, type, read = String }) {
+    const oninput = () => {
+      const value = type === "checkbox" ? input.checked : choices ? input.value : input.value.trim();
+      if (value) this.options[key] = type === "checkbox" || read(value);
+      else delete this.options[key];
+      this.onChange();
+    };
+    const options = (all) => Object.entries(all).map(([value, text]) => h("option", { value }, text));
+    const input = choices
+      ? h("select", { "aria-label": label, oninput }, options({ "": "automatic", ...choices }))
+      : h("input", { type, "aria-label": label, placeholder: example, list: offers && `offers-${key}`, spellcheck: "false", autocapitalize: "off", oninput });
+    this.inputs[key] = input;
+    return h("label", { class: type }, h("span", {}, label), input, offers && h("datalist", { id: `offers-${key}` }, options(offers)));
+  }
+
+  // Fills in the prefix, once. False if it has been given already.
+  suggestPrefix(path) {
+    if (this.hasSuggested || this.options.prefix) return false;
+    this.hasSuggested = true;
+    this.options.prefix = this.inputs.prefix.value = path;
+    return true;
+  }
+
+  // Shows what was detected in the fields that the user has left empty.
+  show(layout) {
+    this.element.hidden = false;
+    if (!layout) return;
+    for (const [key, { choices, offers, example = "", type }] of Object.entries({ ...MAIN, ...MORE })) {
+      const found = String(layout[key] || "");
+      if (key in this.options || type === "checkbox") continue;
+      if (choices) this.inputs[key].options[0].text = found ? `${choices[found] ?? found} (detected)` : "automatic";
+      else this.inputs[key].placeholder = offers?.[found] || found || (example && `such as ${example}`);
+    }
+    const isSame = JSON.stringify(layout.headings) === JSON.stringify(this.layout?.headings);
+    this.layout = layout;
+    if (!isSame) this.columns.replaceChildren(...layout.headings.map((heading, at) => this.column(heading || `Column ${at + 1}`, at)));
+    this.columns.querySelectorAll("select").forEach((select, at) => {
+      const types = layout.column_types[layout.headings[at]];
+      select.options[0].text = types?.length ? `Value (${types.join(", ")})` : "Value";
+      select.value = this.roleOf(at);
+    });
+  }
+
+  column(heading, at) {
+    const select = h("select", { "aria-label": `Column ${heading}`, onchange: () => this.setRole(at, select.value) },
+      h("option", { value: "value" }), Object.entries(ROLES).map(([value, text]) => h("option", { value }, text)),
+      h("optgroup", { label: "Value of type" }, TYPES.map((type) => h("option", {}, type))));
+    return h("label", {}, h("span", { title: heading }, heading), select);
+  }
+
+  // The importer names a column by its heading if that is unique, otherwise by its number.
+  nameOf(at) {
+    const { headings } = this.layout;
+    return headings[at] && headings.indexOf(headings[at]) === headings.lastIndexOf(headings[at]) ? headings[at] : String(at + 1);
+  }
+
+  roleOf(at) {
+    const { time_columns, device_columns, series_column, skip_columns, types } = { ...this.layout, ...this.options };
+    const named = { skip: skip_columns, time: time_columns, device: device_columns ?? [], series: [series_column] };
+    return Object.keys(named).find((role) => named[role].includes(this.nameOf(at))) ?? types[this.layout.headings[at]] ?? "value";
+  }
+
+  // Only the lists that this column leaves or joins become options, so the others are still detected.
+  setRole(at, role) {
+    const [name, before] = [this.nameOf(at), this.roleOf(at)];
+    const known = { ...this.layout, ...this.options };
+    for (const [each, key] of [["time", "time_columns"], ["device", "device_columns"], ["skip", "skip_columns"]]) {
+      if (each === before || each === role) this.options[key] = [...(known[key] ?? []).filter((other) => other !== name), ...(each === role ? [name] : [])];
+    }
+    if (before === "series" || role === "series") this.options.series_column = role === "series" ? name : "";
+    const { [this.layout.headings[at]]: _, ...types } = this.options.types ?? {};
+    this.options.types = TYPES.includes(role) ? { ...types, [this.layout.headings[at]]: role } : types;
+    this.onChange();
+  }
+
+  // The parts of a message of the importer. Each flag becomes a button that sets the option, or leads to its field.
+  explain(message) {
+    let end = 0;
+    const parts = [...message.matchAll(FLAG)].flatMap(({ 0: text, 1: flag, 2: quoted, 3: assigned, 4: word, index }) => {
+      const before = message.slice(end, index);
+      end = index + text.length;
+      const [label, onclick] = (Object.hasOwn(ROLE_OF_FLAG, flag) ? this.columnAction : this.fieldAction).call(this, flag, quoted ?? assigned ?? word) ?? [];
+      return [before.replace(/\b([Pp])ass $/, (_, first) => (first === "P" ? "Choose " : "choose ")), label ? h("button", { class: "option", onclick }, label) : text];
+    });
+    return [...parts, message.slice(end)];
+  }
+
+  fieldAction(flag, value) {
+    const key = Object.hasOwn(FIELD_OF_FLAG, flag) ? FIELD_OF_FLAG[flag] : flag.replaceAll("-", "_");
+    if (!Object.hasOwn(this.inputs, key)) return null;
+    const { label, offers, choices, type, read } = MAIN[key] ?? MORE[key];
+    const input = this.inputs[key];
+    return [value === undefined ? label : `${label}: ${(offers ?? choices)?.[value] || value}`, () => {
+      this.more.open ||= key in MORE;
+      if (type === "checkbox") input.checked = true;
+      else if (value !== undefined) input.value = read === list && input.value ? `${input.value}, ${value}` : value;
+      else return input.focus();
+      input.dispatchEvent(new Event("input"));
+    }];
+  }
+
+  columnAction(flag, value = "") {
+    const [, name, role] = flag === "types" ? /^(?:(.*)=(\w+))?/s.exec(value) : [null, value, ROLE_OF_FLAG[flag]];
+    const at = this.layout?.headings.findIndex((_, place) => name === this.nameOf(place) || name === String(place + 1)) ?? -1;
+    const select = () => this.columns.querySelectorAll("select")[Math.max(0, at)];
+    if (at < 0) return [`Column: ${ROLES[ROLE_OF_FLAG[flag]] ?? "Value of type"}`, () => select()?.focus()];
+    return [`${this.layout.headings[at] || name}: ${ROLES[role] ?? role}`, () => { select().value = role; this.setRole(at, role); }];
+  }
+}
