@@ -178,7 +178,7 @@ def _calendar_columns(headings: Sequence[str], sample: Sequence[pa.Array], free:
     """Neighbouring columns with year, month and day, and those with the time of day that follow them."""
     for at in free[:20]:
         bounds = ((at, 1800, 2100), (at + 1, 1, 12), (at + 2, 1, 31))
-        is_named = re.match(r"y|j|a[nñ]", headings[at], re.IGNORECASE)
+        is_named = re.match(r"#?(?:y|j|a[nñ])", headings[at], re.IGNORECASE)
         if is_named and all(place in free and _are_within(sample[place], low, high) for place, low, high in bounds):
             return [at, at + 1, at + 2, *_clock_columns(at + 3, headings, sample, free)]
     return []

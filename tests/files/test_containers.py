@@ -76,7 +76,8 @@ def test_the_content_shows_the_format(read, form):
 
 
 def test_an_option_chooses_the_sheet_or_the_files(read):
-    book = workbook(notes=[["made by"]], log=SHEET)
+    assert TEMP == read(workbook(notes=[["Read me"]], log=SHEET)).values
+    book = workbook(notes=[["Serial", 7]], log=SHEET)
     with pytest.raises(RequestError, match="pass the sheet to import with --sheet, one of notes, log"):
         read(book)
     assert TEMP == read(book, member="log").values

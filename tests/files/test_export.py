@@ -65,7 +65,7 @@ def test_formulas_stay_text_in_a_file_and_come_back(run, session):
     assert ",-1.5\n" in Path("out.csv").read_text()
     run("export", "root.sheet.d.note", "raw.csv", "--no-guard")
     assert FORMULAS == second_column(Path("raw.csv").read_text())
-    for command in [("read", "root.sheet.d.note")]:
+    for command in ("read", "root.sheet.d.note"), ("sql", "--format", "csv", "-e", "SELECT note FROM root.sheet.d"):
         assert (FORMULAS, guarded) == (second_column(run(*command)), second_column(run(*command, "--guard")))
 
 

@@ -70,6 +70,11 @@ def test_a_date_above_the_names_may_stand_in_the_column_of_the_times(read):
     assert {"temp": [20.5]} == read(f"Serial,4711\nExported,{B}\ntemp,time\n20.5,{A}\n").values
 
 
+def test_a_buoy_has_its_time_in_five_columns_and_its_units_in_a_comment(read):
+    store = read("#YY  MM DD hh mm WSPD\n#yr  mo dy hr mn m/s\n2024 03 14 10 00  5.0\n2024 03 14 10 10  5.5\n")
+    assert (steps(A, 2), {"WSPD": [5, 5.5]}) == (store.times, store.values)
+
+
 def test_a_late_letter_shows_the_encoding(read):
     rows = "".join(f"{1_700_000_000 + n};{'x' * 1000}\n" for n in range(1_200))
     assert "läuft" == read(f"time;state\n{rows}1800000000;läuft\n".encode("cp1252")).values["state"][-1]

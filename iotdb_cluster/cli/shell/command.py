@@ -32,6 +32,7 @@ def sql(
     ] = None,
     shape: Annotated[str, typer.Option("--format", metavar="|".join(FORMATS), help="How results are shown.")] = "table",
     output: Annotated[Path | None, typer.Option("-o", "--output", help="File for the result of one query.")] = None,
+    guard: Annotated[bool, typer.Option("--guard", help="In CSV, write =1+1 as '=1+1, for spreadsheets.")] = False,
     time_zone: ZoneOption = None,
     timeout: Annotated[float, typer.Option(help="Seconds that a call for rows may take.")] = 60,
     dialect: DialectOption = None,
@@ -58,4 +59,5 @@ def sql(
         "\n;".join(execute) if execute else None,
         shape,
         output,
+        guard=guard and shape == "csv",
     )

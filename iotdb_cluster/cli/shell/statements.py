@@ -16,6 +16,7 @@ from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.files.formats import PARQUET, WRITERS
+from iotdb_cluster.files.guard import guarded_tables
 from iotdb_cluster.sql.rules import RULES
 
 HELP = """\
@@ -56,6 +57,7 @@ class Statements:
         *,
         shape: str = TABLE,
         output: Path | None = None,
+        guard: bool = False,
         go_on: Callable[[], bool] | None = None,
         confirm: Callable[[str], bool] | None = None,
     ) -> None:
@@ -67,6 +69,7 @@ class Statements:
         self._console = console
         self._shape = shape
         self._output = output
+        self._guard = guard
         self._go_on = go_on
         self._confirm = confirm
         self._last_query = ""
@@ -132,7 +135,8 @@ class Statements:
                 return show_table(result, self._console, TABLE_ROWS, lambda: True)
             return show_table(result, self._console, max(5, self._console.height - 6), self._pause)
         with ExitStack() as opened:
-            return WRITERS[self._shape](result.schema, result.tables(), self._out(opened))
+            rows = result.schema, result.tables()
+            return WRITERS[self._shape](*(guarded_tables(*rows) if self._guard else rows), self._out(opened))
 
     def _pause(self) -> bool:
         """Ask whether to go on; the time until the answer is none of the statement."""

@@ -24,7 +24,7 @@ _KEYS_MAX = 10_000
 
 
 def sheet_as_csv(file: Input, sheet: str, spool: Spool) -> tuple[Path, str]:
-    """Convert the given sheet, or the only one with content. Returns the new file and the name of the sheet."""
+    """Convert the given sheet, or the only one with several columns. Returns the new file and the name of the sheet."""
     import openpyxl  # It takes a quarter of a second.
 
     try:
@@ -33,12 +33,12 @@ def sheet_as_csv(file: Input, sheet: str, spool: Spool) -> tuple[Path, str]:
             for each in openpyxl.load_workbook(stream, read_only=True, data_only=True, keep_links=False).worksheets:
                 # Some programs write wrong dimensions, which would hide rows.
                 each.reset_dimensions()
-                if any(cell is not None for row in each.values for cell in row):
+                if any(len(row) - row.count(None) > 1 for row in each.values):
                     sheets[each.title] = each
             if not sheet and len(sheets) == 1:
                 (sheet,) = sheets
             if sheet not in sheets:
-                found = f"one of {listed(list(sheets))}" if sheets else "but all are empty"
+                found = f"one of {listed(list(sheets))}" if sheets else "but none has a table"
                 raise ValueRefused(f"{file.name}: pass the sheet to import with --sheet, {found}")
             width = max(map(len, islice(sheets[sheet].values, 1_000)))
             rows = ([*map(_sheet_cell, row), *[""] * (width - len(row))] for row in sheets[sheet].values)

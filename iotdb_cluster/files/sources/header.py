@@ -19,7 +19,7 @@ _DATE = re.compile(
 """Loose on purpose: a row with a wrong date is a row of data, too."""
 _NUMBER = re.compile(r"[-+]?[.,]?\d[\d.,]*(?:[eE][-+]?\d+)?")
 _DATA = re.compile(r"^[-+]?[.,]?\d|[ T]\d\d?:\d\d")
-_UNIT = re.compile(r"\[.*\]|\(.*\)|°.?|%.{0,3}")
+_UNIT = re.compile(r"\[.*\]|\(.*\)|°.?|%.{0,3}|\w{1,3}/\w{1,2}")
 _COMMENT = re.compile(r"//|#(?!N/?[AV]$|\S*[!?]$|#{3,}$)")
 """Error values of spreadsheets begin with `#`, too."""
 _SEPARATED_NUMBER = re.compile(r"\d[,;|\t]|[,;|\t]\s*-?\d")
