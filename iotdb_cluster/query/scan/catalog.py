@@ -18,7 +18,7 @@ from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId, Slot
-from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
+from iotdb_cluster.types.node_patterns import NodePattern
 from iotdb_cluster.types.paths import Pattern, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
 
@@ -230,10 +230,8 @@ def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[Kn
 
 def _matched(pattern: str, found: _Matches, rules: Rules) -> Sequence[KnownSeries]:
     """The series that a pattern matches, among those of its wider form."""
-    wanted = [_node_pattern(pattern)]
-    if rules.matches_below:
-        wanted.append(NodePattern((*wanted[0].nodes, ANY_NODES)))
-    series = [known for known in found.series if any(each.matches(known.named_as(pattern)) for each in wanted)]
+    matches = rules.matcher(pattern)
+    series = [known for known in found.series if matches(known.named_as(pattern))]
     if len(series) > 1 and not rules.in_creation_order:
         return tuple([series[position] for position in tree_order([known.path for known in series])])
     return tuple(series)
