@@ -136,7 +136,7 @@ class _Planner:
     def finish(self, options: ImportOptions) -> None:
         """Set the plan of the job, and complete its layouts. Raises `ValueRefused` if the plan is in doubt."""
         self._check_lines()
-        plan, suggestion = self._best_plan(options)
+        plan, suggestion = self._best_plan()
         self._show(plan)
         if plan.types.needs_check:
             # This pass converts the values. Rows that it sets aside no longer decide the types of other series.
@@ -157,7 +157,7 @@ class _Planner:
         points = (each for file in files for each in file.points(overlaps))
         self._job.repeated_in_lines = overlaps.count(points, self._job.directory).points
 
-    def _best_plan(self, options: ImportOptions) -> tuple[Plan, Sequence[str]]:
+    def _best_plan(self) -> tuple[Plan, Sequence[str]]:
         """The plan, and columns that would keep its rows apart but are not certain enough to be taken."""
         devices = next((each.names for each in self._candidates.values() if each.is_likely), ())
         plan = self._plan(self._readers(devices))
@@ -166,7 +166,7 @@ class _Planner:
             plan = self._plan(self._readers(()))
         turns = sum(each.turns for each in plan.surveys)
         suggestion: Sequence[str] = ()
-        for candidate in self._candidates.values() if not options.keep_last else ():
+        for candidate in self._candidates.values():
             if candidate.names == devices or not (plan.repeats.rows or (turns and candidate.is_safe)):
                 continue
             try:

@@ -20,6 +20,11 @@ def test_a_column_of_names_that_keeps_rows_apart_is_the_device(read):
     assert ([0, 1, 2], [0, 1, 2]) == (store.values["press.Strom"], store.values["saw.Strom"])
 
 
+def test_allowing_repeats_does_not_merge_devices(read):
+    rows = [(T + n, name, n) for n in range(3) for name in ("press", "saw")]
+    assert {"press.x", "saw.x"} == read(lines("time,m,x", *rows), keep_last=True).values.keys()
+
+
 def test_two_columns_may_be_needed(read):
     rows = [(T + n, room, what, n) for n in range(2) for room in ("hall", "lab") for what in ("temp", "rh")]
     text = lines("time,room,what,x", *rows)
