@@ -89,4 +89,4 @@ def name_around(text: str, position: int) -> str | None:
 
 def quotes_hint(name: str) -> str:
     """Tell the user how to write a name that needs quotes."""
-    return f"if this is a name, write it in back quotes: {quoted(name)}"
+    return f"if this is a name, write it in backticks: {quoted(name)}"

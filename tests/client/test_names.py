@@ -103,7 +103,7 @@ def test_sealed_files_have_the_names_as_they_are(session, node):
 
 
 def test_a_refused_name_says_what_to_write(session):
-    with pytest.raises(RequestError, match="back quotes: `press-1`"):
+    with pytest.raises(RequestError, match="backticks: `press-1`"):
         session.query("SELECT * FROM root.q.press-1.x")
     with pytest.raises(RequestError, match="matches no time series"):
         session.query("SELECT `no-such` FROM root.files")

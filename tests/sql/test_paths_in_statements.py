@@ -163,7 +163,7 @@ def test_an_invalid_path_is_refused_with_its_position(text, column, token):
     ],
 )
 def test_a_name_that_needs_quotes_is_shown_in_them(text, name):
-    with pytest.raises(SqlError, match=f"back quotes: `{re.escape(name)}`$"):
+    with pytest.raises(SqlError, match=f"backticks: `{re.escape(name)}`$"):
         read(text)
 
 
@@ -171,7 +171,7 @@ def test_the_hint_for_quotes_appears_only_for_names():
     for text in ("SELECT s FROM root.a LIMIT -1", "SELECT s FROM root.a -- comment", "SELECT s FROM root.a #"):
         with pytest.raises(SqlError) as caught:
             read(text)
-        assert "back quotes" not in caught.value.message
+        assert "backticks" not in caught.value.message
 
 
 def test_letters_that_only_look_like_ascii_make_no_keyword():

@@ -339,7 +339,7 @@ def checked_node(name: str) -> str:
     if not _NEED_QUOTES.isdisjoint(name):
         raise_semantic_error(
             f"{name[:60]} is illegal, unquoted node name can only consist of digits, characters and underscore, "
-            f"or start or end with wildcard; with back quotes it is a name: `{name[:60]}`"
+            f"or start or end with wildcard; with backticks it is a name: `{name[:60]}`"
         )
     return name
 
