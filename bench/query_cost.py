@@ -6,7 +6,6 @@ same queries in turn, so that a busy machine affects both alike.
 
 import argparse
 import os
-import statistics
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, chdir, contextmanager
@@ -26,7 +25,7 @@ DEVICES, FIELDS, ROWS = 100, 10, 8_640
 START_MS, STEP_MS = 1_700_006_400_000, 10_000
 END_MS = START_MS + ROWS * STEP_MS
 HOURS = f"GROUP BY ([{START_MS}, {END_MS}), 1h)"
-ROUNDS = 7
+ROUNDS = 4
 
 
 class Case(NamedTuple):
@@ -40,12 +39,12 @@ class Case(NamedTuple):
 
 
 CASES = (
-    Case("hourly means", True, f"SELECT avg(*) FROM root.fleet.* {HOURS}", 4, 24),
-    Case("hourly means ALIGN BY DEVICE", True, f"SELECT avg(*) FROM root.fleet.* {HOURS} ALIGN BY DEVICE", 4, 2_400),
-    Case("hourly means, 2020", False, f"SELECT avg(*) FROM root.fleet.* {HOURS}", 4, 24),
-    Case("hourly means GROUP BY DEVICE", False, f"SELECT avg(*) FROM root.fleet.* {HOURS} GROUP BY DEVICE", 4, 2_400),
-    Case("SELECT LAST", True, "SELECT LAST * FROM root.fleet.*", 4, 1_000),
-    Case("last_value ALIGN BY DEVICE", True, "SELECT last_value(*) FROM root.fleet.* ALIGN BY DEVICE", 4, 100),
+    Case("hourly means", True, f"SELECT avg(*) FROM root.fleet.* {HOURS}", 2, 24),
+    Case("hourly means ALIGN BY DEVICE", True, f"SELECT avg(*) FROM root.fleet.* {HOURS} ALIGN BY DEVICE", 2, 2_400),
+    Case("hourly means, 2020", False, f"SELECT avg(*) FROM root.fleet.* {HOURS}", 2, 24),
+    Case("hourly means GROUP BY DEVICE", False, f"SELECT avg(*) FROM root.fleet.* {HOURS} GROUP BY DEVICE", 2, 2_400),
+    Case("SELECT LAST", True, "SELECT LAST * FROM root.fleet.*", 2, 1_000),
+    Case("last_value ALIGN BY DEVICE", True, "SELECT last_value(*) FROM root.fleet.* ALIGN BY DEVICE", 2, 100),
     Case("stddev of all series", True, "SELECT stddev(*) FROM root.fleet.*", 1, 1),
     Case("avg(* * 2) of all series", True, "SELECT avg(* * 2) FROM root.fleet.*", 1, 1),
     *[
@@ -72,8 +71,10 @@ class Node:
 
     def cpu_ms(self, case: Case) -> float | None:
         """The CPU time for one query of a round. None if the node refuses it."""
-        begin = time.clock_gettime(self._clock)
-        for _ in range(case.repeats):
+        begin = 0.0
+        for number in range(1 + case.repeats):
+            if number == 1:  # The first query fills the caches that other cases have emptied.
+                begin = time.clock_gettime(self._clock)
             self._sent += 1
             try:
                 with self._sessions[case.is_current].query(
@@ -111,18 +112,19 @@ def loaded_node(folder: Path, tree: Path) -> Iterator[Node]:
 
 
 def measure(folder: Path, beside: Path | None, only: str) -> dict[str, Any]:
-    """The median CPU time of each case, after a round that fills the caches."""
+    """The CPU time of each case in its best round. Other work on the machine can only add to it."""
     trees = {"this release": Path(__file__).parents[1]} | ({"beside": beside.resolve()} if beside else {})
-    cpu_ms: dict[str, dict[str, float | None]] = {}
+    cases = [case for case in CASES if only in case.name]
     with ExitStack() as stack:
         nodes = {name: stack.enter_context(loaded_node(folder / name, tree)) for name, tree in trees.items()}
-        for case in [case for case in CASES if only in case.name]:
-            rounds = [[node.cpu_ms(case) for node in nodes.values()] for _ in range(1 + ROUNDS)][1:]
-            medians = [
-                None if None in each else round(statistics.median(each), 3) for each in zip(*rounds, strict=True)
-            ]
-            cpu_ms[case.name] = dict(zip(nodes, medians, strict=True))
-    return {"cpu_ms": cpu_ms}
+        rounds = [
+            {(case, name): node.cpu_ms(case) for case in cases for name, node in nodes.items()} for _ in range(ROUNDS)
+        ]
+
+    def least(case: Case, name: str) -> float | None:
+        return min((round(ms, 3) for each in rounds if (ms := each[case, name]) is not None), default=None)
+
+    return {"cpu_ms": {case.name: {name: least(case, name) for name in trees} for case in cases}}
 
 
 def main() -> None:

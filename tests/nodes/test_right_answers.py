@@ -101,6 +101,17 @@ def test_a_decimal_beside_a_float_is_a_float_wherever_it_is_tested(ask, conditio
     assert times == [time for time, holds in ask(f"SELECT {condition} FROM DB.f") if holds]
 
 
+def test_the_deepest_condition_works_on_every_node(trio, new_name):
+    database, condition = new_name(), "s > 0"
+    for _ in range(99):
+        condition = f"s = 7 OR s > 0 AND ({condition})"
+    for number, node in enumerate(trio):
+        with Session([node.client_address], dialect="current") as session:
+            if not number:
+                session.execute(f"INSERT INTO {database}.d(time, s) VALUES (1, 1.5), (2, -1)")
+            assert [(1, 1.5)] == list(session.query(f"SELECT s FROM {database}.d WHERE {condition} ORDER BY TIME DESC"))
+
+
 def test_having_compares_floats_as_where_does(ask):
     assert [2] == ask.column("SELECT count(f) FROM DB.f GROUP BY ([1, 4), 1ms) HAVING max_value(f) = 0.7", 0)
 

@@ -17,12 +17,16 @@ from iotdb_cluster.query.functions.sql_types import SqlType
 from iotdb_cluster.query.operators.evaluate import Output
 from iotdb_cluster.query.plan.pushdown import push_down
 from iotdb_cluster.query.predicates import Predicate
+from iotdb_cluster.query.remote.condition_bytes import MAX_DEPTH
 from iotdb_cluster.query.selection import KnownSeries, OutputColumn
-from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, MergedSeries, Path, parts_of
+from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, MergedSeries, Path, depth_of, parts_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query
 
 Kinds = Mapping[Expression, SqlType]
+
+_MAX_PUSHED_DEPTH = MAX_DEPTH - 20
+"""Other nodes refuse deeper conditions. Limits of time and tests for NaN add some levels."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -48,7 +52,7 @@ class Scope:
     @cached_property
     def pushed(self) -> tuple[Predicate | None, Expression | None]:
         """The part of WHERE that scans test. If that is not all, also the condition that rows must still fulfil."""
-        if self.where is None or needs_all_rows(self.where):
+        if self.where is None or needs_all_rows(self.where) or depth_of(self.where) > _MAX_PUSHED_DEPTH:
             return None, self.where
         columns = {series.path: (place, series.data_type) for place, series in enumerate(self.series)}
         found, is_whole = push_down(self.where, columns, self.rules)
