@@ -162,6 +162,11 @@ def test_empty_windows_are_filled_and_extremes_found(session, sg):
     assert [0.0, 3.5] == [row[1] for row in ask(session, windows + "FILL(0) LIMIT 2 OFFSET 3").rows]
 
 
+def test_the_level_of_root_has_no_quotes(session, sg):
+    write(session, f"{sg}.d", DataType.INT64, {1: 1})
+    assert [["root", "1"]] == ask(session, f"COUNT TIMESERIES {sg} GROUP BY LEVEL=0").values
+
+
 def test_a_measurement_that_lies_above_other_series_is_refused_with_the_reason(session, sg):
     do(session, f"INSERT INTO {sg}.a.b(time, s) VALUES(1, 1.5)")
     refused = ask(session, f"INSERT INTO {sg}(time, a) VALUES(1, 1.5)")

@@ -96,7 +96,9 @@ class SchemaListing:
             case _:
                 paths = [nodes_of(each.path) for each in await self._series()]
                 counts = Counter(".".join(nodes[: level + 1]) for nodes in paths if len(nodes) > level)
-                return self._answer(headings, [{"path": self._text(path), "count": n} for path, n in counts.items()])
+                # Only a measurement that is called root needs quotes.
+                named = {path if path == ROOT else self._text(path): count for path, count in counts.items()}
+                return self._answer(headings, [{"path": path, "count": count} for path, count in named.items()])
         return self._answer(headings, [{"count": count}])
 
     # ---- databases
