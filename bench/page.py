@@ -100,9 +100,18 @@ def _moves(figures: Figures) -> Iterator[str]:
     return _table([f"{figures['points']:,} points", "result"], rows)
 
 
+def _query_cost(figures: Figures) -> Iterator[str]:
+    rows = [
+        [name, *(f"{ms:.3g}" if ms else "rejected" for ms in found.values())]
+        for name, found in figures["cpu_ms"].items()
+    ]
+    return _table(["query, CPU ms", "this release", "release before"][: len(rows[0])], rows)
+
+
 TABLES: dict[str, Callable[[Figures], Iterator[str]]] = {
     "iotdb": _iotdb,
     "peers": _peers,
     "results": _results,
     "moves": _moves,
+    "query_cost": _query_cost,
 }
