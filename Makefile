@@ -1,6 +1,6 @@
 # What a machine needs: Python 3.11 or later, make, and a package index for the first installation.
 #   make run [SCENE=name] [KEEP=1]   the main job: a cluster on real data, a node lost and back, every point compared;
-#                                    SCENE=grow-shrink: nodes that join, leave and die meanwhile
+#                                    SCENE=grow-shrink: nodes join, leave and die; SCENE=disaster: backup and restore
 #   make test                        what a newcomer runs: all tests but the slow ones (less than 5 minutes on 2 cores)
 #   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
 #   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml, docs/reference.md
@@ -29,7 +29,7 @@ FIRST ?= 1
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
-.PHONY: help run test test-slow test-slow-cases test-seeds lint verify fix sim sim-bugs random-sql test-process interop \
+.PHONY: help analysts run test test-slow test-slow-cases test-seeds lint verify fix sim sim-bugs random-sql test-process interop \
   test-upgrade test-versions test-searches test-shuffled bench bench-queries bench-moves bench-peers clean
 
 help:
@@ -52,6 +52,11 @@ $(VENV)/.has-test: pyproject.toml constraints.txt | $(BIN)/python
 $(VENV)/.has-interop: $(VENV)/.has-test
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[interop]'
 	@touch $@
+
+# The readers of a published copy, and an S3 server.
+analysts: $(VENV)/.has-test
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[analysts]'
+	test -x $(VENV)/seaweedfs/bin/weed || micromamba create -y -q -p $(abspath $(VENV))/seaweedfs -c conda-forge seaweedfs
 
 $(VENV)/.has-peers: $(VENV)/.has-test
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[peers]'

@@ -191,6 +191,9 @@ data_dir: ""
 # Maximum memory for new points of all groups. Beyond that, they are written to files.
 memtable_limit_mb: 64
 
+# New points are written to files after this time, and at a stop if they are few. 0: only when memory is full.
+flush_interval_s: 3600
+
 # Size at which a log segment ends and a new one begins.
 segment_max_mb: 32
 

@@ -346,6 +346,12 @@ class Settings:
     memtable_limit_mb: int = _setting(
         "storage", 64, "Maximum memory for new points of all groups. Beyond that, they are written to files.", SIZE_MB
     )
+    flush_interval_s: int = _setting(
+        "storage",
+        3_600,
+        "New points are written to files after this time, and at a stop if they are few. 0: only when memory is full.",
+        _between(0, 31_536_000),
+    )
     segment_max_mb: int = _setting(
         "storage", 32, "Size at which a log segment ends and a new one begins.", _between(1, 1024)
     )

@@ -76,6 +76,13 @@ struct ProposeAnswer {
   4: optional list<RefusedRows> refused  // of blocks that were written but for some rows
 }
 
+// Which nodes answered a node's last probe, by identifier.
+struct Links {
+  1: required list<i32> answering
+  2: required list<i32> silent
+  3: required bool should_lead  // false while it is partly cut off, and for a while after that
+}
+
 struct ReadIndexAnswer {
   1: required i64 index
   2: required bool not_leader
@@ -207,6 +214,9 @@ service MetaExtension extends cluster.TSMetaService {
   // The node `identifier` was removed: a hint, which it verifies by asking others.
   void exile(1: i32 identifier)
 
+  // From format 3 on, each node calls both ports of all others once a second.
+  Links probe(1: Links own)
+
   NodeReport report()
 
   // How many members each data group should have, from 1 to the number of nodes. Answered when it is in the meta log; the
@@ -225,6 +235,7 @@ service DataExtension extends cluster.TSDataService {
   ProposeAnswer propose(1: ProposeRequest request)
   ReadIndexAnswer readIndex(1: cluster.Node header, 2: i64 deadline_ms)
   void exile(1: i32 identifier)
+  Links probe(1: Links own)
   NodeReport report()
 
   FindSeriesAnswer findSeries(1: FindSeriesRequest request)

@@ -10,10 +10,11 @@ import base64
 import hashlib
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from itertools import islice
 
 from iotdb_cluster.backup.places import Place, open_place
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, UnknownVersion
@@ -27,6 +28,7 @@ from iotdb_cluster.version import VERSION
 FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 1
 FILES, GENERATIONS = "files", "generations"
 _NAME = re.compile(r"\d{6,}-\d{8}T\d{6}Z")
+_DATA_FILE = re.compile(rf"{FILES}/root\.[^/]+/[0-9a-f]{{32}}\.parquet(\.part)?")
 _TIME = "%Y%m%dT%H%M%SZ"
 
 
@@ -74,7 +76,7 @@ class Generation:
             raise release_too_old(f"{where} has {error.message}", release) from error
         except (MalformedInput, ValueError, KeyError, TypeError, AttributeError) as error:
             why = error.message if isinstance(error, MalformedInput) else "it is not a generation of a backup"
-            raise Corruption(where, 0, why, "choose another generation with --at") from error
+            raise Corruption(where, 0, why, "the other generations do not depend on it") from error
 
 
 def _digest(body: bytes) -> str:
@@ -108,6 +110,7 @@ class Archive:
 
     def __init__(self, place: Place) -> None:
         self.place = place
+        self.copied_bytes = 0
 
     def names(self) -> list[str]:
         """The generations, oldest first."""
@@ -144,23 +147,31 @@ class Archive:
         try:
             verify_file(self.place.disk, path_of(file), file)
         except Corruption as damage:
-            way_out = "delete the file, so that the next backup copies it again, and use a generation without it"
+            way_out = "delete it; the next backup copies it again if the cluster still has it"
             where = f"{self.place.name}/{damage.path}"
             raise Corruption(where, damage.offset, damage.what.partition(";")[0], way_out) from damage
 
-    def prune(self, keep: int) -> list[str]:
-        """Remove all but the newest generations, then the files that none of those names. Returns the removed ones."""
-        names = self.names()
-        needed = {path_of(file) for name in names[-keep:] for file in self.load(name).files}
-        for name in names[:-keep]:
-            self.place.remove(f"{GENERATIONS}/{name}")
-        for path in [path for path in self._all_files() if path not in needed]:
-            self.place.remove(path)
-        return names[:-keep]
+    def readable(self, on_damage: Callable[[Corruption], None]) -> Iterator[Generation]:
+        """The generations that are not damaged, newest first."""
+        for name in reversed(self.names()):
+            try:
+                yield self.load(name)
+            except Corruption as damage:
+                on_damage(damage)
 
-    def _all_files(self) -> Iterator[str]:
-        for database in self.place.sizes(FILES):
-            yield from self.stored(database)
+    def prune(self, keep: int, on_damage: Callable[[Corruption], None]) -> list[str]:
+        """Keep the newest readable generations. Remove older ones, and the data files that only these name."""
+        needed: set[str] = set()
+        oldest = 0
+        for generation in islice(self.readable(on_damage), keep):
+            needed.update(map(path_of, generation.files))
+            oldest = number_of(generation.name)
+        removed = [name for name in self.names() if number_of(name) < oldest]
+        for name in removed:
+            self.place.remove(f"{GENERATIONS}/{name}")
+        for path in filter(_DATA_FILE.fullmatch, sorted(self.place.files_below(FILES) - needed)):
+            self.place.remove(path)
+        return removed
 
 
 @contextmanager

@@ -9,22 +9,13 @@ from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.sources import Database, Source
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.timeseries.manifest import SealedFile
-
-
-def newest_readable(archive: Archive, progress: Progress) -> Generation | None:
-    """The generation that the next one builds on. A damaged one must not prevent new backups."""
-    for name in reversed(archive.names()):
-        try:
-            return archive.load(name)
-        except Corruption as damage:
-            progress.say(f"damaged: {damage}")
-    return None
+from iotdb_cluster.transfer.pull import discard_if_damaged
 
 
 def back_up(
     source: Source, archive: Archive, before: Generation | None, now: datetime, progress: Progress
 ) -> Generation:
-    """Add a generation. Only the files that the archive lacks are copied."""
+    """Add a generation. Only the files that the archive lacks, or has with damage, are copied."""
     if before is not None and before.state.cluster_id != source.state.cluster_id:
         raise CommandRefused(
             f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
@@ -49,12 +40,20 @@ def _lacking(archive: Archive, database: str, files: tuple[SealedFile, ...]) -> 
 def _copy(archive: Archive, progress: Progress, database: Database) -> Database:
     place, copies = archive.place, archived(database.content).files
     lacking = _lacking(archive, database.path, copies)
+    to_check = [] if place.checks_itself else [file for file in copies if file not in lacking]
+    progress.begin(f"checking {database.path}", sum(file.size for file in to_check))
+    for file in to_check:
+        if discard_if_damaged(place.disk, file, path_of(file)):
+            progress.say(f"{place.name}/{path_of(file)} was damaged, and is copied again")
+            lacking.add(file)
+        progress.advance(file.size)
     progress.begin(database.path, sum(file.size for file in lacking))
     for file, copy in zip(database.content.files, copies, strict=True):
         if copy in lacking:
             place.disk.remove(path_of(copy))  # it may have been cut short
             database.pull(file, place.disk, path_of(copy), progress.advance)
             place.store(path_of(copy))
+            archive.copied_bytes += file.size
     return database
 
 

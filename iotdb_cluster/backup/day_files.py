@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from datetime import date, timedelta
-from itertools import count, pairwise
+from itertools import chain, count, pairwise
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -55,7 +55,12 @@ class DayFormat:
         self.schema = pa.schema([("device", pa.string()), ("time", time_type(precision)), *measurements])
         self.rows_in_memory = max(1, CELLS_IN_MEMORY // len(self.schema))
 
-    def table_of(self, rows: DeviceRows) -> Any:
+    def tables_of(self, rows: DeviceRows) -> Iterator[Any]:
+        """Rows with few columns are cut before they get all columns of the database."""
+        for low in range(0, len(rows), self.rows_in_memory):
+            yield self._table_of(rows.slice(low, min(low + self.rows_in_memory, len(rows))))
+
+    def _table_of(self, rows: DeviceRows) -> Any:
         devices = pa.array(rows.devices, pa.string()).take(np.repeat(np.arange(len(rows.devices)), rows.counts))
         columns = [
             _array(rows.columns[key], key[1], kind) if key in rows.columns else pa.nulls(len(rows), kind)
@@ -112,7 +117,7 @@ def by_day(rows: Iterable[DeviceRows], form: DayFormat, spill: Path) -> Iterator
     batches: dict[int, list[int]] = {}
     numbers = count()
     with pa.ipc.new_file(spill, form.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:
-        for table in _in_pieces(map(form.table_of, rows), form.rows_in_memory):
+        for table in _in_pieces(chain.from_iterable(map(form.tables_of, rows)), form.rows_in_memory):
             days = np.clip(table["time"].cast(pa.int64()).to_numpy() // form.precision.per_day, FIRST_DAY, LAST_DAY)
             order = np.argsort(days, kind="stable")
             found, starts = np.unique(days[order], return_index=True)

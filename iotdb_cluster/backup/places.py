@@ -9,7 +9,6 @@ from typing import Any
 
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk
-from iotdb_cluster.types.disk import Disk
 
 _COPY_BYTES = 8 << 20
 
@@ -17,7 +16,10 @@ _COPY_BYTES = 8 << 20
 class Place:
     """A directory. Files are read and written through `disk`; `fetch` and `store` must surround that for a bucket."""
 
-    def __init__(self, name: str, disk: Disk) -> None:
+    checks_itself = False
+    """True if the place notices and repairs decay, so that a backup need not read its old files."""
+
+    def __init__(self, name: str, disk: RealDisk) -> None:
         self.name = name
         self.disk = disk
 
@@ -25,6 +27,11 @@ class Place:
         """The files and directories in a directory, by name."""
         prefix = f"{folder}/" if folder else ""
         return {name: self.disk.size(prefix + name) for name in self.disk.list_folder(folder)}
+
+    def files_below(self, folder: str) -> set[str]:
+        """The paths of the files at any depth."""
+        root = self.disk.root
+        return {path.relative_to(root).as_posix() for path in (root / folder).rglob("*") if path.is_file()}
 
     def fetch(self, path: str) -> None:
         """Bring a file to `disk`, if it exists."""
@@ -53,6 +60,8 @@ class Place:
 class Bucket(Place):
     """A prefix in an object store. `disk` is a temporary directory."""
 
+    checks_itself = True
+
     def __init__(self, uri: str, disk: RealDisk) -> None:
         from pyarrow import fs  # loading its S3 client takes a while
 
@@ -67,6 +76,12 @@ class Bucket(Place):
         selector = self._fs.FileSelector(f"{self._root}/{folder}".rstrip("/"), allow_not_found=True)
         with self._errors():
             return {info.base_name: info.size or 0 for info in self._remote.get_file_info(selector)}
+
+    def files_below(self, folder: str) -> set[str]:
+        selector = self._fs.FileSelector(f"{self._root}/{folder}", allow_not_found=True, recursive=True)
+        with self._errors():
+            found = self._remote.get_file_info(selector)
+        return {info.path.removeprefix(f"{self._root}/") for info in found if info.is_file}
 
     def fetch(self, path: str) -> None:
         target = self._local / path

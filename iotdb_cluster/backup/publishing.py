@@ -94,7 +94,8 @@ class Publisher:
         days_of = {file: _days_of(file, form) for file in content.files}
         inputs = {_input_digest(file, database, form): days for file, days in days_of.items()}
         folders = {name for name in self.place.sizes(path) if name.startswith("date=")}
-        lost = [(day, day) for day in before.days if folder_of(day) not in folders]
+        present = self.place.files_below(path)
+        lost = [(day, day) for day in before.days if f"{path}/{folder_of(day)}/{DAY_FILE}" not in present]
         differing = [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
         stale = spans_without(spans_without((first, last) for first, last in [*before.stale, *lost, *differing]))
         self._save(path, replace(before, cluster=self._cluster, stale=stale))

@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import groupby
 
-from iotdb_cluster.backup.archive import FILES, Archive, Generation, path_of
+from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.rows import final_rows, overlapping, with_values
 from iotdb_cluster.backup.sources import Calls, state_of
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.metagroup.backups import AccountsRestored, Restore, RestoreBegun, RestoreDone, encode_step
+from iotdb_cluster.metagroup.backups import AccountsRestored, RestoreBegun, RestoreDone, encode_step
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.payloads.plans import encode_plan
@@ -22,7 +22,7 @@ from iotdb_cluster.timeseries.blocks import DeviceRows, block_of
 from iotdb_cluster.timeseries.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.move_content import MoveContent
 from iotdb_cluster.timeseries.schema_tree import measurement_of
-from iotdb_cluster.types.paths import check_storage_group, split_series
+from iotdb_cluster.types.paths import check_storage_group, is_prefix, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
 
@@ -40,6 +40,8 @@ class Restorer:
     generation: Generation
     targets: Mapping[str, str]
     progress: Progress
+    attempt: str
+    """Differs for each run. A run stops when a later one has taken over, because a DROP may lie between them."""
 
     def check(self) -> list[str]:
         """The databases that are still to do. Raises `CommandRefused` if one of them has no place in the cluster."""
@@ -55,7 +57,8 @@ class Restorer:
         target = self.targets[path]
         check_storage_group(target)
         known = state.backups.restore_of(target)
-        if known == Restore(target, self._source(path), is_done=True):
+        is_same = known is not None and known.origin == self._origin(path)
+        if known is not None and is_same and known.is_done:
             self.progress.say(f"{target} was restored from this generation before, and stays as it is")
             return False
         if target in state.storage_groups:
@@ -63,7 +66,13 @@ class Restorer:
                 f"the database {target} exists, and is never overwritten. Restore beside it with --database {path} "
                 f"--as {target}_old, choose others with --database, or drop it first"
             )
-        refusal = None if known and known.source == self._source(path) else state.storage_group_error(target)
+        if known is not None and not is_same and known.origin.startswith(self.generation.state.cluster_id.hex()):
+            _, name, original = known.origin.split(" ", 2)
+            raise CommandRefused(
+                f"{target} is half restored from {original} of generation {number_of(name)}. Continue that with "
+                f"--at {number_of(name)}, or give it up with DROP DATABASE {target}"
+            )
+        refusal = None if is_same else state.storage_group_error(target)
         if refusal is not None:
             raise CommandRefused(refusal.message)
         return True
@@ -79,7 +88,11 @@ class Restorer:
 
     def restore(self, path: str, *, with_ttl: bool) -> int:
         """Restore one database, which becomes visible at the end. Returns the number of its points."""
-        target, source, content = self.targets[path], self._source(path), self.generation.databases[path]
+        target, source, content = (
+            self.targets[path],
+            f"{self._origin(path)}#{self.attempt}",
+            self.generation.databases[path],
+        )
         renamed = partial(_renamed, path, target)
         send = partial(self.calls.call, "restorePlans", source)
         self.calls.call("backupStep", encode_step(RestoreBegun(target, source)))
@@ -93,7 +106,9 @@ class Restorer:
             points += rows.points
             self.progress.advance(len(rows))
         saved = self.generation.state
-        tag_keys = TagKeys(tuple((renamed(each), keys) for each, keys in saved.tag_keys.below(path)))
+        tag_keys = TagKeys(
+            tuple((renamed(each), keys) for each, keys in saved.tag_keys.entries if is_prefix(path, each))
+        )
         ttl_ms = dict(saved.ttls).get(path) if with_ttl else None
         self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)))
         return points
@@ -103,7 +118,7 @@ class Restorer:
         accounts = replace(self.generation.state.accounts, main_secret="")
         self.calls.call("backupStep", encode_step(AccountsRestored(accounts)))
 
-    def _source(self, path: str) -> str:
+    def _origin(self, path: str) -> str:
         return f"{self.generation.state.cluster_id.hex()} {self.generation.name} {path}"
 
     def _rows(self, content: MoveContent, until: int = GREATEST_TIME) -> Iterator[DeviceRows]:

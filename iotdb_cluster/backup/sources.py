@@ -118,7 +118,7 @@ class RunningCluster:
 
     def __init__(self, calls: Calls, preferred: Mapping[str, int]) -> None:
         self._calls = calls
-        self._preferred = preferred
+        self._preferred = dict(preferred)
         self.state = state_of(calls)
         self._offers: list[_Offer] = []
         """One offer serves all databases of its group, so that the group flushes only once."""
@@ -132,7 +132,9 @@ class RunningCluster:
                 is_gone = error.code in (StatusCode.PATH_NOT_EXIST_ERROR, StatusCode.STORAGE_ENGINE_ERROR)
                 if not (is_gone or is_transient(error) or isinstance(error, MalformedInput)):
                     raise
-                self._offers = [offer for offer in self._offers if not offer.serves(path)]
+                for failed in [offer for offer in self._offers if offer.serves(path)]:
+                    self._offers.remove(failed)
+                    self._preferred[path] = -failed.node
                 self._calls.pause(attempt / 4)
         return work(self._database(path))
 

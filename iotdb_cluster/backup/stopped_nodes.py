@@ -15,7 +15,7 @@ from iotdb_cluster.controllers.directory_format import has_format_1, read_manife
 from iotdb_cluster.controllers.group_maker import FOUNDING_ID, log_of, store_folder, stored_image
 from iotdb_cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots
-from iotdb_cluster.errors import CommandRefused, Corruption, RequestError
+from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.raft.log import RaftLog
@@ -79,7 +79,13 @@ class StoppedNodes:
         self.state = MetaState() if meta is None else _meta_state(meta)
         if not self.state.is_founded:
             raise CommandRefused(f"{directories[0]}: this node never belonged to a cluster, so it has no data")
-        self._groups = [self._replayed(NodeId(group), replicas[group]) for group in sorted(replicas)]
+        self._groups: list[_Group] = []
+        for header, replica in sorted(replicas.items()):
+            try:
+                self._groups.append(self._replayed(NodeId(header), replica))
+            except Corruption as damage:
+                why = f"{damage.path}: {damage.what.partition(';')[0]}"
+                say(f"{replica.disk.root}: data group {header} is left out: {why}")
         # This copy of the meta log may lack databases that a data group has.
         held = {each.path for group in self._groups for each in group.manifest.storage_groups}
         unknown = [path for path in held if self.state.storage_group_error(path) is None]
@@ -98,7 +104,11 @@ class StoppedNodes:
         def read(file: SealedFile, offset: int) -> bytes:
             return self._scratch.read(f"{store_folder(group.header)}/{file.folder_path}", offset, PULL_BYTES)
 
-        return work(Database(path, move_content_of(group.manifest, [path]), group.node, read))
+        try:
+            return work(Database(path, move_content_of(group.manifest, [path]), group.node, read))
+        except (MalformedInput, FileNotFoundError) as damage:
+            self._say(f"{path} is left out, because a file of node {group.node} is damaged or missing: {damage}")
+            return None
 
     def _replayed(self, header: NodeId, replica: _Replica) -> _Group:
         folder, entries = store_folder(header), replica.unapplied()

@@ -6,12 +6,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 from time import time_ns
 from typing import Annotated
+from uuid import uuid4
 
 import typer
 from rich.filesize import decimal
 
 from iotdb_cluster.backup.archive import Archive, Generation, number_of, open_archive, time_of
-from iotdb_cluster.backup.backups import back_up, damage_in, newest_readable
+from iotdb_cluster.backup.backups import back_up, damage_in
 from iotdb_cluster.backup.places import open_place, scratch_disk
 from iotdb_cluster.backup.publishing import RECORDS, Publisher, read_records
 from iotdb_cluster.backup.restores import Restorer
@@ -68,22 +69,22 @@ def backup(
         bar = stack.enter_context(ProgressBar())
         stopped = StoppedNodes(from_dir, stack.enter_context(scratch_disk()), bar.say) if from_dir else None
         archive = stack.enter_context(open_archive(dest, to_write=True))
-        before = newest_readable(archive, bar)
+        before = next(archive.readable(lambda damage: bar.say(str(damage))), None)
         source: Source | None = stopped if calls is None else RunningCluster(calls, before.nodes if before else {})
         assert source is not None, "it is one of the two"
         made = back_up(source, archive, before, began, bar)
         bar.stop()
-        say(f"generation {_described(made)}; {decimal(bar.total)} copied")
+        say(f"generation {_described(made)}; {decimal(archive.copied_bytes)} copied")
         if calls is not None:
             calls.call("backupStep", encode_step(BackupMade(0)))
         else:
             say(OF_STOPPED_NODES)
         if made.missing:
             raise CommandRefused(
-                f"not found in these directories: {', '.join(made.missing)}. All other databases are in the backup. "
-                "Add the directories of more nodes with --from-dir"
+                f"missing or damaged in these directories: {', '.join(made.missing)}. All other databases are in the "
+                "backup. Use the directories of other nodes, or give up damaged files with 'check DIR --set-aside'"
             )
-        for name in archive.prune(keep) if keep else ():
+        for name in archive.prune(keep, lambda damage: complain(str(damage))) if keep else ():
             say(f"removed generation {number_of(name)}")
 
 
@@ -143,7 +144,9 @@ def restore(
         paths = _chosen(databases, list(generation.databases), f"generation {number_of(generation.name)}")
         if as_ is not None and len(paths) != 1:
             raise CommandRefused(f"--as renames one database, but there are {len(paths)}: choose it with --database")
-        restorer = Restorer(calls, archive, generation, {path: stored_path(as_ or path) for path in paths}, bar)
+        restorer = Restorer(
+            calls, archive, generation, {path: stored_path(as_ or path) for path in paths}, bar, uuid4().hex
+        )
         to_do, now_ms = restorer.check(), time_ns() // 1_000_000
         expiring = [path for path in to_do if not (with_ttl or without_ttl) and restorer.would_expire(path, now_ms)]
         if expiring:

@@ -7,7 +7,7 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 
 
 class ProgressBar:
-    """A bar on standard error, if that is a terminal; a context manager. `total` sums the work of all steps."""
+    """A bar on standard error, if that is a terminal; a context manager."""
 
     def __init__(self) -> None:
         console = Console(stderr=True, soft_wrap=True)
@@ -15,7 +15,6 @@ class ProgressBar:
         columns = (step, BarColumn(20), TaskProgressColumn(), note, TimeRemainingColumn())
         self._bar = Progress(*columns, console=console, disable=not console.is_terminal, transient=True)
         self._task = self._bar.add_task("checking", total=None, note="")
-        self.total = 0
 
     def __enter__(self) -> Self:
         self._bar.start()
@@ -30,7 +29,6 @@ class ProgressBar:
         self._bar.start()
 
     def advance(self, count: int) -> None:
-        self.total += count
         self._bar.advance(self._task, count)
 
     def stop(self) -> None:

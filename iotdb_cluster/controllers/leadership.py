@@ -9,15 +9,15 @@ CLOSE_BYTES = 256 * 1024
 """A header that lacks at most this much of the log catches up at once. The group takes no writes meanwhile."""
 
 
-def can_lead(raft: Raft, header: NodeId) -> bool:
-    """True if the leader `raft` can hand over to `header` now: it has caught up, and the membership is stable."""
-    if not raft.has_committed_own_term or raft.is_handing_over or raft.me == header:
+def can_lead(raft: Raft, peer: NodeId) -> bool:
+    """True if the leader `raft` can hand over to `peer` now: it has caught up, and the membership is stable."""
+    if not raft.has_committed_own_term or raft.is_handing_over or raft.me == peer:
         return False
     membership = raft.membership
     if membership is None or membership != raft.committed_membership or membership.is_joint:
         return False
-    progress = raft.progress.get(header)
-    if progress is None or header not in membership.voters or progress.has_regressed or progress.match_index == 0:
+    progress = raft.progress.get(peer)
+    if progress is None or peer not in membership.voters or progress.has_regressed or progress.match_index == 0:
         return False
     return raft.log.bytes_behind(progress.match_index) <= CLOSE_BYTES
 

@@ -6,10 +6,11 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.cluster_format import raise_format
 from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.controllers.first_password import has_first_password
-from iotdb_cluster.controllers.leadership import LeadershipController
+from iotdb_cluster.controllers.leadership import LeadershipController, can_lead
 from iotdb_cluster.controllers.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.controllers.moves import MoveController
+from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.controllers.reports import MetaReports, RemovalNotices
 from iotdb_cluster.datagroup.groups import DataGroups
@@ -28,6 +29,7 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import ProposalBatch
 from iotdb_cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.types.formats import FORMAT_3
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -73,6 +75,7 @@ class ControlLoop:
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
         self._moves = MoveController(context, copies, self._reports, moves)
         self.notices = RemovalNotices(context, cluster, settings.election_timeout_max_ms)
+        self.reachability = Reachability(context)
         self._check_at_ms = 0
         self._idle_check_at_ms = 0
         self.is_stopping = False
@@ -92,6 +95,7 @@ class ControlLoop:
         """Replicas first, then for each group that this node leads: members, leadership, moves."""
         self._replicas.reconcile()
         self.notices.send(now_ms)
+        self._check_links(now_ms)
         meta = self._cluster.member
         if meta is None or meta.state.roster is None or not meta.is_up_to_date:
             return
@@ -150,15 +154,42 @@ class ControlLoop:
 
     # -- leadership --------------------------------------------------------------------------------------------------
 
+    def _check_links(self, now_ms: int) -> None:
+        """Hand all groups over if some node cannot send its writes here. This node may lack a meta leader then."""
+        state = self._cluster.state
+        if state.format < FORMAT_3 or not self.reachability.probe(state.nodes, now_ms):
+            return
+        for member in self._members() if self.reachability.is_cut_off else ():
+            full = member.room.is_full if isinstance(member, DataGroupMember) else lambda peer: False
+            able = [
+                peer for peer in self._well_connected(member.raft) if can_lead(member.raft, peer) and not full(peer)
+            ]
+            if able:
+                log.warning("leadership_handed_over", group=member.group, to=able[0], reason="it is partly cut off")
+                member.step(TransferLeadership(able[0]))
+
+    def _well_connected(self, raft: Raft) -> list[NodeId]:
+        """The members that have answered this leader lately, and that all nodes can call."""
+        heard_after_ms = self._context.clock.now_ms() - self._contact_ms
+        heard = (peer for peer, seen in raft.progress.items() if seen.last_contact_ms > heard_after_ms)
+        return sorted(filter(self.reachability.should_lead, heard))
+
+    def _members(self) -> list[RaftMember]:
+        return [*self._groups, *filter(None, [self._cluster.member])]
+
     def _move_leadership(self, member: DataGroupMember, now_ms: int) -> None:
         """Hand a group over to a member with room on its disk, or back to its header."""
-        successor = member.room.better_leader(member.raft, self._caught_up(member.raft, now_ms), now_ms)
+        should_lead = self.reachability.should_lead
+        candidates = list(filter(should_lead, self._caught_up(member.raft, now_ms)))
+        successor = member.room.better_leader(member.raft, candidates, now_ms)
         if successor is not None:
             log.warning("leadership_handed_over", group=member.group, to=successor, reason="the disk is nearly full")
             member.step(TransferLeadership(successor))
             return
         header = self._leadership.successor(member.group, member.raft, now_ms)
-        if header is not None and not member.room.is_full(header) and not member.sealing.awaits_follower:
+        if header is None or not should_lead(header):
+            return
+        if not member.room.is_full(header) and not member.sealing.awaits_follower:
             log.info("leadership_handed_over", group=member.group, to=header, reason="it is the header")
             member.step(TransferLeadership(header))
 
@@ -177,9 +208,7 @@ class ControlLoop:
     def _hand_over_all(self) -> int:
         """Start to hand over all groups that this node leads. Returns how many hand-overs are running."""
         self.is_stopping = True
-        members: list[RaftMember] = [*self._groups]
-        if self._cluster.member is not None:
-            members.append(self._cluster.member)
+        members = self._members()
         for member in members:
             if member.raft.is_leader and not member.raft.is_handing_over:
                 member.step(TransferLeadership())

@@ -22,6 +22,8 @@ AWAITED_FACTOR = 10
 AWAITED_MS = 4 * 3_600_000
 """After this time, a follower that is off counts as dead."""
 
+QUICK_SEAL_BYTES = 4 * MIB
+
 PHASES = 3
 """The replicas of a group seal at this many different times."""
 
@@ -54,6 +56,7 @@ class Sealer:
         self._is_requested = False
         self._is_in_step = True
         """True if the other replicas probably began their last seal at the same time, or if none has sealed yet."""
+        self._filling_since_ms: int | None = None
         self._waiters: list[tuple[LogIndex, Pending[None]]] = []
         self._may_compact = True
         """False after a check found nothing to compact, until the next job ends. A check reads the list of files."""
@@ -86,13 +89,14 @@ class Sealer:
             self._is_requested
             or is_due
             or is_early
+            or (self._is_memory_old() and worth_bytes is not None)
             or store.wants_seal(has_time=not self._is_fence_up(), worth_bytes=worth_bytes)
         ):
             self._is_in_step = not is_early and store.memory_bytes <= store.memtable_limit_bytes
             # Writers may wait for this seal, so it must not wait for that of another group.
             is_urgent = self._is_requested and self._is_fence_up()
             self._begin(store.begin_seal(member.applied, self._context_bytes()), is_urgent=is_urgent)
-            self._is_requested = False
+            self._is_requested, self._filling_since_ms = False, None
         elif self._may_compact and not self._is_fence_up():
             compaction = store.begin_compaction(max(0, member.room.spare_bytes()), self._is_fence_up)
             self._may_compact = compaction is not None
@@ -138,6 +142,22 @@ class Sealer:
                 runtime.call_soon(done)
 
         self._member.context.submit(work, is_urgent=is_urgent)
+
+    def _is_memory_old(self) -> bool:
+        """True if points have waited in memory for `flush_interval_s`."""
+        context = self._member.context
+        if not (context.settings.flush_interval_s and self._member.store.memory_bytes):
+            return False
+        if self._filling_since_ms is None:
+            self._filling_since_ms = context.clock.now_ms()
+        return context.clock.now_ms() - self._filling_since_ms >= context.settings.flush_interval_s * 1_000
+
+    @property
+    def is_quick_to_seal(self) -> bool:
+        """True if a seal is useful, takes only a moment, and has room on the disk."""
+        return (
+            not self.is_busy and 0 < self._member.store.memory_bytes <= QUICK_SEAL_BYTES and self._worth() is not None
+        )
 
     def _has_filled_own_share(self) -> bool:
         """True if this replica should seal now, to get out of step with the others.

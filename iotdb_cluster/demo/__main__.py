@@ -12,12 +12,13 @@ from rich.console import Console
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.demo.disaster import disaster
 from iotdb_cluster.demo.grow_and_shrink import grow_and_shrink
 from iotdb_cluster.demo.load_and_lose import NODE_COUNT, load_and_lose
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.examples import EXAMPLES
 
-SCENES = {"load-and-lose": load_and_lose, "grow-shrink": grow_and_shrink}
+SCENES = {"load-and-lose": load_and_lose, "grow-shrink": grow_and_shrink, "disaster": disaster}
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_markup_mode=None)
 
@@ -25,7 +26,8 @@ app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_mar
 @app.command(context_settings={"help_option_names": ["-h", "--help"]})
 def demo(
     scene: Annotated[
-        Literal["load-and-lose", "grow-shrink"], typer.Option(help="grow-shrink also adds and removes nodes.")
+        Literal["load-and-lose", "grow-shrink", "disaster"],
+        typer.Option(help="grow-shrink adds and removes nodes; disaster restores from a backup and from one survivor."),
     ] = "load-and-lose",
     keep: Annotated[bool, typer.Option("--keep", help="Leave the cluster running.")] = False,
     folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="For the cluster and the plot.")] = Path("run"),

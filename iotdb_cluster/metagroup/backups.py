@@ -20,7 +20,7 @@ class BackupMade(NamedTuple):
 
 
 class RestoreBegun(NamedTuple):
-    """`source` names the generation and the database whose points `path` gets."""
+    """`source` names the generation and the database whose points `path` gets, and after a `#` the attempt."""
 
     path: str
     source: str
@@ -77,6 +77,11 @@ class Restore(NamedTuple):
     path: str
     source: str
     is_done: bool
+
+    @property
+    def origin(self) -> str:
+        """The source without the attempt. Another attempt with this origin may take over."""
+        return self.source.partition("#")[0]
 
 
 @dataclass(frozen=True, slots=True)

@@ -242,11 +242,10 @@ class MetaState:
 
     def _after_restore_begun(self, step: RestoreBegun) -> "MetaState":
         restore = Restore(*step, is_done=False)
-        if restore == self.backups.restore_of(step.path):
-            return self
         if step.path in self.storage_groups:
             raise PathExists(f"the database {step.path} exists")
-        refusal = self.storage_group_error(step.path)
+        known = self.backups.restore_of(step.path)
+        refusal = None if known and known.origin == restore.origin else self.storage_group_error(step.path)
         if refusal is not None:
             raise refusal
         return replace(self, backups=self.backups.with_restore(step.path, restore))
@@ -255,14 +254,14 @@ class MetaState:
         """The database becomes visible, with its time to live and its tag keys."""
         restore = self.backups.restore_of(step.path)
         if restore is None or restore.source != step.source:
-            raise MetadataRefused(f"{step.path} was dropped while it was restored")
+            raise MetadataRefused(f"{step.path} was dropped while it was restored, or another restore has taken over")
         if restore.is_done:
             return self
         return replace(
             self,
             storage_groups=tuple(sorted({*self.storage_groups, step.path})),
             ttls=self._ttls_with(step.path, step.ttl_ms),
-            tag_keys=reduce(TagKeys.after, step.tag_keys.below(step.path), self.tag_keys.without(step.path)),
+            tag_keys=reduce(TagKeys.after, step.tag_keys.entries, self.tag_keys.without(step.path)),
             backups=self.backups.with_restore(step.path, restore._replace(is_done=True)),
         )
 

@@ -5,6 +5,7 @@ Then one thread calls `turn` again and again, and another one drives `live`.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 import structlog
@@ -24,7 +25,7 @@ from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import NodeHooks
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
-from iotdb_cluster.errors import Corruption, RequestError, StartRefused
+from iotdb_cluster.errors import Corruption, OutcomeUnknown, RequestError, StartRefused
 from iotdb_cluster.metagroup.founding import Founding
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
@@ -66,6 +67,8 @@ log = structlog.get_logger()
 MAX_IDENTIFIER = 2**31 - 1
 ASK_AGAIN_MS = 500
 """The pause of a starting node that waits for others."""
+
+FLUSH_AT_STOP_MS = 300
 
 MEMBERSHIP_CHECK_MS = 5_000
 """How often a node without a leader of the meta group asks the others whether it is still a member."""
@@ -143,7 +146,8 @@ class ClusterNode:
         remote = RemoteFragments(self.peers)
         node = NodeParts(self.context, self.cluster, self.groups, self.reach, self.readers, remote)
         writes = Writes(self.context, self.cluster, self.reach)
-        return ClusterPorts(node, self, self.introductions, self.offered_files, writes, self.peers)
+        reachability = self._control.reachability
+        return ClusterPorts(node, self, self.introductions, self.offered_files, writes, self.peers, reachability)
 
     @property
     def identity(self) -> Identity:
@@ -279,6 +283,14 @@ class ClusterNode:
     async def hand_over(self) -> None:
         """Before a planned stop, let others lead. The node serves meanwhile."""
         await self._control.hand_over()
+
+    async def flush_before_stop(self) -> None:
+        """Flush the groups for which that takes only a moment. The log has the points of the others."""
+        deadline = Deadline.after(self.context.clock, FLUSH_AT_STOP_MS)
+        with suppress(OutcomeUnknown):
+            for member in list(self.groups) if self._settings.flush_interval_s else ():
+                if member.sealing.is_quick_to_seal:
+                    await member.sealing.seal_up_to(member.applied.index, deadline)
 
     @property
     def is_stopping(self) -> bool:

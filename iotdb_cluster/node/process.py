@@ -214,6 +214,8 @@ class NodeProcess:
         # Clients first, because their running calls need the other two ports.
         for server in reversed(self._servers):
             server.close(at_most(CALLS_TIMEOUT_S))
+        if in_good_order:
+            drive(self._node.flush_before_stop(), self._clock)
         stopped = self._turns.stop(at_most(STOP_TIMEOUT_S))
         self._background.stop(at_most(STOP_TIMEOUT_S))
         self._transport.close(at_most(STOP_TIMEOUT_S))

@@ -7,6 +7,7 @@ from iotdb_cluster.raft.messages import Answer, Message
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node
 from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.links import Links
 
 # Answers to `addNode` and `removeNode` (docs/internals/wire/cluster.md).
 AGREE = -1
@@ -39,6 +40,9 @@ class Peers(Protocol):
 
     def tell_nearly_full(self, leader: Node, group: GroupId) -> None:
         """Tell the leader of a group that this node's disk is nearly full."""
+
+    def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
+        """Call both ports of a node. `on_done` gets its links, or None unless both answer."""
 
     async def propose(self, to: Node, group: GroupId, plans: Sequence[bytes], timeout_ms: int) -> list[Outcome]:
         """Ask a member to propose plans. It does not forward them.

@@ -17,6 +17,7 @@ from iotdb_cluster.errors import (
     SlotMoving,
     StorageGroupUnknown,
 )
+from iotdb_cluster.metagroup.backups import RestoreBegun, encode_step
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import PathKeys, encode_path_keys
@@ -136,6 +137,11 @@ class Writes:
         """
         has_begun = False
         try:
+            restore = self._cluster.ready_state().backups.restore_of(path)
+            if restore is not None and not restore.is_done:
+                # A restore that still runs must not finish without the points that are deleted next.
+                stop = Payload(EntryKind.BACKUP, encode_step(RestoreBegun(path, restore.origin)))
+                await self._reach.one(META_GROUP, plan_of(stop), deadline)
             if self._cluster.ready_state().claimed_group_of(path) == path:
                 await self._delete_content(path, plan, deadline)
                 has_begun = True

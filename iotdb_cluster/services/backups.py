@@ -56,12 +56,14 @@ class BackupService:
         """Let a member of a database's group flush everything that was acknowledged, and offer its files.
 
         Each member has other files. With those of the `preferred` one, an earlier backup has most of them already.
+        A negative number names a member to ask last.
         """
         deadline = self._admitted(session)
         await self._node.cluster.catch_up(deadline)
         group, me = self._node.cluster.group_of_storage_group(database), self._context.me.identifier
         members = sorted(
-            self._node.cluster.members_of(group), key=lambda node: (node.identifier != preferred, node.identifier != me)
+            self._node.cluster.members_of(group),
+            key=lambda node: (node.identifier == -preferred, node.identifier != preferred, node.identifier != me),
         )
         index = await self._read_index(group, deadline)
         refusal: RequestError | None = None
@@ -131,7 +133,7 @@ class BackupService:
             raise MalformedInput("a restore writes series and blocks of one database")
         database = databases[0]
         if self._node.cluster.state.backups.restore_of(database) != Restore(database, source, is_done=False):
-            raise MetadataRefused(f"{database} was dropped while it was restored, or another restore has finished it")
+            raise MetadataRefused(f"{database} was dropped while it was restored, or another restore has taken over")
 
         async def attempt() -> None:
             group = self._node.cluster.group_of_storage_group(database)

@@ -23,6 +23,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.rpc.transport import Invocation
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, Node, NodeId
+from iotdb_cluster.types.links import Links
 from iotdb_cluster.wire import structs
 
 TERM_MAX = 2**62
@@ -196,3 +197,11 @@ def refused_rows(plan: int, refused: Mapping[int, RequestError]) -> list[structs
         structs.RefusedRows(plan=plan, status=status_of_error(errors[each]), rows=encode_positions(rows[each]))
         for each in errors
     ]
+
+
+def links_struct(links: Links) -> structs.Links:
+    return structs.Links(answering=sorted(links.answering), silent=sorted(links.silent), should_lead=links.should_lead)
+
+
+def links_of(links: structs.Links) -> Links:
+    return Links(frozenset(map(NodeId, links.answering)), frozenset(map(NodeId, links.silent)), links.should_lead)

@@ -48,6 +48,7 @@ def _raft_methods(service: RaftService) -> dict[str, Method]:
         "propose": Method(service.propose, NODE),
         "readIndex": Method(service.read_index, NODE),
         "exile": Method(service.exile, NODE),
+        "probe": Method(service.probe, NODE),
         "report": Method(service.report, NODE),
     }
 

@@ -82,6 +82,8 @@ class OfferedFiles:
             if offset >= self._disk.size(path):
                 return b""
             return self._disk.read(path, offset, length)
+        except FileNotFoundError as error:
+            raise PathNotFound(f"this node no longer has the replica with the file {path[:200]!r}") from error
         except StorageFailure as failure:
             if failure.is_bad_sector:
                 self._note_damage(path, str(failure))

@@ -145,6 +145,11 @@ class Introduction(_Struct):
     newest_format: int | None = ...
     release: str | None = ...
 
+class Links(_Struct):
+    answering: Sequence[int]
+    silent: Sequence[int]
+    should_lead: bool
+
 class Node(_Struct):
     ip: str
     metaPort: int

@@ -5,10 +5,14 @@ import json
 import os
 import shutil
 import time
+from contextlib import closing
 
+import numpy as np
 import pytest
 
 from iotdb_cluster.backup import restores
+from iotdb_cluster.backup.sources import ClusterCalls, state_of
+from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage import disk
 from tests.backup.conftest import Server, command, fill_plant
@@ -22,6 +26,15 @@ def dest(tmp_path):
 
 def data_files(dest):
     return sorted(dest.glob("files/*/*.parquet"))
+
+
+def tag_keys_of(server):
+    with closing(ClusterCalls([server.node.client_address], Account("root", "root", "UTC"))) as calls:
+        return state_of(calls).tag_keys
+
+
+def power_cut(*_):
+    raise OSError("power cut")
 
 
 def flip_a_bit(file):
@@ -53,6 +66,7 @@ def test_another_cluster_gets_points_schema_settings_and_accounts(server, other,
     with other.session("anna", "first-word") as anna, other.session("bert", "own-word"), other.session() as root:
         assert [(3,)] == list(anna.query("SELECT count(force) FROM root.plant.press"))
         assert keys == root.tag_keys("root.plant.cpu")
+    assert tag_keys_of(server) == tag_keys_of(other)
     assert 0o700 == dest.stat().st_mode & 0o777
 
 
@@ -103,8 +117,8 @@ def test_a_damaged_file_is_named_and_its_database_stays_invisible(server, other,
     assert file.name in other.refusal("restore", dest)
     assert [] == other.sql("SHOW DATABASES")
 
-    file.unlink(missing_ok=True)
     server.run("backup", dest)
+    assert "--at 1" in other.refusal("restore", dest)
     other.run("restore", dest, "--at", "1")
     assert server.content("root.plant") == other.content("root.plant")
 
@@ -115,7 +129,7 @@ def test_a_damaged_generation_is_refused_and_does_not_stop_later_backups(server,
     flip_a_bit(next(dest.glob("generations/*")))
     assert "checksum is wrong" in other.refusal("restore", dest)
     assert "checksum is wrong" in server.refusal("backup", dest, "--list")
-    server.run("backup", dest, "--keep", "1")
+    server.run("backup", dest, "--keep", "2")
     other.run("restore", dest)
     assert server.content("root.plant") == other.content("root.plant")
 
@@ -178,7 +192,7 @@ def interrupted(server, other, dest, monkeypatch):
     fill_plant(server)
     server.run("backup", dest)
     with monkeypatch.context() as patch:
-        patch.setattr(restores, "RestoreDone", lambda *_: (_ for _ in ()).throw(OSError("power cut")))
+        patch.setattr(restores, "RestoreDone", power_cut)
         assert "power cut" in other.refusal("restore", dest)
 
 
@@ -254,5 +268,49 @@ def test_a_stopped_node_gives_what_is_only_in_its_log_and_stays_unchanged(server
     assert "different clusters" in command("backup", dest, "--from-dir", folder, "--from-dir", other.node.folder).err
     shutil.rmtree(folder)
     other.node.start()
+    other.run("restore", dest)
+    assert before == other.content("root.plant")
+
+
+def test_keep_removes_nothing_that_a_backup_did_not_write(server, dest):
+    own = [dest / "files" / "photos" / "a.jpg", dest / "files" / ".DS_Store", dest / "generations" / "family.txt"]
+    for file in own:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text("mine")
+    for _ in range(2):
+        server.run("backup", dest, "--keep", "1")
+    assert all(file.exists() for file in own)
+
+
+def test_a_restore_that_was_dropped_and_begun_again_cannot_finish(server, other, dest, monkeypatch):
+    fill_plant(server)
+    server.run("backup", dest)
+    done = restores.RestoreDone
+
+    def after_a_drop_and_a_new_beginning(*fields):
+        other.sql("DROP DATABASE root.plant")
+        with monkeypatch.context() as patch:
+            patch.setattr(restores, "_creations", power_cut)
+            other.refusal("restore", dest)
+        return done(*fields)
+
+    monkeypatch.setattr(restores, "RestoreDone", after_a_drop_and_a_new_beginning)
+    assert "taken over" in other.refusal("restore", dest)
+    assert [] == other.sql("SHOW DATABASES")
+
+
+def test_a_damaged_file_of_a_stopped_node_costs_only_its_database(server, other, dest):
+    fill_plant(server)
+    with server.session() as session:
+        session.insert_tablet("root.z.d", ["v"], ["DOUBLE"], range(200_000), [np.random.default_rng(1).random(200_000)])
+    server.sql("FLUSH")
+    before = server.content("root.plant")
+    server.node.stop()
+    (file,) = server.node.folder.glob("data/*/root.z/*.parquet")
+    flip_a_bit(file)
+
+    done = command("backup", dest, "--from-dir", server.node.folder)
+
+    assert (1, True) == (done.status, "directories: root.z." in done.err)
     other.run("restore", dest)
     assert before == other.content("root.plant")

@@ -1,7 +1,6 @@
 """`publish`: other engines read the same points as our SQL."""
 
 import random
-import shutil
 
 import duckdb
 import pandas as pd
@@ -62,7 +61,7 @@ def test_only_changed_days_are_replaced(server, dest):
 
     assert ["date=1970-01-01", "date=1970-01-03"] == sorted(name for name, _ in inodes(dest).items() & before.items())
     assert 1003 == pd.read_parquet(dest / "root.a")["v"].sum()
-    shutil.rmtree(dest / "root.a" / "date=1970-01-02")
+    (dest / "root.a" / "date=1970-01-02" / "data.parquet").unlink()
     assert "root.a: 3 days, 1 changed\n" == server.run("publish", dest)
 
 

@@ -51,6 +51,7 @@ QUICK: dict[str, Any] = {
     "raft_call_timeout_ms": 5_000,
     "disk_reserve_mb": 0,
     "rpc_port": 0,
+    "flush_interval_s": 0,
 }
 """Settings for nodes that share one interpreter with each other and with the test, and so stall at times."""
 

@@ -261,3 +261,11 @@ def test_the_unit_of_times_is_that_of_the_founding_whatever_a_node_is_set_to_lat
         assert ("us", "ns") == (warning["setting"], warning["cluster"])
     files = node.folder.glob("data/*/*/*.parquet")
     assert {"timestamp[ns, tz=UTC]"} == {str(pq.read_schema(file).field("time").type) for file in files}
+
+
+def test_a_clean_stop_flushes_a_few_points(tmp_path, monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.node.cluster_node.FLUSH_AT_STOP_MS", 60_000)
+    with one_node(tmp_path, flush_interval_s=3_600) as node, Session([node.client_address]) as session:
+        session.insert_row("root.a.d", 1, ["s"], [1.5])
+        assert not list(node.folder.glob("data/*/root.a/*.parquet"))
+    assert 1 == len(list(node.folder.glob("data/*/root.a/*.parquet")))

@@ -16,7 +16,7 @@ from tests.gateway.rig import ROOT
 from tests.project.installing import PROJECT, build_wheel, install, local_node
 
 PACKAGE = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
-EXTRAS = sorted(PACKAGE["optional-dependencies"].keys() - {"test", "interop", "peers"})
+EXTRAS = sorted(PACKAGE["optional-dependencies"].keys() - {"test", "interop", "analysts", "peers"})
 """Those for users."""
 REQUIREMENTS = [
     Requirement(text)

@@ -51,3 +51,15 @@ def test_replicas_seal_at_different_times_also_after_a_flush(seals: dict[GroupSt
 def test_a_single_node_uses_all_its_memory(seals: dict[GroupStore, list[int]]) -> None:
     scene = Scene(1, storage_groups=1, memtable_limit_bytes=LIMIT_BYTES).boot()
     assert [[3, 3]] == first_two(scene, seals)
+
+
+def test_points_are_flushed_by_age_and_an_idle_group_stays_quiet(seals):
+    scene = Scene().boot()
+    for node in scene.nodes:
+        object.__setattr__(node.node.context.settings, "flush_interval_s", 5)
+    scene.write()
+    scene.run_ms(4_000)
+    assert not seals
+    scene.run_ms(15_000)
+    assert [1, 1, 1] == list(map(len, seals.values()))
+    assert not any(store.memory_bytes for store in seals)

@@ -119,7 +119,7 @@ def test_other_fields_have_no_defaults() -> None:
 
 
 def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_of_the_data_port() -> None:
-    shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "report"}
+    shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "probe", "report"}
     queries = {"findSeries", "gather", "extent", "openRows", "fetchRows", "runningQueries"}
     queries |= {"offerStore", "pullMove", "nearlyFull"}
     described_methods = {}
@@ -134,7 +134,8 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
 
 
 def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() -> None:
-    assert {"report", "health", "query", "insertBlocks", "tagKeys", "claimTagKeys"} == set(
+    for_backups = {"backupCatalog", "backupOffer", "backupRead", "backupStep", "restorePlans"}
+    assert {"report", "health", "query", "insertBlocks", "tagKeys", "claimTagKeys", *for_backups} == set(
         described_service(EXTENSION.ClientExtension)["methods"]
     )
 

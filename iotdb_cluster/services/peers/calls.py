@@ -27,11 +27,13 @@ from iotdb_cluster.services import convert
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.links import Links
 from iotdb_cluster.wire import structs
 
 log = structlog.get_logger()
 
 REPORTS = (Lane.REPORT, 0)
+PROBES = (Lane.CONTROL, 1)
 
 
 class PeerCalls:
@@ -108,6 +110,18 @@ class PeerCalls:
         arguments = (self.header_of(group),)
         timeout_ms = self._settings.raft_call_timeout_ms
         self._tell(leader, Port.DATA, (Lane.REPORT, group), "nearlyFull", arguments, timeout_ms)
+
+    def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
+        def ask(port: Port, then: Callable[[structs.Links], None]) -> None:
+            def done(result: Any) -> None:
+                if isinstance(result, Exception):
+                    on_done(None)
+                else:
+                    then(result)
+
+            self.transport.send(to, port, PROBES, lambda: ("probe", (convert.links_struct(own),)), timeout_ms, done)
+
+        ask(Port.META, lambda _: ask(Port.DATA, lambda answer: on_done(convert.links_of(answer))))
 
     def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
         arguments = (self.header_of(group), nodes.node_struct(self._me()), query_id)

@@ -6,6 +6,7 @@ from typing import Any, Protocol
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.own_node import OwnNode
+from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.planning import check_target
 from iotdb_cluster.errors import (
@@ -36,6 +37,7 @@ from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId
+from iotdb_cluster.types.links import Links
 from iotdb_cluster.wire import structs
 
 READ_FILE_MAX_BYTES = 4 * 1024 * 1024
@@ -58,6 +60,7 @@ class ClusterPorts:
     offered_files: OfferedFiles
     writes: Writes
     peers: PeerCalls
+    reachability: Reachability
 
 
 class RaftService:
@@ -206,6 +209,12 @@ class RaftService:
         ]
         statuses = [status_of(outcome) for outcome in outcomes]
         return structs.ProposeAnswer(statuses=statuses, not_leader=False, refused=refused or None)
+
+    def probe(self, links: structs.Links, caller: Caller) -> structs.Links:
+        """Extension: two nodes tell each other whom they can call."""
+        if caller.peer is None or self._node.cluster.state.node(caller.peer.identifier) is None:
+            return convert.links_struct(Links())
+        return convert.links_struct(self._parts.reachability.exchange(caller.peer.identifier, convert.links_of(links)))
 
     async def request_commit_index(self, header: structs.Node | None, caller: Caller) -> int:
         """The commit index, confirmed by a quorum. A follower asks its leader."""

@@ -348,6 +348,24 @@ class Client:
         ended_us = around.scheduler.now_us
         return self._seen(Reading(self.place, host, series, began_us, ended_us, values, around.space.times))
 
+    async def selected(self, series: Series, data_type: DataType) -> dict[int, object] | None:
+        """The points of any series, without a judgement; None if there was no answer."""
+        session = await self._open_session()
+        values = None if session is None else await self._selected(session, series, data_type)
+        if values is None:
+            self._leave()
+        return values
+
+    async def call_in_session(self, method: str, *arguments: Any) -> Any:
+        """The answer or error of a call that takes the session's id first."""
+        session = await self._open_session()
+        if session is None:
+            return Unreachable("no login")
+        answer = await self._call(session[0], method, (session[1], *arguments))
+        if isinstance(answer, Exception):
+            self._leave()
+        return answer
+
     async def _selected(
         self, session: tuple[Connection, int], series: Series, data_type: DataType
     ) -> dict[int, object] | None:

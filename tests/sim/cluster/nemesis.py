@@ -175,10 +175,12 @@ def isolate(nemesis: Nemesis) -> Ending:
 
 
 def one_way(nemesis: Nemesis) -> Ending:
-    """One node is heard and hears nothing, or the other way round."""
+    """One node is heard and hears nothing, or the other way round, or it can call but cannot be called."""
     one = nemesis.any_node().place
     others = [place for place in nemesis.places() if place != one]
-    if nemesis.field.random.random() < 0.5:
+    if (draw := nemesis.field.random.random()) < 0.3:
+        nemesis.field.network.firewalled |= {(other, one) for other in others}
+    elif draw < 0.65:
         nemesis.field.network.cut_one_way([one], others)
     else:
         nemesis.field.network.cut_one_way(others, [one])

@@ -41,6 +41,8 @@ class Network:
     trace: Trace
     weather: Weather = field(default_factory=Weather)
     cut: set[tuple[Place, Place]] = field(default_factory=set)
+    firewalled: set[tuple[Place, Place]] = field(default_factory=set)
+    """Pairs in the direction in which no call passes. Answers do, as through a firewall that tracks connections."""
     slow: dict[Place, int] = field(default_factory=dict)
     """Places whose messages take so many times longer."""
     busy_us: dict[Place, int] = field(default_factory=dict)
@@ -67,7 +69,8 @@ class Network:
     ) -> None:
         """Bring a message over, or lose it; `deliver` may be called twice, the second time much later."""
         weather, random = self.weather, self.random
-        if not self.passes(source, target) or random.random() < (weather.answer_loss if is_answer else weather.loss):
+        is_blocked = not self.passes(source, target) or (not is_answer and (source, target) in self.firewalled)
+        if is_blocked or random.random() < (weather.answer_loss if is_answer else weather.loss):
             self.lost += 1
             return
         self.carried += 1
@@ -115,4 +118,5 @@ class Network:
     def heal(self) -> None:
         """Every link works again, at its usual pace."""
         self.cut.clear()
+        self.firewalled.clear()
         self.slow.clear()

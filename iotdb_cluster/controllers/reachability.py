@@ -1,0 +1,89 @@
+"""Finds out that this node is partly cut off, and should not lead (docs/internals/life-cycle.md).
+
+Raft keeps a leader that reaches a majority, although other nodes cannot send it their writes. So the nodes probe each
+other, and pass on what they found. A node that nobody reaches is simply down, and counts for nothing here.
+"""
+
+from collections.abc import Iterable
+from functools import partial
+
+import structlog
+
+from iotdb_cluster.replication.context import Context
+from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.links import Links
+
+log = structlog.get_logger()
+
+ROUND_MS = 1_000
+"""The interval and timeout of probes, unless the election timeout is longer."""
+CONFIRMING_ROUNDS = 3
+"""Probes disagree for a round or two when a node starts or stops."""
+CALM_ROUNDS = 30
+"""After a cut, a node gets no group back until its connections have worked for so long."""
+
+
+class Reachability:
+    """`exchange` is for any thread, the others are called in a turn."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._round_ms = max(ROUND_MS, context.settings.election_timeout_min_ms)
+        self._next_round_ms = 0
+        self._own = Links()
+        self._heard: dict[NodeId, tuple[int, Links]] = {}
+        self._has_answered: dict[NodeId, bool] = {}
+        self._probing: set[NodeId] = set()
+        self._bad_rounds = 0
+        self._rounds_to_wait = 0
+
+    @property
+    def is_cut_off(self) -> bool:
+        """True if this node has lacked a connection for some rounds."""
+        return self._bad_rounds >= CONFIRMING_ROUNDS
+
+    def should_lead(self, peer: NodeId) -> bool:
+        return peer not in self._heard or self._heard[peer][1].should_lead
+
+    def exchange(self, peer: NodeId, links: Links) -> Links:
+        """Note the links of another node, and return those of this one."""
+        self._heard[peer] = (self._context.clock.now_ms(), links)
+        return self._own
+
+    def probe(self, nodes: Iterable[Node], now_ms: int) -> bool:
+        """Judge the last round and begin the next one, if it is due. Returns whether it was."""
+        if now_ms < self._next_round_ms:
+            return False
+        self._next_round_ms = now_ms + self._round_ms
+        peers = {node.identifier: node for node in nodes if node.identifier != self._context.me.identifier}
+        # A probe that still runs has had its time.
+        answering = frozenset(peer for peer in peers if self._has_answered.get(peer) and peer not in self._probing)
+        silent = frozenset(peers.keys() & (self._has_answered.keys() | self._probing)) - answering
+        self._judge(self._broken_links(peers, silent, now_ms))
+        self._own = Links(answering, silent, should_lead=not (self._bad_rounds or self._rounds_to_wait))
+        for peer in sorted(peers.keys() - self._probing):
+            self._probing.add(peer)
+            self._context.peers.probe(peers[peer], self._own, self._round_ms, partial(self._probed, peer))
+        return True
+
+    def _probed(self, peer: NodeId, links: Links | None) -> None:
+        if links is not None:
+            self.exchange(peer, links)
+        self._has_answered[peer] = links is not None
+        self._probing.discard(peer)
+
+    def _broken_links(self, peers: Iterable[NodeId], silent: frozenset[NodeId], now_ms: int) -> list[NodeId]:
+        """The nodes that cannot call this one, and those that only others can call."""
+        heard = {peer: self._heard[peer] for peer in peers if peer in self._heard}
+        recent = {peer: links for peer, (at_ms, links) in heard.items() if now_ms - at_ms <= 2 * self._round_ms}
+        broken = {peer for peer, links in recent.items() if self._context.me.identifier in links.silent}
+        return sorted(broken.union(*(silent & links.answering for links in recent.values())))
+
+    def _judge(self, broken: list[NodeId]) -> None:
+        was_cut_off = self.is_cut_off
+        self._bad_rounds = self._bad_rounds + 1 if broken else 0
+        self._rounds_to_wait = CALM_ROUNDS if self.is_cut_off else max(0, self._rounds_to_wait - 1)
+        if self.is_cut_off and not was_cut_off:
+            log.warning("partly_cut_off", nodes=[str(self._context.directory.find(peer)) for peer in broken])
+        elif was_cut_off and not self.is_cut_off:
+            log.info("connected_again")

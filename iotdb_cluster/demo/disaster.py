@@ -1,0 +1,93 @@
+"""The scene `disaster`: a database is dropped by mistake, then two machines burn down. Nothing is lost."""
+
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from rich.console import Console
+
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
+from iotdb_cluster.demo.comparison import compare_all
+from iotdb_cluster.demo.connections import TabletWriter, create_storage_groups, reader_of
+from iotdb_cluster.demo.loader import Loader
+from iotdb_cluster.demo.stations import STATIONS, Site, load_station, sites_of
+from iotdb_cluster.demo.verdict import tell_temperatures, tell_verdict
+from iotdb_cluster.errors import CommandRefused
+
+SITES_OF_EACH_HALF = 3
+
+
+def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
+    """Run the scene on a cluster that is not started yet; True if a new cluster has every point at the end."""
+    sites = sites_of([load_station(data / f"{name}.csv") for name in STATIONS])[: 2 * SITES_OF_EACH_HALF]
+    survivor, *burnt = cluster.nodes
+    dropped = sites[0].storage_group
+
+    def tell(text: str) -> None:
+        console.print(f"\n[bold]{text}[/]")
+
+    def run(*words: str, fails: bool = False) -> None:
+        console.print(f"$ iotdb-cluster {shlex.join(words)}", markup=False, soft_wrap=True)
+        command = [
+            sys.executable,
+            "-m",
+            "iotdb_cluster.cli.main",
+            *words,
+            "--node",
+            f"{survivor.ip}:{survivor.client_port}",
+        ]
+        status = subprocess.run(command, cwd=cluster.folder, stdin=subprocess.DEVNULL, check=False).returncode
+        if bool(status) != fails:
+            raise CommandRefused(f"this command ended with exit status {status}")
+
+    tell(f"Three nodes get the data of {SITES_OF_EACH_HALF} sites, and are backed up while they run.")
+    _start(cluster)
+    _load(cluster, sites[:SITES_OF_EACH_HALF])
+    run("backup", "nightly")
+
+    tell("Somebody drops the wrong database.")
+    run("sql", "-e", f"DELETE STORAGE GROUP {dropped}")
+    run("restore", "nightly", "--database", dropped)
+
+    tell(f"{SITES_OF_EACH_HALF} more sites arrive, which no backup has. Then two machines burn down.")
+    _load(cluster, sites[SITES_OF_EACH_HALF:])
+    if not tell_verdict(compare_all(sites, len(cluster.nodes), reader_of(cluster.nodes)), console):
+        return False
+    for node in burnt:
+        _destroy(cluster, node)
+    run("backup", "nightly", fails=True)
+
+    tell("The last node is stopped, and its directory is rescued.")
+    cluster.kill(survivor)
+    run("backup", "rescued", "--from-dir", survivor.name)
+
+    tell("A new cluster takes over.")
+    _destroy(cluster, survivor)
+    _start(cluster)
+    run("restore", "rescued")
+    comparisons = compare_all(sites, len(cluster.nodes), reader_of(cluster.nodes))
+    tell_temperatures(comparisons, plot, console)
+    return tell_verdict(comparisons, console)
+
+
+def _start(cluster: LocalCluster) -> None:
+    cluster.start()
+    cluster.wait_until_ready()
+
+
+def _load(cluster: LocalCluster, sites: list[Site]) -> None:
+    create_storage_groups(cluster.nodes, [site.storage_group for site in sites])
+    loader = Loader(sites, lambda: TabletWriter(cluster.nodes))
+    loader.start()
+    loader.join()
+
+
+def _destroy(cluster: LocalCluster, node: LocalNode) -> None:
+    """Only the configuration stays, for the machine that replaces this one."""
+    cluster.kill(node)
+    (node.folder / "identity").unlink()
+    for name in ("raft", "data"):
+        if (node.folder / name).exists():
+            shutil.rmtree(node.folder / name)
