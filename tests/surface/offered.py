@@ -145,7 +145,7 @@ def commands() -> Iterator[str]:
         for flag in re.findall(r"(?<![\w-])--?[a-z][a-z-]*", output_of(*command, "--help").replace(name, "")):
             yield f"command {name} {flag}"
     yield from (f"command sbin/{script.name}" for script in (PROJECT / "sbin").glob("*-node.sh"))
-    extras = PACKAGE["optional-dependencies"].keys() - {"test", "interop", "peers"}
+    extras = PACKAGE["optional-dependencies"].keys() - {"test", "interop", "analysts", "peers"}
     yield from (f"command pip install iotdb-cluster[{extra}]" for extra in extras)
 
 
