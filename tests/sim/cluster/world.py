@@ -11,9 +11,11 @@ from random import Random
 import structlog
 
 from iotdb_cluster.controllers.loop import IDLE_CHECK_MS
+from iotdb_cluster.controllers.reachability import ROUND_MS
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
@@ -396,7 +398,7 @@ class World:
         self.run_until(self._objection, CONVERGE_TIMEOUTS * self.short_ms, "without faults it does not converge")
 
     def rest(self) -> None:
-        """Nothing but heartbeats goes round, and what was left behind is cleared away (invariant 31)."""
+        """Nothing but heartbeats and probes goes round, and what was left behind is cleared away (invariant 31)."""
         beats = 10
         # Clocks drift, and a node looks for idle readers now and then only.
         self.run_ms(READER_IDLE_TIMEOUTS * self.short_ms * 21 // 20 + 2 * IDLE_CHECK_MS)
@@ -407,7 +409,10 @@ class World:
         carried = self.network.carried - before
         # A call and its answer for each heartbeat; a clock may go faster, and a beat more may fall into the time. Who
         # was removed and does not answer is told so a few times more.
-        if carried > 2 * links * (beats + 2) + 2 * len(self.nodes):
+        alive = sum(node.is_alive for node in self.nodes)
+        rounds = beats * self.knobs.heartbeat_interval_ms // ROUND_MS + 1
+        probes = len(Port) * alive * (alive - 1) * rounds
+        if carried > 2 * links * (beats + 2) + 2 * probes + 2 * len(self.nodes):
             self.violated(f"31: {carried} messages in {beats} heartbeats over {links} links without anything to do")
         for node in self.nodes:
             # Those that have come since are heartbeats on their way.
