@@ -81,7 +81,8 @@ def stopped_cluster(release, scenario, directory, *, ports=None):
         kill_all(machines)
 
 
-def save(path, machines, found):
+def save(path, directories, found):
+    """`directories` are those of nodes or of a backup, by their names in the archive."""
     with tarfile.open(path, "w:xz") as archive:
 
         def add(name, data):
@@ -90,11 +91,11 @@ def save(path, machines, found):
             archive.addfile(info, io.BytesIO(data))
 
         add("content.json", json.dumps(found, indent=1, sort_keys=True).encode())
-        for machine in machines:
-            for file in sorted(machine.data.rglob("*")):
-                name = file.relative_to(machine.data)
-                if file.is_file() and name.parts[0] in ("identity", "raft", "data"):
-                    add(f"{machine.directory.name}/{name}", file.read_bytes())
+        for prefix, directory in directories.items():
+            for file in sorted(directory.rglob("*")):
+                name = file.relative_to(directory)
+                if file.is_file() and name.parts[0] in ("identity", "raft", "data", "files", "generations"):
+                    add(f"{prefix}/{name}", file.read_bytes())
 
 
 def main(number, *scenarios):
@@ -102,7 +103,12 @@ def main(number, *scenarios):
         release = Release.unpacked(int(number), Path(scratch))
         for scenario in scenarios or SCENARIOS:
             with stopped_cluster(release, scenario, Path(scratch, scenario), ports=PORTS) as (machines, found):
-                save(FIXTURES / f"format{number}-{scenario}.tar.xz", machines, found)
+                directories = {machine.directory.name: machine.data for machine in machines}
+                save(FIXTURES / f"format{number}-{scenario}.tar.xz", directories, found)
+                if scenario == "one-files-killed" and release.format >= 3:
+                    backup = ("backup", Path(scratch, "backup"), "--from-dir", machines[0].data)
+                    assert 0 == release.python("-m", "iotdb_cluster.cli.main", *backup).wait()
+                    save(FIXTURES / f"format{number}-backup.tar.xz", {"backup": backup[1]}, found)
 
 
 if __name__ == "__main__":

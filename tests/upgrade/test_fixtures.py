@@ -1,9 +1,16 @@
-"""Directories that earlier releases wrote open whole."""
+"""Directories and backups that earlier releases wrote open whole."""
+
+import json
+import tarfile
+from types import SimpleNamespace
 
 import pytest
 
 from iotdb_cluster.types.formats import NEWEST_FORMAT
-from tests.upgrade.make_fixtures import SCENARIOS
+from tests.backup.conftest import Server
+from tests.nodes.rig import one_node
+from tests.upgrade.content import content_at
+from tests.upgrade.make_fixtures import FIXTURES, SCENARIOS
 from tests.upgrade.opened import Opened
 from tests.upgrade.releases import COMMITS
 
@@ -30,3 +37,14 @@ def test_a_directory_opens_whole_and_stays_so(number, scenario):
         node.crash(power_loss=True)
     scene.start_all()
     assert scene.expected == scene.content(scene.nodes[-1])
+
+
+@pytest.mark.parametrize("number", [number for number in COMMITS if number >= 3])
+def test_a_backup_is_restored_whole(number, tmp_path):
+    with tarfile.open(FIXTURES / f"format{number}-backup.tar.xz") as archive:
+        archive.extractall(tmp_path)
+    with one_node(tmp_path / "new") as node:
+        Server(node.client_address).run("restore", tmp_path / "backup", "--with-ttl")
+        host, port = node.client_address
+        found = content_at(SimpleNamespace(host=host, client_port=port), number)
+    assert json.loads((tmp_path / "content.json").read_text()) == found
