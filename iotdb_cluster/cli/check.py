@@ -23,7 +23,7 @@ def check_node(folder: Path) -> list[Finding]:
     if not any((folder / name).exists() for name in (IDENTITY_FILE, "raft")):
         inside = sorted(str(path.parent) for path in folder.glob(f"*/{IDENTITY_FILE}"))
         hint = f"; {' and '.join(inside)} {'is' if len(inside) == 1 else 'are'}" if inside else ""
-        raise CommandRefused(f"{folder}: is not the folder of a node{hint}")
+        raise CommandRefused(f"{folder}: is not the directory of a node{hint}")
     if is_in_use(folder / LOCK_FILE):
         raise CommandRefused(f"{folder}: the node runs; stop it first")
     disk = RealDisk(folder, read_only=True)

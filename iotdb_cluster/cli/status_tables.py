@@ -60,7 +60,7 @@ def _show_unready(status: ClusterStatus, console: Console) -> None:
         console.print(f"cluster [bold]{status.cluster_name}[/]: no quorum: the cluster is unavailable")
         console.print(WAY_OUT, soft_wrap=True)
         return
-    console.print(f"cluster [bold]{status.cluster_name}[/]: not founded yet; all seed nodes have to run for that")
+    console.print(f"cluster [bold]{status.cluster_name}[/]: not bootstrapped yet; all seed nodes have to run for that")
     for address, reason in status.waits_for.items():
         console.print(f"{node.ip}:{node.meta_port} waits for {address} ({reason})", markup=False, soft_wrap=True)
 

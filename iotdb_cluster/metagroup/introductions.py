@@ -149,7 +149,7 @@ class Introductions:
                 # start, it is behind, and the comparison would prove nothing.
                 if last is not None and last.count >= peer.starts[0].count and last not in peer.starts:
                     return (
-                        f"node {identifier} does not remember its start number {last.count}: its folder is an old "
+                        f"node {identifier} does not remember its start number {last.count}: its directory is an old "
                         "copy; remove the node and add it again with an empty directory"
                     )
             # Do not store the starts of unknown nodes: any number of them may call.

@@ -223,7 +223,7 @@ class ClusterNode:
     def _open_meta(self, meta: RecoveredGroup | None) -> None:
         identity = self.identity
         if identity.cluster_id is not None and meta is None:
-            raise StartRefused("the log of this folder is missing: 'iotdb-cluster check DIR' shows what is there")
+            raise StartRefused("the log of this directory is missing: 'iotdb-cluster check DIR' shows what is there")
         if meta is not None:
             self._hints.update({node.identifier: node for node in nodes_in_log(meta)})
         if identity.cluster_id is not None or identity.joins:
@@ -302,7 +302,7 @@ class ClusterNode:
     def _check_address(self, known: LocalAddress, given: LocalAddress) -> None:
         if (known.ip, known.meta_port, known.data_port) != (given.ip, given.meta_port, given.data_port):
             raise StartRefused(
-                f"this folder's node is {known.ip}:{known.meta_port}:{known.data_port} in its cluster, the settings "
+                f"this directory's node is {known.ip}:{known.meta_port}:{known.data_port} in its cluster, the settings "
                 f"say {given.ip}:{given.meta_port}:{given.data_port}: change local_ip and the ports back, or data_dir"
             )
 

@@ -173,7 +173,7 @@ class RaftMember(ABC):
             case fx.PeerRegressed():
                 self._log.error(
                     "peer_regressed", peer=effect.peer, acknowledged=effect.acknowledged, found=effect.found,
-                    way_out="its folder is an old copy: remove the node and add it again with an empty directory",
+                    way_out="its directory is an old copy: remove the node and add it again with an empty directory",
                 )  # fmt: skip
             case _:
                 assert_never(effect)

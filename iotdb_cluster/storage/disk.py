@@ -153,7 +153,7 @@ class RealDisk:
                 self._lock = self._locked()
                 self._sync_all()
             except OSError as error:
-                raise StorageFailure("opening the folder", str(root), error) from error
+                raise StorageFailure("opening the directory", str(root), error) from error
 
     def close(self) -> None:
         """Unlock the folder. Open files stay usable."""
@@ -318,7 +318,7 @@ class RealDisk:
         except BlockingIOError as error:
             owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(descriptor)
-            raise StartRefused(f"the folder {self.root} is in use by process {owner}") from error
+            raise StartRefused(f"the directory {self.root} is in use by process {owner}") from error
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         return descriptor

@@ -145,7 +145,7 @@ class IdentityStore:
     def create(self, identifier: NodeId, address: LocalAddress, *, joins: bool = False) -> Identity:
         """Give a new folder its identity."""
         if self._disk.exists(self._path):
-            raise StartRefused(f"{self._path} exists already: this folder has an identity")
+            raise StartRefused(f"{self._path} exists already: this directory has an identity")
         return self._write(Identity(identifier, address, joins=joins))
 
     def check_may_start(self) -> None:

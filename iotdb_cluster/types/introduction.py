@@ -38,7 +38,7 @@ class Introduction:
     removed_at: int | None = None
     """Set if the caller was removed: the last entry of the meta log applied by the answering node."""
     is_old_copy: bool = False
-    """The caller has lost a start that the answering node knows, so its folder is an old copy."""
+    """The caller has lost a start that the answering node knows, so its directory is an old copy."""
 
     @property
     def starts(self) -> tuple[Start, ...]:

@@ -148,7 +148,7 @@ def test_files_and_folders_that_are_not_there(complaint: Callable[..., str]) -> 
     assert "folder: is a directory without Parquet files" == complaint("import", "folder")
     Path("x.csv").write_text("time,root.a.b.x\n1,1\n")
     assert "none/bad.csv: No such file or directory" == complaint("import", "x.csv", "--bad-rows", "none/bad.csv")
-    assert "folder: is not the folder of a node" == complaint("check", "folder")
+    assert "folder: is not the directory of a node" == complaint("check", "folder")
     Path("x.parquet").write_bytes(b"no Parquet")
     assert "x.parquet: is not a Parquet file" in complaint("import", "x.parquet")
     assert "none.sql: No such file or directory" == complaint("sql", "-e", "\\i none.sql")

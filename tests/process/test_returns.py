@@ -61,7 +61,7 @@ def test_an_old_copy_of_a_folder_is_refused_by_those_who_know_of_a_later_start(c
     move(OF_THE_NODE, tmp_path / "copy", node.folder)
     cluster.start_node(node)
     assert 2 == node.process.wait(120)
-    assert "its folder is an old copy" in log_of(node)
+    assert "its directory is an old copy" in log_of(node)
     move(OF_THE_NODE, node.folder, tmp_path / "old")
     move(OF_THE_NODE, tmp_path / "kept", node.folder)
 

@@ -121,7 +121,7 @@ def test_a_folder_in_order_is_said_to_be(cluster_of, run_command, tmp_path):
     done = run_command("check", str(node.folder))
     assert (0, f"{node.folder}: nothing is damaged\n") == (done.returncode, done.stdout)
     done = run_command("check", str(tmp_path))
-    assert (1, True) == (done.returncode, "is not the folder of a node" in done.stderr)
+    assert (1, True) == (done.returncode, "is not the directory of a node" in done.stderr)
 
 
 def test_the_log_goes_to_the_nodes_folder(cluster_of):
