@@ -29,6 +29,7 @@ from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.ingest.router import Router
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.formats import FORMAT_3
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
@@ -107,7 +108,7 @@ class Writes:
         """Create a storage group; does nothing if it exists."""
         state, database = self._cluster.ready_state(), ".".join(paths.nodes_of(path)[:2])
         plans = [encode_plan(SetStorageGroupPlan(path))]
-        if state.storage_group_error(path) is None and not _has_database(state, database):
+        if state.storage_group_error(path) is None and self._would_separate(database):
             plans.insert(0, _tag_keys_plan((database, ())))
         for outcome in await self._reach.leader(META_GROUP, plans, deadline):
             if outcome is not None:
@@ -115,8 +116,14 @@ class Writes:
 
     def separates_policies(self, database: str) -> bool:
         """False for a database of a release in which all retention policies shared their series."""
-        state = self._cluster.ready_state()
-        return (database, 0) in state.tag_keys.owners or not _has_database(state, database)
+        return (database, 0) in self._cluster.ready_state().tag_keys.owners or self._would_separate(database)
+
+    def _would_separate(self, database: str) -> bool:
+        """True for a new database, unless a node of format 2 may still write to it by the old rule."""
+        state, format_of = self._cluster.ready_state(), self._context.directory.newest_format_of
+        # A new cluster serves a moment before its format is raised.
+        are_all_new = state.format >= FORMAT_3 or all(format_of(node.identifier) >= FORMAT_3 for node in state.nodes)
+        return are_all_new and not _has_database(state, database)
 
     async def claim_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
         """Give paths their tag keys, unless they have as many. This node knows all owners afterwards."""

@@ -35,6 +35,7 @@ from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.timeseries.deletions import LEAST_TIME
 from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.plans import (
     CreateSeriesPlan,
@@ -66,6 +67,7 @@ class OneNode:
         self.fails_after: int | None = None
         self.leader = ME.identifier
         directory = SimpleNamespace(find=lambda identifier: Node("10.0.0.2", 9003, identifier, 40010))
+        directory.newest_format_of = lambda identifier: NEWEST_FORMAT
         transport: Any = None
         self.peers = PeerCalls(transport, Settings(), lambda: ME, directory.find)
         self.context: Any = SimpleNamespace(

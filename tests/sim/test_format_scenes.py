@@ -115,3 +115,15 @@ def test_a_node_ends_when_its_cluster_has_a_later_format():
     scene.run_ms(10_000)
     assert not behind.is_alive
     assert "install release 7.1.0 or later" in behind.refusal
+
+
+def test_retention_policies_are_separated_only_in_databases_that_no_old_node_has_known():
+    scene = old_cluster()
+    new = scene.nodes[0]
+    scene.clients[0].around.hosts = lambda: (new.host,)
+    for database, nodes in (("root.during", scene.nodes[:2]), ("root.after", scene.nodes[2:])):
+        for node in nodes:
+            upgrade(scene, node)
+        assert scene.do(lambda client, database=database: client.make_storage_group(database))
+    scene.settle()
+    assert [False, True] == list(map(new.node.parts().writes.separates_policies, ("root.during", "root.after")))
