@@ -60,7 +60,7 @@ def bucket(tmp_path, monkeypatch):
             process.kill()
 
 
-def test_a_bucket_takes_backups_and_a_published_copy(server, other, bucket):
+def test_a_bucket_takes_backups_and_a_published_copy(server, other, bucket, monkeypatch):
     fill_plant(server)
     fill_plant(server, "root.short")
     server.run("backup", "s3://vault/backups")
@@ -77,7 +77,8 @@ def test_a_bucket_takes_backups_and_a_published_copy(server, other, bucket):
     assert 25 == pd.read_parquet("vault/copy/root.plant", filesystem=bucket)["force_FLOAT"].sum()
     left = [info.path for info in bucket.get_file_info(fs.FileSelector("vault", recursive=True)) if info.is_file]
     assert [] == [path for path in left if "root.short" in path]
-    assert "The bucket must exist" in server.refusal("backup", "s3://nothing/backups")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+    assert "AWS_SECRET_ACCESS_KEY" in server.refusal("backup", "s3://vault/backups")
 
 
 def test_four_engines_agree_with_our_sql(cluster_of, run_command, tmp_path, monkeypatch):
@@ -108,7 +109,7 @@ def test_four_engines_agree_with_our_sql(cluster_of, run_command, tmp_path, monk
             folder, files = copy / database, f"{copy / database}/*/*.parquet"
             in_pandas, in_polars = pd.read_parquet(folder)["v"], polars.scan_parquet(files).collect()["v"]
             assert set(server.sql(f"SELECT count(v), sum(v) FROM {database}.d")) == {
-                duckdb.sql(f"SELECT count(v), sum(v) FROM '{files}'").fetchone(),
+                duckdb.sql(f"SELECT count(v), sum(v) FROM '{files}'").fetchall()[0],
                 (in_pandas.count(), in_pandas.sum()),
                 (in_polars.count(), in_polars.sum()),
                 tuple(spark.read.parquet(str(folder)).selectExpr("count(v)", "sum(v)").first()),
