@@ -19,9 +19,9 @@ from itertools import islice
 from iotdb_cluster.backup.places import Place, open_place
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, UnknownVersion
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.timeseries.manifest import SealedFile
-from iotdb_cluster.timeseries.move_content import MoveContent
-from iotdb_cluster.timeseries.sealed_reader import verify_file
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.version import VERSION
 

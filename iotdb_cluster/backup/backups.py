@@ -8,7 +8,7 @@ from iotdb_cluster.backup.archive import Archive, Generation, archived, path_of
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.sources import Database, Source
 from iotdb_cluster.errors import CommandRefused, Corruption
-from iotdb_cluster.timeseries.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.transfer.pull import discard_if_damaged
 
 

@@ -11,10 +11,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from iotdb_cluster.timeseries.arrow_arrays import ARROW, NotUtf8, column_to_arrow, time_type, times_to_arrow
-from iotdb_cluster.timeseries.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.timeseries.deletions import GREATEST_TIME, LEAST_TIME, Span
-from iotdb_cluster.timeseries.frames import Column
+from iotdb_cluster.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow, time_type, times_to_arrow
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
 from iotdb_cluster.types.paths import name_of, split_series
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema

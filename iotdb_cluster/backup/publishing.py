@@ -20,8 +20,8 @@ from iotdb_cluster.backup.rows import final_rows
 from iotdb_cluster.backup.sources import Database, Source
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.timeseries.deletions import Span, spans_without
-from iotdb_cluster.timeseries.manifest import CHECK_BLOCK_BYTES, SealedFile
+from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedFile
 from iotdb_cluster.types.disk import Disk
 
 RECORDS = ".published"

@@ -13,15 +13,15 @@ from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, 
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.rows import final_rows, overlapping, with_values
 from iotdb_cluster.backup.sources import Calls, state_of
+from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.metagroup.backups import AccountsRestored, RestoreBegun, RestoreDone, encode_step
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.timeseries.blocks import DeviceRows, block_of
-from iotdb_cluster.timeseries.deletions import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.timeseries.move_content import MoveContent
-from iotdb_cluster.timeseries.schema_tree import measurement_of
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.timeseries.schema.tree import measurement_of
 from iotdb_cluster.types.paths import check_storage_group, is_prefix, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement

@@ -4,13 +4,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from iotdb_cluster.timeseries.blocks import DeviceRows
-from iotdb_cluster.timeseries.deletions import GREATEST_TIME, LEAST_TIME, Deletion, without_deleted
-from iotdb_cluster.timeseries.file_health import FileHealth
-from iotdb_cluster.timeseries.manifest import SealedFile
-from iotdb_cluster.timeseries.merging import Piece, merged
-from iotdb_cluster.timeseries.opened_files import OpenedFiles
-from iotdb_cluster.timeseries.sealed_reader import FileAccess, FileReader, ReadCache, load_index
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Deletion, without_deleted
+from iotdb_cluster.timeseries.parquet.file_health import FileHealth
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.merging import Piece, merged
+from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, load_index
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk import Disk
 

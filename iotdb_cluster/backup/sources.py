@@ -16,9 +16,9 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot
 from iotdb_cluster.pending import drive
-from iotdb_cluster.timeseries.manifest import Manifest, SealedFile
-from iotdb_cluster.timeseries.move_content import MoveContent, move_content_of
-from iotdb_cluster.timeseries.snapshots import decode_snapshot
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of
+from iotdb_cluster.timeseries.jobs.snapshots import decode_snapshot
+from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
 from iotdb_cluster.transfer.pull import pull_file
 from iotdb_cluster.types.disk import Disk
 

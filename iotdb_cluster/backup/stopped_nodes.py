@@ -23,8 +23,8 @@ from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.identity import IdentityStore
 from iotdb_cluster.storage.journal_reader import read_journal
 from iotdb_cluster.storage.snapshots import MetaSnapshotFile
-from iotdb_cluster.timeseries.manifest import Manifest, SealedFile, load_manifest
-from iotdb_cluster.timeseries.move_content import move_content_of
+from iotdb_cluster.timeseries.jobs.move_content import move_content_of
+from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, load_manifest
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.pull import PULL_BYTES

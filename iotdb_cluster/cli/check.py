@@ -9,8 +9,8 @@ from iotdb_cluster.storage.check import Finding, check_folder
 from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.storage.journal_reader import read_journal
-from iotdb_cluster.timeseries.check import damage_in, set_aside
-from iotdb_cluster.timeseries.manifest import SealedFile
+from iotdb_cluster.timeseries.jobs.check import damage_in, set_aside
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.types.formats import FORMAT_3
 from iotdb_cluster.types.identity import META_GROUP
 

@@ -12,10 +12,10 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.client.repeated_hours import utc_times_in_order
 from iotdb_cluster.client.tables import Table, arrow_table, columns_of, times_of, type_name_of
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import NATIVE, object_array
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.timeseries.blocks import ENDS, ColumnKey, DeviceRows, block_of
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import NATIVE, object_array
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import check_device, node_of, stored_node, stored_path
 from iotdb_cluster.types.precision import Precision

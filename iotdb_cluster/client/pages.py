@@ -8,9 +8,9 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.frames import merged_times
+from iotdb_cluster.columns.values import NATIVE, PACKED
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.timeseries.frames import merged_times
-from iotdb_cluster.timeseries.values import NATIVE, PACKED
 from iotdb_cluster.types.bits import every_bit
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.values import value

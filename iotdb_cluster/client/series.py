@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.client.admin import DATA_SERVICE, MetaClient, connect_to_node, header_of
 from iotdb_cluster.client.failover import Address, Failover, parse_address
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import (
     ClusterError,
     NoLeader,
@@ -27,7 +28,6 @@ from iotdb_cluster.payloads.schemas import decode_schemas
 from iotdb_cluster.payloads.tables import TableLayout
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.nodes import node_struct
-from iotdb_cluster.timeseries.values import NATIVE
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import And, Compare, CompareOp, Filter, FilterKind, Not, Or, Scalar, ValueClass
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId

@@ -9,8 +9,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
+from iotdb_cluster.columns.values import PACKED
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.timeseries.values import PACKED
 from iotdb_cluster.types.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

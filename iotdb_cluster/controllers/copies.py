@@ -21,7 +21,7 @@ from iotdb_cluster.partition.moves import RANK, MoveRecord, MoveStep
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.timeseries.move_content import MoveContent
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.transfer.pull import discard_if_damaged
 from iotdb_cluster.types.identity import GroupId, Node, NodeId

@@ -8,7 +8,7 @@ from iotdb_cluster.errors import Corruption, MalformedInput, PathIllegal, StartR
 from iotdb_cluster.payloads.plans import target_of
 from iotdb_cluster.storage.group_log import RecoveredGroup
 from iotdb_cluster.storage.snapshots import MetaSnapshotFile
-from iotdb_cluster.timeseries.manifest import MANIFEST_VERSION, Manifest, load_manifest
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, load_manifest
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.format_1_names import old_nodes, old_pattern, old_split, respelled

@@ -20,7 +20,7 @@ from iotdb_cluster.pending import gather
 from iotdb_cluster.raft.events import Propose
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.waiting import Proposal, ProposalBatch
-from iotdb_cluster.timeseries.deletions import LEAST_TIME
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.plans import ExpirePlan

@@ -22,8 +22,8 @@ from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.raft.events import TransferLeadership
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.storage.group_log import RecoveredGroup
-from iotdb_cluster.timeseries.file_health import ASIDE_FOLDER
-from iotdb_cluster.timeseries.snapshots import decode_snapshot
+from iotdb_cluster.timeseries.jobs.snapshots import decode_snapshot
+from iotdb_cluster.timeseries.parquet.file_health import ASIDE_FOLDER
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership

@@ -10,13 +10,13 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, Ends, block_of, counts_of, rows_of
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.texts import Texts, numbers_of
+from iotdb_cluster.columns.values import NUMBERS, WIDER, Values, blank, fitting
 from iotdb_cluster.errors import PathNotFound, RequestError, RowsNotWritten, WrongType
-from iotdb_cluster.timeseries.blocks import ColumnKey, DeviceRows, Ends, block_of, counts_of, rows_of
-from iotdb_cluster.timeseries.frames import Column, Mask
-from iotdb_cluster.timeseries.schema_tree import DeviceKinds
-from iotdb_cluster.timeseries.shapes import wrong_type
-from iotdb_cluster.timeseries.texts import Texts, numbers_of
-from iotdb_cluster.timeseries.values import NUMBERS, WIDER, Values, blank, fitting
+from iotdb_cluster.timeseries.schema.shapes import wrong_type
+from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import check_device, check_measurement, series_path
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan

@@ -9,7 +9,7 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.entries import decode_close_file
 from iotdb_cluster.payloads.moves import GroupStep, read_step
 from iotdb_cluster.payloads.plans import decode_plan, with_stored_names
-from iotdb_cluster.timeseries.move_content import MoveContent
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import CloseFile, Entry, EntryKind
 from iotdb_cluster.types.format_1_names import respelled

@@ -9,6 +9,7 @@ import numpy as np
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.blocks import chosen_rows
 from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
 from iotdb_cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots, slots_in
@@ -37,10 +38,9 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, Proposal
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.blocks import chosen_rows
-from iotdb_cluster.timeseries.jobs import Job
-from iotdb_cluster.timeseries.manifest import Manifest
-from iotdb_cluster.timeseries.move_content import MoveContent
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.timeseries.jobs.seal import Job
+from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term

@@ -15,8 +15,8 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep, install_in, read_step
 from iotdb_cluster.payloads.plans import target_of
 from iotdb_cluster.raft.messages import AppendRequest
-from iotdb_cluster.timeseries.move_content import MoveContent
-from iotdb_cluster.timeseries.snapshots import StoreSnapshot
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.offers import Offer
 from iotdb_cluster.types.entries import Entry, EntryKind

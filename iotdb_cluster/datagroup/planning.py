@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import cast
 
+from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
 from iotdb_cluster.errors import (
     PathNotFound,
@@ -20,9 +21,8 @@ from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.payloads.entries import decode_close_file
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.timeseries.blocks import packed_texts
-from iotdb_cluster.timeseries.schema_tree import DeviceKinds, device_kinds
-from iotdb_cluster.timeseries.shapes import check_tablet_types
+from iotdb_cluster.timeseries.schema.shapes import check_tablet_types
+from iotdb_cluster.timeseries.schema.tree import DeviceKinds, device_kinds
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.entries import EntryKind, Payload

@@ -7,9 +7,9 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable
 
 from iotdb_cluster.clock import Clock
+from iotdb_cluster.columns.values import Times, Values
 from iotdb_cluster.errors import Busy, RequestError
-from iotdb_cluster.timeseries.series_reader import SeriesReader
-from iotdb_cluster.timeseries.values import Times, Values
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.schema import DataType
 

@@ -13,7 +13,7 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Compact, Event
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.jobs import Job
+from iotdb_cluster.timeseries.jobs.seal import Job
 from iotdb_cluster.types.identity import EntryId, LogIndex
 
 AWAITED_FACTOR = 10

@@ -23,8 +23,8 @@ from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.events import SnapshotSent
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.manifest import Manifest, SealedFile
-from iotdb_cluster.timeseries.snapshots import StoreSnapshot, decode_snapshot
+from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot, decode_snapshot
+from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.offers import Offer, OfferedFiles
 from iotdb_cluster.transfer.pull import PART_SUFFIX, PULL_BYTES, RateLimit, discard_if_damaged, pull_file

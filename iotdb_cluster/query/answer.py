@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import NATIVE, TIME, array_of
 from iotdb_cluster.query.operators.streams import Pages, RowList
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.selection import OutputColumn
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import NATIVE, TIME, array_of
 from iotdb_cluster.types.schema import DataType
 
 Cell = str | int | float | None

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME, fulfilled, time_bounds
+from iotdb_cluster.columns.frames import Mask, Points
+from iotdb_cluster.columns.values import Value
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.timeseries.filters import FIRST_TIME, LAST_TIME, fulfilled, time_bounds
-from iotdb_cluster.timeseries.frames import Mask, Points
-from iotdb_cluster.timeseries.values import Value
 from iotdb_cluster.types import filters
 from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType

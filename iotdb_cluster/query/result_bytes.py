@@ -5,10 +5,10 @@ from operator import attrgetter
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import PACKED, PACKED_TIME, Values, native, unpacked_column
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_column
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import PACKED, PACKED_TIME, Values, native, unpacked_column
 from iotdb_cluster.types.bits import every_bit
 from iotdb_cluster.types.schema import DataType
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.timeseries.frames import Column, Mask, merged_times
-from iotdb_cluster.timeseries.values import NATIVE, TIME, Times, blank
+from iotdb_cluster.columns.frames import Column, Mask, merged_times
+from iotdb_cluster.columns.values import NATIVE, TIME, Times, blank
 from iotdb_cluster.types.schema import DataType
 
 DataTypes = tuple[DataType, ...]

@@ -8,6 +8,7 @@ from secrets import token_bytes
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotReady, RequestError
 from iotdb_cluster.metagroup.passwords import matches_secret
@@ -18,7 +19,6 @@ from iotdb_cluster.requests.permissions import Permissions, permitted_rows
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions, WrongLogin
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
-from iotdb_cluster.timeseries.blocks import ENDS
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.time_zones import normalised
 

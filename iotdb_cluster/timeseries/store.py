@@ -6,18 +6,18 @@ from dataclasses import replace
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
-from iotdb_cluster.timeseries.compaction import CompactionJob, CompactionTask, choose, replaced
-from iotdb_cluster.timeseries.deletions import DeletionList
-from iotdb_cluster.timeseries.jobs import GroupToSeal, Job, SealJob, SealTask, StoreFolder
-from iotdb_cluster.timeseries.leftovers import STAGED_FOLDER, remove_leftovers
-from iotdb_cluster.timeseries.manifest import MANIFEST_VERSION, Manifest, load_manifest
-from iotdb_cluster.timeseries.memtable import MemoryTable
-from iotdb_cluster.timeseries.migration import migrate
-from iotdb_cluster.timeseries.move_content import MoveContent, move_content_of
-from iotdb_cluster.timeseries.move_staging import MoveStaging
-from iotdb_cluster.timeseries.opened_files import OpenedFiles
-from iotdb_cluster.timeseries.schema_file import load_schema, series_of
-from iotdb_cluster.timeseries.sealed_reader import (
+from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask, choose, replaced
+from iotdb_cluster.timeseries.jobs.leftovers import STAGED_FOLDER, remove_leftovers
+from iotdb_cluster.timeseries.jobs.migration import migrate
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of
+from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
+from iotdb_cluster.timeseries.jobs.seal import GroupToSeal, Job, SealJob, SealTask, StoreFolder
+from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
+from iotdb_cluster.timeseries.memory.deletions import DeletionList
+from iotdb_cluster.timeseries.memory.memtable import MemoryTable
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, load_manifest
+from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.timeseries.parquet.reader import (
     WAY_OUT,
     FileAccess,
     ReadCache,
@@ -25,9 +25,9 @@ from iotdb_cluster.timeseries.sealed_reader import (
     verified_blocks,
     verify_footer,
 )
+from iotdb_cluster.timeseries.read.storage_group import Indexed, StorageGroup
+from iotdb_cluster.timeseries.schema.file import load_schema, series_of
 from iotdb_cluster.timeseries.settings import StoreSettings
-from iotdb_cluster.timeseries.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
-from iotdb_cluster.timeseries.storage_group import Indexed, StorageGroup
 from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves
 from iotdb_cluster.timeseries.store_reads import StoreReads
 from iotdb_cluster.types.disk import Disk

@@ -9,16 +9,16 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from threading import Lock
 
-from iotdb_cluster.timeseries.content import Content
-from iotdb_cluster.timeseries.jobs import StoreFolder
-from iotdb_cluster.timeseries.manifest import MANIFEST_VERSION, Manifest
-from iotdb_cluster.timeseries.migration import converted_move
-from iotdb_cluster.timeseries.move_content import MoveContent, TranslatedMove, check_narrow, translated
-from iotdb_cluster.timeseries.move_staging import MoveStaging, recorded_moves
-from iotdb_cluster.timeseries.parquet_schema import FileIndex
-from iotdb_cluster.timeseries.sealed_reader import load_index, verify_file
-from iotdb_cluster.timeseries.snapshots import StoreSnapshot
-from iotdb_cluster.timeseries.storage_group import Indexed
+from iotdb_cluster.timeseries.jobs.migration import converted_move
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent, TranslatedMove, check_narrow, translated
+from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_moves
+from iotdb_cluster.timeseries.jobs.seal import StoreFolder
+from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
+from iotdb_cluster.timeseries.parquet.format import FileIndex
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest
+from iotdb_cluster.timeseries.parquet.reader import load_index, verify_file
+from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.state import Content
 from iotdb_cluster.types.identity import LogIndex
 
 

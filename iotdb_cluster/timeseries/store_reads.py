@@ -5,16 +5,16 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
-from iotdb_cluster.timeseries.content import Content
-from iotdb_cluster.timeseries.deletions import LEAST_TIME, NOTHING_DELETED
-from iotdb_cluster.timeseries.extent import Extent, extent_of
-from iotdb_cluster.timeseries.filters import check_filter
-from iotdb_cluster.timeseries.group_reader import GroupReader, group_reader
-from iotdb_cluster.timeseries.schema_tree import DeviceKinds
-from iotdb_cluster.timeseries.sealed_reader import FileAccess
-from iotdb_cluster.timeseries.series_reader import SeriesReader, last_in, open_reader, value_in
-from iotdb_cluster.timeseries.storage_group import SeriesView
-from iotdb_cluster.timeseries.values import Value
+from iotdb_cluster.columns.filters import check_filter
+from iotdb_cluster.columns.values import Value
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED
+from iotdb_cluster.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.timeseries.read.extent import Extent, extent_of
+from iotdb_cluster.timeseries.read.group_reader import GroupReader, group_reader
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader, value_in
+from iotdb_cluster.timeseries.read.storage_group import SeriesView
+from iotdb_cluster.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.timeseries.state import Content
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.paths import Pattern

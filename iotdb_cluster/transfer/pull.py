@@ -10,8 +10,8 @@ from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.pending import pause
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.manifest import SealedFile
-from iotdb_cluster.timeseries.sealed_reader import verify_file
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.disk import Disk
 
 PULL_BYTES = MIB

@@ -11,10 +11,10 @@ from iotdb_cluster.errors import Busy, OutcomeUnknown, Unreachable
 from iotdb_cluster.partition.moves import Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.timeseries.manifest import SealedFile, StorageGroupContent
-from iotdb_cluster.timeseries.move_content import MoveContent
-from iotdb_cluster.timeseries.move_staging import MoveStaging
-from iotdb_cluster.timeseries.sealed_writer import Checksums
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.parquet.writer import Checksums
 from iotdb_cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership

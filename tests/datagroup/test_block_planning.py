@@ -8,12 +8,12 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.blocks import block_column, packed_texts, rows_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import array_of, converted
 from iotdb_cluster.datagroup.block_planning import BlockPlanner, mistyped_rows
 from iotdb_cluster.errors import PathIllegal, PathNotFound, RowsNotWritten, ValueRefused, WrongType
-from iotdb_cluster.timeseries.blocks import block_column, packed_texts, rows_of
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.schema_tree import device_kinds
-from iotdb_cluster.timeseries.values import array_of, converted
+from iotdb_cluster.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, Measurement

@@ -21,9 +21,9 @@ from iotdb_cluster.payloads.snapshots import encode_data_snapshot
 from iotdb_cluster.pending import drive
 from iotdb_cluster.raft.events import SnapshotSent
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.timeseries.manifest import Manifest, SealedFile, StorageGroupContent
-from iotdb_cluster.timeseries.sealed_writer import Checksums
-from iotdb_cluster.timeseries.snapshots import StoreSnapshot
+from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
+from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.parquet.writer import Checksums
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, RemoteFile

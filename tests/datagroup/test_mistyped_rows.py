@@ -12,7 +12,7 @@ from iotdb_cluster.errors import Busy, OutcomeUnknown, RequestError, RowsNotWrit
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import drive
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
-from iotdb_cluster.timeseries.schema_tree import device_kinds
+from iotdb_cluster.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.timeseries.timeseries_model import block

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.datagroup.planning import Planner, check_target
 from iotdb_cluster.errors import (
     PathIllegal,
@@ -14,8 +15,7 @@ from iotdb_cluster.errors import (
     ValueRefused,
 )
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.timeseries.blocks import packed_texts
-from iotdb_cluster.timeseries.schema_tree import device_kinds
+from iotdb_cluster.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import (
     BlockPlan,

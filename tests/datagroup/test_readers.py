@@ -5,9 +5,9 @@ import threading
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.values import object_array
 from iotdb_cluster.datagroup.readers import OpenReader, Readers
 from iotdb_cluster.errors import Busy, RequestError
-from iotdb_cluster.timeseries.values import object_array
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.clocks import HandClock
 

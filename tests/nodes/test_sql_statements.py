@@ -9,7 +9,7 @@ import pytest
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.query.scan.sources import LocalRows
 from iotdb_cluster.query.show.schema import SchemaListing
-from iotdb_cluster.timeseries.sealed_reader import FileReader
+from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire.codec import ApplicationError
 from tests.nodes.asking import ask, do, fetch, request

@@ -3,11 +3,11 @@
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.values import array_of
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.remote.aggregate_bytes import decode_aggregates, encode_aggregates
-from iotdb_cluster.timeseries.values import array_of
 from iotdb_cluster.types.schema import DataType
 
 EVERY = frozenset(Function)

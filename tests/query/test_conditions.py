@@ -4,12 +4,12 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.filters import fulfilled
+from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.query import predicates
 from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, PointFilters, ValueTest, holds, necessary, time_test
 from iotdb_cluster.query.remote.condition_bytes import decode_condition, encode_condition
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.timeseries.filters import fulfilled
-from iotdb_cluster.timeseries.frames import Column, Points
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 

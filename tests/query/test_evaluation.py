@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.sql.expressions import Path
 from iotdb_cluster.sql.parser.expressions import parse_expression
 from iotdb_cluster.sql.parser.reader import Reader, Source
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 

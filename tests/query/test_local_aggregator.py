@@ -17,7 +17,7 @@ from iotdb_cluster.query.aggregate.local_aggregator import LocalAggregator
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.functions.partial_aggregates import NUMERIC, Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
-from iotdb_cluster.timeseries.group_reader import LAST, FileSource
+from iotdb_cluster.timeseries.read.group_reader import LAST, FileSource
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates
 from iotdb_cluster.query.functions.runs import SKIPPED_POINTS, Runs
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.operators.merge import MergeByTime
 from iotdb_cluster.query.result_bytes import packed_rows
 from iotdb_cluster.query.rows import Rows, concat_rows, join_by_time
-from iotdb_cluster.timeseries.frames import Column, Points
-from iotdb_cluster.timeseries.values import NATIVE
 from iotdb_cluster.types.schema import DataType
 
 SERIES = st.dictionaries(st.integers(-50, 50), st.integers(-1000, 1000), max_size=40)

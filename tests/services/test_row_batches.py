@@ -7,11 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.texts import Texts
 from iotdb_cluster.errors import MalformedInput, PathIllegal, RequestError
 from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.services.convert import status
 from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, node_codec, rows_of_request
-from iotdb_cluster.timeseries.texts import Texts
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.header import Protocol

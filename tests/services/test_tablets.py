@@ -2,8 +2,8 @@
 
 import struct
 
+from iotdb_cluster.columns.blocks import rows_of
 from iotdb_cluster.services.current.tablets import Tablet, blocks_of_tablets
-from iotdb_cluster.timeseries.blocks import rows_of
 from iotdb_cluster.types.schema import DataType
 
 INT32, DOUBLE, TEXT, BOOLEAN = DataType.INT32, DataType.DOUBLE, DataType.TEXT, DataType.BOOLEAN

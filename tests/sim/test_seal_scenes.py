@@ -4,7 +4,7 @@ from collections import defaultdict
 
 import pytest
 
-from iotdb_cluster.timeseries.jobs import SealJob
+from iotdb_cluster.timeseries.jobs.seal import SealJob
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
 from tests.sim.cluster.scene import Scene

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.settings import StoreSettings
-from iotdb_cluster.timeseries.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import SetStorageGroupPlan

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
-from iotdb_cluster.timeseries.series_reader import SeriesReader
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.schema import TimeseriesSchema
 

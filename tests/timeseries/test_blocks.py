@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder, block_of, joined, packed_texts, rows_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.texts import Texts, joined_parts
+from iotdb_cluster.columns.values import NATIVE, array_of, converted
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.timeseries.blocks import DeviceRows, MergedOrder, block_of, joined, packed_texts, rows_of
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.texts import Texts, joined_parts
-from iotdb_cluster.timeseries.values import NATIVE, array_of, converted
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import DataType, Encoding, Measurement

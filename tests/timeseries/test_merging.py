@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import numpy as np
 import pytest
 
-from iotdb_cluster.timeseries.blocks import DeviceRows
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.merging import Piece, merged
+from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.timeseries.parquet.merging import Piece, merged
 from iotdb_cluster.types.schema import DataType
 
 ROWS = 10

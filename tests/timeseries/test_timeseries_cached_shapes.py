@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.errors import RowsNotWritten
 from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.timeseries.schema_tree import Template
+from iotdb_cluster.timeseries.schema.tree import Template
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.block import BlockColumn

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.errors import OutOfTtl, RowsNotWritten, StatusCode, StorageGroupUnknown
-from iotdb_cluster.timeseries.deletions import LEAST_TIME
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType

@@ -13,9 +13,9 @@ import pytest
 
 from iotdb_cluster.errors import Corruption, FileDamaged, ReleaseTooOld, StorageFailure
 from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.timeseries.check import damage_in
-from iotdb_cluster.timeseries.manifest import Manifest
-from iotdb_cluster.timeseries.parquet_schema import _SHARED_MAX, _shared_names, column_names
+from iotdb_cluster.timeseries.jobs.check import damage_in
+from iotdb_cluster.timeseries.parquet.format import _SHARED_MAX, _shared_names, column_names
+from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
@@ -184,7 +184,7 @@ def test_text_that_is_no_utf8_survives_in_a_binary_column(bench: Any) -> None:
 
 
 def test_long_texts_make_small_row_groups(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("iotdb_cluster.timeseries.sealed_writer._GROUP_MAX_BYTES", 10_000)
+    monkeypatch.setattr("iotdb_cluster.timeseries.parquet.writer._GROUP_MAX_BYTES", 10_000)
     bench.device("root.sg.d", t=T)
     texts = [b"%d" % n * 1000 for n in range(20)]
     bench.write(tablet("root.sg.d", {"t": (T, texts)}, list(range(20))))
@@ -307,7 +307,7 @@ def test_an_error_without_damage_is_no_damage(bench: Any, monkeypatch: pytest.Mo
     def fail(*_: Any) -> None:
         raise pa.ArrowMemoryError("malloc of size 64 failed")
 
-    monkeypatch.setattr("iotdb_cluster.timeseries.opened_files.OpenedFiles._open", fail)
+    monkeypatch.setattr("iotdb_cluster.timeseries.parquet.opened_files.OpenedFiles._open", fail)
     with pytest.raises(pa.ArrowMemoryError):
         read_all(bench.store, "root.sg.d.a")
     assert bench.store.damage is None

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
 from iotdb_cluster.pending import drive
-from iotdb_cluster.timeseries.move_content import MoveContent, narrowed
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent, narrowed
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.pull import PART_SUFFIX, pull_file, pulled_bytes

@@ -8,7 +8,7 @@ import pytest
 
 from iotdb_cluster.datagroup.snapshots import file_snapshots
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.timeseries.snapshots import StoreSnapshot, decode_snapshot
+from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot, decode_snapshot
 from iotdb_cluster.types.identity import EntryId, Node, NodeId
 from iotdb_cluster.types.plans import DeletePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType

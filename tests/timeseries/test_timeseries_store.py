@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns.blocks import joined
 from iotdb_cluster.errors import (
     Busy,
     MetadataRefused,
@@ -21,10 +22,9 @@ from iotdb_cluster.errors import (
     StorageGroupUnknown,
 )
 from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.timeseries.blocks import joined
-from iotdb_cluster.timeseries.parquet_schema import Part
-from iotdb_cluster.timeseries.pieces import KEPT_ROWS
-from iotdb_cluster.timeseries.sealed_reader import AGGREGATE_BYTES, FileReader
+from iotdb_cluster.timeseries.parquet.format import Part
+from iotdb_cluster.timeseries.parquet.reader import AGGREGATE_BYTES, FileReader
+from iotdb_cluster.timeseries.read.pieces import KEPT_ROWS
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
@@ -270,7 +270,7 @@ def test_what_a_slow_reader_joined_does_not_undo_a_delete(bench: Any) -> None:
 
 def test_readers_do_not_join_blocks_into_one_of_mostly_empty_cells(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """A device whose rows have one value each, of many measurements."""
-    monkeypatch.setattr("iotdb_cluster.timeseries.memtable.JOINED_CELLS", 100)
+    monkeypatch.setattr("iotdb_cluster.timeseries.memory.memtable.JOINED_CELLS", 100)
     bench.device("root.sg.d", **{f"s{n:02}": I for n in range(40)})
     bench.write(*(tablet("root.sg.d", {f"s{n:02}": (I, [n, n])}, [n, n + 1]) for n in range(40)))
     before = bench.store.memory_bytes

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.values import converted
 from iotdb_cluster.errors import MalformedInput, PathNotFound, StorageGroupUnknown, ValueRefused
-from iotdb_cluster.timeseries.values import converted
 from iotdb_cluster.types.plans import InsertPlan, SetStorageGroupPlan, TabletPlan
 from iotdb_cluster.types.schema import DataType
 from tests.timeseries.timeseries_model import read_all, tablet

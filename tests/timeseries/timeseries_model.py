@@ -7,12 +7,12 @@ from typing import Any
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import DeviceRows, block_of, rows_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import array_of
 from iotdb_cluster.errors import RequestError, RowsNotWritten
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.timeseries.blocks import DeviceRows, block_of, rows_of
-from iotdb_cluster.timeseries.frames import Column
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.timeseries.values import array_of
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, GroupByWindows, Not, Or
 from iotdb_cluster.types.plans import (
     BlockPlan,

@@ -12,7 +12,7 @@ from iotdb_cluster.errors import ReleaseTooOld, RequestError, UnreadableEntry
 from iotdb_cluster.metagroup.entries import FormatChange
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.storage import identity, segment, snapshots
-from iotdb_cluster.timeseries import parquet_schema
+from iotdb_cluster.timeseries.parquet import format as parquet_schema
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.sim.cluster.scene import Scene

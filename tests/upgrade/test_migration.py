@@ -12,9 +12,9 @@ from iotdb_cluster.errors import Corruption, StartRefused
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.storage.group_log import RecoveredGroup
 from iotdb_cluster.storage.identity import IdentityStore
-from iotdb_cluster.timeseries.check import damage_in, set_aside
-from iotdb_cluster.timeseries.manifest import Manifest, load_manifest
-from iotdb_cluster.timeseries.move_content import MoveContent
+from iotdb_cluster.timeseries.jobs.check import damage_in, set_aside
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.timeseries.parquet.manifest import Manifest, load_manifest
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import Entry, EntryKind

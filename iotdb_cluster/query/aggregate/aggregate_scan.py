@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
+from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregators import (
     LAST_FUNCTIONS,
@@ -25,7 +26,6 @@ from iotdb_cluster.query.predicates import Predicate, filter_of, time_range
 from iotdb_cluster.query.scan.row_scan import RowScan, residual_condition
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import Selection
-from iotdb_cluster.timeseries.filters import is_time_range, time_bounds
 
 Point = tuple[int, Any]
 """A time and a value."""

@@ -5,16 +5,16 @@ from typing import Protocol
 
 import numpy as np
 
+from iotdb_cluster.columns.filters import LAST_TIME
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.values import TIME, Value, array_of
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.operators.streams import RowStream
 from iotdb_cluster.query.rows import Rows, empty_rows
-from iotdb_cluster.timeseries.filters import LAST_TIME
-from iotdb_cluster.timeseries.frames import Points
-from iotdb_cluster.timeseries.pieces import WholePart
-from iotdb_cluster.timeseries.values import TIME, Value, array_of
+from iotdb_cluster.timeseries.read.pieces import WholePart
 from iotdb_cluster.types.schema import DataType
 
 Wanted = Mapping[int, frozenset[Function]]

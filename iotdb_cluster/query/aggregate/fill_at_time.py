@@ -5,6 +5,9 @@ from typing import Any
 
 import numpy as np
 
+from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan, Point
 from iotdb_cluster.query.functions.partial_aggregates import Function
@@ -13,9 +16,6 @@ from iotdb_cluster.query.rows import Rows, empty_column
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule
-from iotdb_cluster.timeseries.filters import FIRST_TIME, LAST_TIME
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import TIME, array_of
 from iotdb_cluster.types.schema import DataType
 
 

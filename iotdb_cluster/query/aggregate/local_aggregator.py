@@ -6,15 +6,16 @@ from itertools import accumulate, chain, count, repeat
 
 import numpy as np
 
+from iotdb_cluster.columns.filters import is_time_range, time_bounds
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times, Values
 from iotdb_cluster.query.aggregate.aggregators import Aggregator, SequentialAggregator
 from iotdb_cluster.query.aggregate.local_series import ColumnOfDevices, LocalSeries
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.runs import Positions, Runs
 from iotdb_cluster.query.functions.windows import Grid, Windows
-from iotdb_cluster.timeseries.filters import is_time_range, time_bounds
-from iotdb_cluster.timeseries.frames import Mask
-from iotdb_cluster.timeseries.group_reader import (
+from iotdb_cluster.timeseries.read.group_reader import (
     BEGIN,
     DEVICE,
     END,
@@ -24,7 +25,6 @@ from iotdb_cluster.timeseries.group_reader import (
     Chunk,
     GroupReader,
 )
-from iotdb_cluster.timeseries.values import Times, Values
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.values import value
 

@@ -9,6 +9,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
 from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
 from iotdb_cluster.query.aggregate.aggregators import aggregate_all
@@ -23,8 +25,6 @@ from iotdb_cluster.query.predicates import Predicate, all_of, value_test
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.sql.expressions import Call, Expression
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import Times
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.schema import DataType
 

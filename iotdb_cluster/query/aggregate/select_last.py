@@ -4,6 +4,8 @@ from typing import Any
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
 from iotdb_cluster.query.functions.cast import decimal_text
@@ -11,8 +13,6 @@ from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import TIME, array_of
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 TEXT = DataType.TEXT

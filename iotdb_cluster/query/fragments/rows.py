@@ -17,7 +17,7 @@ from iotdb_cluster.query.remote.calls import RowsPage, RowsRequest
 from iotdb_cluster.query.result_bytes import packed_rows
 from iotdb_cluster.query.scan.sources import LocalRows
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.series_reader import SeriesReader
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import Filter

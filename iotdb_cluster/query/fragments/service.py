@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused
 from iotdb_cluster.query.aggregate.aggregators import (
@@ -34,8 +35,7 @@ from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.statements import ConsistencyLevel
-from iotdb_cluster.timeseries.extent import Extent
-from iotdb_cluster.timeseries.filters import is_time_range, time_bounds
+from iotdb_cluster.timeseries.read.extent import Extent
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import Filter

@@ -5,6 +5,8 @@ from typing import Protocol
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import NATIVE, Times, Values
 from iotdb_cluster.query.functions.groups import satisfied
 from iotdb_cluster.query.functions.numbers import subtract
 from iotdb_cluster.query.functions.options import ExpressionRefused, check_options, flag
@@ -15,8 +17,6 @@ from iotdb_cluster.query.functions.windows import Groups
 from iotdb_cluster.query.rows import Rows, concat_rows, empty_column
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text_of
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import NATIVE, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 _MOMENTS = {

@@ -12,6 +12,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.values import NATIVE, TIME, object_array
 from iotdb_cluster.query.functions.cast import ARROW_TYPES, cast
 from iotdb_cluster.query.functions.numbers import EXACT_IN_DOUBLE
 from iotdb_cluster.query.functions.options import ExpressionRefused, flag
@@ -28,8 +30,6 @@ from iotdb_cluster.query.functions.sql_types import (
 )
 from iotdb_cluster.query.rows import Rows, empty_column
 from iotdb_cluster.sql.expressions import NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
-from iotdb_cluster.timeseries.frames import Column, Mask
-from iotdb_cluster.timeseries.values import NATIVE, TIME, object_array
 from iotdb_cluster.types.schema import DataType
 
 _OPERATORS = {

@@ -4,13 +4,13 @@ import re
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.values import Times, Values
 from iotdb_cluster.query.functions.numbers import differ, is_nan
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType
 from iotdb_cluster.query.functions.windows import Groups
 from iotdb_cluster.sql.tree import ConditionGroups, CountGroups, Grouping, SessionGroups, TimeGroups, VariationGroups
-from iotdb_cluster.timeseries.frames import Column, Mask
-from iotdb_cluster.timeseries.values import Times, Values
 
 _KEEP = re.compile(r"keep (>=|<=|>|<|=|!=) (\d+)")
 

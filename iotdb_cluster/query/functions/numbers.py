@@ -3,7 +3,7 @@
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.timeseries.values import Values
+from iotdb_cluster.columns.values import Values
 
 EXACT_IN_DOUBLE = 2**53
 """DOUBLE holds all integers up to this one exactly."""

@@ -12,12 +12,12 @@ from typing import Any
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.values import TIME, Times, Values, blank
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.query.functions.runs import Positions, Runs, farthest
 from iotdb_cluster.query.functions.windows import Grid, Groups
-from iotdb_cluster.timeseries.frames import Column, Points
-from iotdb_cluster.timeseries.pieces import KEPT_ROWS, WholePart
-from iotdb_cluster.timeseries.values import TIME, Times, Values, blank
+from iotdb_cluster.timeseries.read.pieces import KEPT_ROWS, WholePart
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.values import value
 

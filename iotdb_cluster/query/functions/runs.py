@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.values import Values
 from iotdb_cluster.query.functions.numbers import differ, is_nan
-from iotdb_cluster.timeseries.frames import ranges
-from iotdb_cluster.timeseries.values import Values
 
 SKIPPED_POINTS = 4_096
 """Runs are copied before they are reduced if this saves so many points, and three quarters of all."""

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
+from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.query.functions.runs import Positions
-from iotdb_cluster.timeseries.filters import FIRST_TIME, LAST_TIME
-from iotdb_cluster.timeseries.frames import ranges
-from iotdb_cluster.timeseries.values import TIME, Times
 
 BLOCK_WINDOWS = 65_536
 BLOCK_CELLS = 1_048_576

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.query.operators.streams import RowStream
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_column, empty_rows
 from iotdb_cluster.sql.expressions import Expression
-from iotdb_cluster.timeseries.frames import Column
 
 Output = int | bytes | Expression | None
 """The source of a column: a column of the input, a label such as the device, an expression, or no values."""

@@ -5,6 +5,8 @@ from collections.abc import Mapping
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.values import CONVERTERS, Times, Values
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.constants import date_number
 from iotdb_cluster.query.functions.numbers import EXACT_IN_DOUBLE, distances, subtract
@@ -14,8 +16,6 @@ from iotdb_cluster.query.rows import Rows, empty_rows
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.tree import FillMethod, GapFill
-from iotdb_cluster.timeseries.frames import Column, Points
-from iotdb_cluster.timeseries.values import CONVERTERS, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 _FILLED_BY: dict[type, frozenset[DataType]] = {

@@ -8,10 +8,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.operators.streams import RowStream
 from iotdb_cluster.query.rows import Rows, concat_columns, empty_rows
-from iotdb_cluster.timeseries.frames import Column
 
 _LEAST_SORTED = 4_096
 """With a limit, rows are sorted as they arrive. Sorting fewer at once would take longer in total."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from iotdb_cluster.columns.filters import time_bounds
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.context import QueryContext
@@ -10,8 +11,7 @@ from iotdb_cluster.query.predicates import PointFilters
 from iotdb_cluster.query.remote.calls import ExtentRequest
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.selection import Selection
-from iotdb_cluster.timeseries.extent import Extent
-from iotdb_cluster.timeseries.filters import time_bounds
+from iotdb_cluster.timeseries.read.extent import Extent
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.schema import DataType
 

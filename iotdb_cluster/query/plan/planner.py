@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 
+from iotdb_cluster.columns.filters import time_bounds
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
 from iotdb_cluster.query.aggregate.fill_at_time import filled_row
@@ -34,7 +35,6 @@ from iotdb_cluster.query.selection import Catalog, KnownSeries, Selection
 from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
-from iotdb_cluster.timeseries.filters import time_bounds
 from iotdb_cluster.types.schema import DataType
 
 _SCOPES_TOGETHER = 1_000

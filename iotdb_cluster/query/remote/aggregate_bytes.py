@@ -9,12 +9,12 @@ from collections.abc import Iterable
 
 import numpy as np
 
+from iotdb_cluster.columns.values import Values, native, unpacked_column
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.reader import PayloadReader, blob
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.result_bytes import packed_values
-from iotdb_cluster.timeseries.values import Values, native, unpacked_column
 from iotdb_cluster.types.schema import DataType
 
 MAX_CELLS = 131_072

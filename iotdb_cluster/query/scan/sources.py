@@ -2,6 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import Value
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.partition.slots import slot_of
@@ -15,10 +17,8 @@ from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import check_held
 from iotdb_cluster.query.selection import KnownSeries
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.group_reader import GroupReader
-from iotdb_cluster.timeseries.series_reader import SeriesReader
-from iotdb_cluster.timeseries.values import Value
+from iotdb_cluster.timeseries.read.group_reader import GroupReader
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node
 

@@ -13,10 +13,10 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.blocks import ENDS, chosen_rows, packed, rows_of_devices
+from iotdb_cluster.columns.texts import joined_parts
+from iotdb_cluster.columns.values import PACKED, TIME, Times, native
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.timeseries.blocks import ENDS, chosen_rows, packed, rows_of_devices
-from iotdb_cluster.timeseries.texts import joined_parts
-from iotdb_cluster.timeseries.values import PACKED, TIME, Times, native
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan

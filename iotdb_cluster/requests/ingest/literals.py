@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
@@ -14,7 +15,6 @@ from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.ingest.layout import RowBlocks, RowColumn, layout_of
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import InsertRows
-from iotdb_cluster.timeseries.values import TIME, array_of
 from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import check_device, series_path, split_series
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, LogicalType, properties_of

@@ -6,6 +6,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS
+from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest.layout import (
     PlacedBlock,
@@ -18,8 +20,6 @@ from iotdb_cluster.requests.ingest.layout import (
     layout_of,
     stored_device,
 )
-from iotdb_cluster.timeseries.blocks import ENDS
-from iotdb_cluster.timeseries.values import TIME
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, WIDTH_BYTES, DataType, LogicalType

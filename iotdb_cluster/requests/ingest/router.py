@@ -5,6 +5,8 @@ from collections.abc import Awaitable, Callable, Sequence
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.blocks import chosen_rows
+from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.datagroup.planning import check_first
 from iotdb_cluster.errors import (
     PathIllegal,
@@ -22,8 +24,6 @@ from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
-from iotdb_cluster.timeseries.blocks import chosen_rows
-from iotdb_cluster.timeseries.values import TIME
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside
 from iotdb_cluster.types.identity import GroupId

@@ -3,11 +3,11 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from iotdb_cluster.columns.values import Value, array_of, converted
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.timeseries.values import Value, array_of, converted
 from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import series_path, stored_nodes
 from iotdb_cluster.types.schema import DataType, LogicalType

@@ -6,6 +6,8 @@ from dataclasses import replace
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of
+from iotdb_cluster.columns.values import WIDER
 from iotdb_cluster.errors import Busy, NoLeader, NotReady, OutcomeUnknown
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.context import QueryContext
@@ -22,8 +24,6 @@ from iotdb_cluster.requests.statements.into_targets import Copy, copies_of
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.timeseries.blocks import ENDS, DeviceRows, block_of
-from iotdb_cluster.timeseries.values import WIDER
 from iotdb_cluster.types.paths import check_series
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES

@@ -6,10 +6,10 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.values import PACKED_TIME, TIME
 from iotdb_cluster.requests.ingest.layout import Positions, RowBlocks
 from iotdb_cluster.requests.ingest.records import typed_records
 from iotdb_cluster.services.row_names import LIST_HEAD, RowNamesReader
-from iotdb_cluster.timeseries.values import PACKED_TIME, TIME
 from iotdb_cluster.wire import structs_v3 as structs
 from iotdb_cluster.wire.binary_readers import NotCanonical
 from iotdb_cluster.wire.codec import Codec

@@ -8,6 +8,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of, chosen_rows, packed_texts, rows_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import blank, unpacked_column
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest.layout import (
     PlacedBlock,
@@ -19,9 +22,6 @@ from iotdb_cluster.requests.ingest.layout import (
 )
 from iotdb_cluster.requests.ingest.records import TYPES, columns_of
 from iotdb_cluster.services.columns import column_end
-from iotdb_cluster.timeseries.blocks import ENDS, ColumnKey, DeviceRows, block_of, chosen_rows, packed_texts, rows_of
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import blank, unpacked_column
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES

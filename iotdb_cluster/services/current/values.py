@@ -8,12 +8,12 @@ from enum import IntEnum
 
 import numpy as np
 
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import PACKED_TIME
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.result_bytes import packed_rows, packed_values
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.timeseries.frames import Column
-from iotdb_cluster.timeseries.values import PACKED_TIME
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs_v3 as structs

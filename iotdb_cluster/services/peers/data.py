@@ -17,7 +17,7 @@ from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.series_reader import SeriesReader
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.schema import DataType

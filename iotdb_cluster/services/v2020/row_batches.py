@@ -7,11 +7,11 @@ from functools import partial
 
 import numpy as np
 
+from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_rows, layout_of_texts
 from iotdb_cluster.services.convert import status, status_of_error
 from iotdb_cluster.services.row_names import LIST_HEAD, RowNamesReader
-from iotdb_cluster.timeseries.values import TIME
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.binary_readers import NotCanonical
 from iotdb_cluster.wire.binary_writers import BinaryWriters

@@ -7,6 +7,7 @@ from random import Random
 from typing import Any
 
 from iotdb_cluster.client.pages import decode_rows
+from iotdb_cluster.columns.blocks import block_of
 from iotdb_cluster.errors import RemoteError, StatusCode, Unreachable
 from iotdb_cluster.payloads.batches import decode_batch
 from iotdb_cluster.payloads.blocks import decode_positions
@@ -15,7 +16,6 @@ from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.services.convert import status
-from iotdb_cluster.timeseries.blocks import block_of
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.plans import BlockPlan

@@ -6,7 +6,7 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.partition.moves import DROPPED_AFTER, SERVING_AFTER, Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep
-from iotdb_cluster.timeseries.manifest import Manifest, load_manifest
+from iotdb_cluster.timeseries.parquet.manifest import Manifest, load_manifest
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Slot
 from tests.timeseries.content_hash import content_hash

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.sealing import Sealer
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
@@ -23,11 +24,10 @@ from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, ProposalBatch, WaitingProposals
 from iotdb_cluster.storage.journal import Journal
-from iotdb_cluster.timeseries.blocks import DeviceRows, MergedOrder
-from iotdb_cluster.timeseries.deletions import LEAST_TIME, Deletion, DeletionList
-from iotdb_cluster.timeseries.jobs import SealJob
-from iotdb_cluster.timeseries.memtable import ROWS_PER_BLOCK, MemoryTable
-from iotdb_cluster.timeseries.snapshots import StoreSnapshot
+from iotdb_cluster.timeseries.jobs.seal import SealJob
+from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, DeletionList
+from iotdb_cluster.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId

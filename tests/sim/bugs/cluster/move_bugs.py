@@ -12,7 +12,7 @@ from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.partition.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
 from iotdb_cluster.raft.messages import AppendRequest
-from iotdb_cluster.timeseries.manifest import Manifest
+from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.timeseries.store_moves import StoreMoves
 from iotdb_cluster.types.identity import EntryId, GroupId

@@ -1,0 +1,1 @@
+"""Values, columns and blocks as arrays, and filters on them."""

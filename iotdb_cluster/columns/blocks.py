@@ -1,0 +1,420 @@
+"""Rows of many devices as arrays: conversion from and to blocks, selection and sorting.
+
+No function loops over rows, except for texts.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+from operator import attrgetter
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
+from iotdb_cluster.types.block import Block, BlockColumn, Packed
+from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
+from iotdb_cluster.types.values import value
+from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
+
+Positions = NDArray[np.intp]
+Ends = NDArray[np.int32]
+
+ColumnKey = tuple[str, DataType]
+"""Measurement and type. A series that was deleted and created again may have another type."""
+
+ENDS = np.dtype(np.int32)
+
+_LAYOUT_OF = attrgetter("dtype", "strides")
+_JOINED_AT_ONCE = 1 << 20
+"""Copying so many values keeps other threads waiting for a few milliseconds."""
+
+
+@value
+class DeviceRows:
+    """Rows of many devices. The devices are sorted and distinct; `ends` holds the end of each device's rows.
+
+    If a device has several rows with one time, the last one counts. Some functions need rows that are sorted by time.
+    Arrays may be big-endian.
+    """
+
+    devices: tuple[str, ...]
+    ends: Ends
+    times: Times
+    columns: Mapping[ColumnKey, Column]
+
+    def __len__(self) -> int:
+        return len(self.times)
+
+    @property
+    def points(self) -> int:
+        """The number of values."""
+        masks = [column.valid for column in self.columns.values() if column.valid is not None]
+        full = len(self.times) * (len(self.columns) - len(masks))
+        return full + sum([int(np.count_nonzero(valid)) for valid in masks])
+
+    @property
+    def counts(self) -> NDArray[np.int32]:
+        """The number of rows of each device."""
+        return counts_of(self.ends)
+
+    def bounds(self, place: int) -> tuple[int, int]:
+        """The first row and the end of the rows of the device at this position."""
+        return int(self.ends[place - 1]) if place else 0, int(self.ends[place])
+
+    def where(self, keep: Mask) -> "DeviceRows":
+        """The rows for which `keep` is true, without devices that have no row left."""
+        if keep.all():
+            return self
+        kept = np.cumsum(keep, dtype=ENDS)[self.ends - 1]
+        has_rows = np.diff(kept, prepend=np.int32(0)) > 0
+        devices = tuple(self.devices[at] for at in np.flatnonzero(has_rows).tolist())
+        columns = {key: column.where(keep) for key, column in self.columns.items()}
+        return DeviceRows(devices, kept[has_rows], self.times[keep], columns)
+
+    def slice(self, low: int, high: int) -> "DeviceRows":
+        """Rows `low` to `high`, at least one, without copying."""
+        first, last = np.searchsorted(self.ends, (low, high - 1), "right").tolist()
+        ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
+        columns = {key: column.slice(low, high) for key, column in self.columns.items()}
+        return DeviceRows(self.devices[first : last + 1], ends, self.times[low:high], columns)
+
+    def copied(self) -> "DeviceRows":
+        """The same rows in memory of their own. A slice keeps all the rows that it was taken from."""
+        columns = {key: column.copied() for key, column in self.columns.items()}
+        return DeviceRows(self.devices, self.ends.copy(), self.times.copy(), columns)
+
+    def with_values(self) -> "DeviceRows":
+        """Drop rows without any value, and columns without any value."""
+        if any(column.valid is None for column in self.columns.values()):
+            return self
+        columns = {key: column for key, column in self.columns.items() if column.valid is not None}
+        columns = {key: column for key, column in columns.items() if column.valid.any()}  # type: ignore[union-attr]
+        return DeviceRows(self.devices, self.ends, self.times, columns).where(self.has_value())
+
+    def has_value(self) -> Mask:
+        """True for each row with a value in at least one column."""
+        masks = [column.valid for column in self.columns.values()]
+        anywhere = np.full(len(self), any(mask is None for mask in masks))
+        for mask in masks:
+            if mask is not None:
+                anywhere |= mask
+        return anywhere
+
+
+def counts_of(ends: Ends) -> NDArray[np.int32]:
+    """The number of rows of each device, from the ends of their rows."""
+    counts = ends.copy()
+    counts[1:] -= ends[:-1]
+    return counts
+
+
+# -- blocks ------------------------------------------------------------------------------------------------------------
+
+
+def rows_of(block: Block) -> DeviceRows:
+    """Convert a block whose columns all have a type. The arrays share its memory, except for TEXT and BOOLEAN."""
+    rows = block.rows
+    columns: dict[ColumnKey, Column] = {}
+    for column in block.columns:
+        data_type = column.data_type
+        assert data_type is not None, f"{column.name} is not typed yet"
+        if data_type in NUMBERS:
+            values = np.frombuffer(column.values, NATIVE[data_type])
+        elif data_type is DataType.TEXT:
+            values = object_array(texts_of(column, rows))
+        else:
+            values = np.frombuffer(column.values, np.uint8) == 1
+        columns[column.name, data_type] = Column(values, None if column.present is None else present_of(column, rows))
+    return DeviceRows(block.devices, np.frombuffer(block.row_ends, ENDS), np.frombuffer(block.times, TIME), columns)
+
+
+def block_of(
+    rows: DeviceRows, props: Mapping[ColumnKey, Properties] | None = None, rules: WriteRules = V2020_WRITES
+) -> Block:
+    """Convert rows to a block. `props` are the properties of new series, for the columns that have some."""
+    props = props or {}
+    columns = tuple([block_column(*key, column, props.get(key, ())) for key, column in rows.columns.items()])
+    return Block(rows.devices, packed(rows.ends), packed(rows.times.astype(TIME, copy=False)), columns, rules)
+
+
+def block_column(name: str, data_type: DataType, column: Column, props: Properties = ()) -> BlockColumn:
+    """Convert a column to a column of a block."""
+    present = None if column.valid is None else np.packbits(column.valid, bitorder="little").tobytes()
+    if data_type is DataType.TEXT:
+        values = column.values
+        if column.valid is not None:
+            values = np.where(column.valid, values, b"")
+        return BlockColumn(name, data_type, packed_texts(values.tolist()), present, props)
+    return BlockColumn(name, data_type, packed(native(column.values, data_type)), present, props)
+
+
+def packed(array: NDArray[np.generic]) -> memoryview:
+    """The bytes of an array. Copies only if they are not contiguous."""
+    return np.ascontiguousarray(array).data.cast("B")
+
+
+def packed_texts(texts: Sequence[bytes]) -> bytes:
+    """Texts as the values of a block's column: the end of each text, then all texts."""
+    ends = np.cumsum(np.fromiter(map(len, texts), ENDS, len(texts)), dtype=ENDS)
+    return ends.tobytes() + b"".join(texts)
+
+
+def texts_of(column: BlockColumn, rows: int) -> list[bytes]:
+    """The texts of a column. Rows without a value have an empty one."""
+    ends, data = text_buffers(column.values, rows)
+    content = bytes(data)
+    start, found = 0, []
+    for end in ends.tolist():
+        found.append(content[start:end])
+        start = end
+    return found
+
+
+def text_buffers(values: Packed, rows: int) -> tuple[Ends, memoryview]:
+    """The end of each text of a column, and the bytes of all texts."""
+    return np.frombuffer(values, ENDS, rows), memoryview(values)[4 * rows :]
+
+
+def present_of(column: BlockColumn, rows: int) -> Mask | None:
+    """True for each row with a value; None if all rows have one."""
+    if column.present is None:
+        return None
+    bits = np.frombuffer(column.present, np.uint8)
+    return np.unpackbits(bits, count=rows, bitorder="little").view(np.bool_)
+
+
+def rows_of_devices(block: Block, places: Sequence[int]) -> Positions:
+    """The rows of the devices at these positions in a block."""
+    wanted = np.zeros(len(block.devices), np.bool_)
+    wanted[places] = True
+    return np.flatnonzero(np.repeat(wanted, counts_of(np.frombuffer(block.row_ends, ENDS))))
+
+
+def chosen_rows(block: Block, rows: Positions) -> Block:
+    """Select rows of a block by their ascending positions. Columns may still have no type."""
+    ends = np.searchsorted(rows, np.frombuffer(block.row_ends, ENDS)).astype(ENDS)
+    has_rows = np.diff(ends, prepend=np.int32(0)) > 0
+    devices = tuple(block.devices[at] for at in np.flatnonzero(has_rows).tolist())
+    columns: list[BlockColumn] = []
+    for column in block.columns:
+        present = present_of(column, block.rows)
+        bits = None if present is None else np.packbits(present[rows], bitorder="little").tobytes()
+        width = None if column.data_type is None else WIDTH_BYTES.get(column.data_type)
+        if width is None:
+            texts = texts_of(column, block.rows)
+            values: Packed = packed_texts([texts[row] for row in rows.tolist()])
+        else:
+            values = packed(np.frombuffer(column.values, f"V{width}")[rows])
+        columns.append(replace(column, values=values, present=bits))
+    times = packed(np.frombuffer(block.times, TIME)[rows])
+    return Block(devices, packed(ends[has_rows]), times, tuple(columns), block.rules)
+
+
+# -- order -------------------------------------------------------------------------------------------------------------
+
+
+def joined(parts: Sequence[DeviceRows]) -> DeviceRows:
+    """Merge parts into rows sorted by device and time. At equal times, the last value of each column counts."""
+    order = MergedOrder(parts)
+    return order.rows(0, len(order)) if len(order) else DeviceRows((), np.empty(0, ENDS), np.empty(0, TIME), {})
+
+
+class MergedOrder:
+    """The rows of several parts, sorted by device and time. `rows` copies the columns of one range at a time.
+
+    If a device has several rows with one time, the last value of each column counts. Columns that a part lacks have no
+    value in its rows.
+    """
+
+    def __init__(self, parts: Sequence[DeviceRows]) -> None:
+        self._parts = _by_device([part for part in parts if len(part)])
+        lengths = [len(part) for part in self._parts]
+        self._starts = np.cumsum([0, *lengths])
+        self.devices, codes = _common_devices(self._parts)
+        self.times = _concatenated([part.times for part in self._parts], TIME)
+        self._order: Positions | None = None
+        """The positions of the sorted rows in the joined parts; None if these are sorted."""
+        self._last: Positions | None = None
+        """The positions in `_order` of the last row of each time; None if each device has each time once."""
+        if not _is_sorted(codes, self.times):
+            self._order = self._transposed(self.times)
+            if self._order is None:
+                self._sort(codes, self.times)
+            else:
+                codes = np.repeat(np.arange(len(self.devices), dtype=ENDS), len(self._parts))
+                self.times = self.times[self._order]
+        if self._last is not None:
+            codes, self.times = codes[self._last], self.times[self._last]
+        self.ends = np.searchsorted(codes, np.arange(len(self.devices)), "right").astype(ENDS)
+
+    def __len__(self) -> int:
+        return len(self.times)
+
+    def _transposed(self, times: Times) -> Positions | None:
+        """A fast way to sort parts that have one row for each of the same devices, each part later than the one before.
+
+        None for other parts.
+        """
+        parts, count = self._parts, len(self.devices)
+        if not parts or any(len(part) != count or part.devices != self.devices for part in parts):
+            return None
+        by_part = times.reshape(len(parts), count)
+        if not (by_part[1:] > by_part[:-1]).all():
+            return None
+        return np.arange(len(times)).reshape(len(parts), count).T.ravel()
+
+    def _sort(self, codes: Ends, times: Times) -> None:
+        # numpy sorts 16-bit numbers fastest. A stable sort keeps the order of rows that are sorted by time already.
+        small = codes.astype(np.uint16) if len(self.devices) < 1 << 16 else codes
+        order = np.argsort(small, kind="stable")
+        same, after = _neighbours(codes[order], times[order])
+        if (same & ~after).any():
+            order = np.lexsort((times, codes))
+            same, after = _neighbours(codes[order], times[order])
+            if (same & ~after).any():
+                self._last = np.flatnonzero(np.append(~same | after, True))
+        self._order = order
+        self.times = times[order]
+        codes[:] = codes[order]
+
+    @cached_property
+    def keys(self) -> tuple[ColumnKey, ...]:
+        """All columns of the parts, sorted."""
+        return tuple(sorted({key for part in self._parts for key in part.columns}))
+
+    @cached_property
+    def _part_of(self) -> NDArray[np.int32]:
+        """The part of each row."""
+        return np.repeat(np.arange(len(self._parts), dtype=np.int32), np.diff(self._starts))
+
+    def rows(self, low: int, high: int, keys: Iterable[ColumnKey] | None = None) -> DeviceRows:
+        """Rows `low` to `high`, at least one, with all columns or with those of `keys`."""
+        first, last = np.searchsorted(self.ends, (low, high - 1), "right").tolist()
+        ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
+        times = self.times[low:high]
+        taken: Positions | None = None
+        counting: Positions | None = None
+        if self._order is None:
+            bounds = np.clip(self._starts, low, high)
+            pieces = self._pieces(bounds[:-1], bounds[1:])
+        else:
+            if self._last is not None:
+                begin = int(self._last[low - 1]) + 1 if low else 0
+                low, high, counting = begin, int(self._last[high - 1]) + 1, self._last[low:high] - begin
+            pieces, taken = self._excerpt(self._order[low:high])
+        columns = {key: _column(pieces, key, taken, counting) for key in (self.keys if keys is None else keys)}
+        return DeviceRows(self.devices[first : last + 1], ends, times, columns)
+
+    def _excerpt(self, taken: Positions) -> "tuple[list[_Piece], Positions]":
+        """The pieces of the parts that contain some rows, and the positions of these rows in the joined pieces."""
+        if len(taken) == self._starts[-1]:
+            return self._pieces(self._starts[:-1], self._starts[1:]), taken
+        ascending = np.sort(taken)
+        at = np.searchsorted(ascending, self._starts)
+        begins = ascending[np.minimum(at[:-1], len(taken) - 1)]
+        ends = np.where(at[1:] > at[:-1], ascending[at[1:] - 1] + 1, begins)
+        lengths: Positions = ends - begins
+        shifts: Positions = np.cumsum(lengths, dtype=np.intp) - lengths - begins
+        return self._pieces(begins, ends), taken + shifts[self._part_of[taken]]
+
+    def _pieces(self, begins: Positions, ends: Positions) -> "list[_Piece]":
+        """The pieces from `begins` to `ends`, which are positions in the joined parts. Empty ones are left out."""
+        return [
+            (self._parts[at], int(begins[at] - self._starts[at]), int(ends[at] - self._starts[at]))
+            for at in np.flatnonzero(ends > begins).tolist()
+        ]
+
+
+_Piece = tuple[DeviceRows, int, int]
+"""Consecutive rows of a part: the part, the first row and the end."""
+
+
+def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, counting: Positions | None) -> Column:
+    """The values at the positions `taken` in the joined pieces, or all values.
+
+    If `counting` has the ends of runs of equal times, the last value of each run.
+    """
+    values, valid = _joined_column(pieces, key)
+    if taken is not None:
+        values, valid = values[taken], None if valid is None else valid[taken]
+    if counting is None:
+        return Column(values, None if valid is None or valid.all() else valid)
+    if valid is None:
+        return Column(values[counting])
+    latest = np.maximum.accumulate(np.where(valid, np.arange(len(valid)), -1))[counting]
+    valid = latest >= np.append(0, counting[:-1] + 1)
+    return Column(values[np.where(valid, latest, 0)], None if valid.all() else valid)
+
+
+def _joined_column(pieces: Sequence[_Piece], key: ColumnKey) -> tuple[Values, Mask | None]:
+    """The values of one column in all pieces, and the rows with a value; None if all rows have one."""
+    found = [(part.columns.get(key), low, high) for part, low, high in pieces]
+    values = [blank(high - low, key[1]) if column is None else column.values[low:high] for column, low, high in found]
+    if key[1] is DataType.BOOLEAN:
+        values = [native(each, key[1]) for each in values]
+    joined_values = _concatenated(values, NATIVE[key[1]])
+    if not [column for column, _, _ in found if column is None or column.valid is not None]:
+        return joined_values, None
+    valid = np.ones(len(joined_values), np.bool_)
+    end = 0
+    for column, low, high in found:
+        begin, end = end, end + high - low
+        if column is None:
+            valid[begin:end] = False
+        elif column.valid is not None:
+            valid[begin:end] = column.valid[low:high]
+    return joined_values, valid
+
+
+def _concatenated(arrays: Sequence[Values], dtype: np.dtype[np.generic]) -> Values:
+    """One native array. The byte order changes while the values are copied."""
+    if len(arrays) == 1:
+        return arrays[0].astype(dtype, copy=False)
+    if not arrays:
+        return np.empty(0, dtype)
+    given = arrays[0].dtype
+    is_plain = not given.hasobject and set(map(_LAYOUT_OF, arrays)) == {(given, (given.itemsize,))}
+    if is_plain and sum(map(len, arrays)) <= _JOINED_AT_ONCE:
+        # numpy would hand the interpreter lock to another thread for each array.
+        return np.frombuffer(bytearray().join(arrays), given).astype(dtype, copy=False)  # type: ignore[arg-type]
+    return np.concatenate(arrays, dtype=dtype)
+
+
+def _by_device(parts: list[DeviceRows]) -> list[DeviceRows]:
+    """Sort tablets by device, which usually sorts all rows: the tablets of one device stay in their order."""
+    if all(len(part.devices) == 1 for part in parts):
+        parts.sort(key=lambda part: part.devices)
+    return parts
+
+
+def _is_sorted(codes: Ends, times: Times) -> bool:
+    """True if the rows are sorted by device and time, and no device has a time twice."""
+    same, after = _neighbours(codes, times)
+    return bool((after | ~same).all() and (codes[1:] >= codes[:-1]).all())
+
+
+def _neighbours(codes: Ends, times: Times) -> tuple[Mask, Mask]:
+    """For each row but the last: whether the next row has the same device, and whether it is later."""
+    return codes[1:] == codes[:-1], times[1:] > times[:-1]
+
+
+def _common_devices(parts: Sequence[DeviceRows]) -> tuple[tuple[str, ...], Ends]:
+    """All devices, sorted, and the position of its device for each row."""
+    different: dict[tuple[str, ...], Ends] = {}
+    previous: tuple[str, ...] | None = None
+    for part in parts:
+        if part.devices is not previous:
+            previous = part.devices
+            if previous not in different:
+                different[previous] = np.arange(len(previous), dtype=ENDS)
+    devices = previous or ()
+    if len(different) > 1:
+        devices = tuple(sorted({name for names in different for name in names}))
+        places = {name: place for place, name in enumerate(devices)}
+        different = {names: np.fromiter(map(places.__getitem__, names), ENDS, len(names)) for names in different}
+    codes = _concatenated([different[part.devices] for part in parts], ENDS)
+    starts = np.cumsum([0, *map(len, parts)], dtype=ENDS)[:-1]
+    ends = _concatenated([part.ends for part in parts], ENDS) + starts.repeat([len(part.ends) for part in parts])
+    return devices, codes.repeat(counts_of(ends))

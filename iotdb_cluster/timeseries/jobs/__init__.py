@@ -1,0 +1,1 @@
+"""Work on files beside the log: seals, compactions, snapshots, moves and checks."""

@@ -1,0 +1,143 @@
+"""The storage groups of a slot move, as one store sends them to another.
+
+A member of the source offers its files and a `MoveContent`. The members of the target pull the files. They add the
+storage groups to their own when they apply the install entry. Numbers of deletions, versions of files and the order of
+creation are valid in one store only, so `translated` adapts them.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.schema.tree import Series
+from iotdb_cluster.types.identity import EntryId
+from iotdb_cluster.types.paths import is_prefix, nodes_of
+
+
+@dataclass(frozen=True, slots=True)
+class MoveContent:
+    """Some storage groups of a source, as they were after the log entry `covered`.
+
+    If `covered` has reached the fence, this is their final state. `deletions` affect only these storage groups and have
+    the source's numbers.
+    """
+
+    covered: EntryId
+    storage_groups: tuple[StorageGroupContent, ...] = ()
+    deletions: tuple[Deletion, ...] = ()
+    version: int = MANIFEST_VERSION
+    """1 only in a move that format 1 has begun."""
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        """The storage groups, ascending."""
+        return tuple(group.path for group in self.storage_groups)
+
+    @property
+    def files(self) -> tuple[SealedFile, ...]:
+        """All files. The path at the source is `{source's folder}/{file.folder_path}`."""
+        return tuple(file for group in self.storage_groups for file in group.files)
+
+    @property
+    def size_bytes(self) -> int:
+        """The number of bytes to copy."""
+        return sum(file.size for file in self.files)
+
+    def encode(self) -> bytes:
+        """Encode the content for an install entry. Equal contents give equal bytes."""
+        return Manifest(self.covered, b"", self.storage_groups, self.deletions, version=self.version).encode()
+
+    @classmethod
+    def decode(cls, data: bytes) -> "MoveContent":
+        """Decode the result of `encode`. Raise `MalformedInput` if it is damaged."""
+        found = Manifest.decode(data)
+        for group in found.storage_groups:
+            digests = {file.digest for file in group.files}
+            if len(digests) < len(group.files):
+                raise MalformedInput(f"{group.path}: two files with one digest")
+        return cls(found.covered, found.storage_groups, found.deletions, found.version)
+
+
+def move_content_of(manifest: Manifest, storage_groups: Iterable[str]) -> MoveContent:
+    """Select storage groups of a durable manifest, with the deletions that affect them."""
+    wanted = set(storage_groups)
+    groups = tuple(group for group in manifest.storage_groups if group.path in wanted)
+    deletions = tuple(
+        replace(deletion, path=narrowed(deletion.path, group.path))
+        for deletion in manifest.deletions
+        for group in groups
+        if concerns(deletion, group.path)
+    )
+    return MoveContent(manifest.covered, groups, deletions)
+
+
+def narrowed(pattern: str, storage_group: str) -> str:
+    """Restrict a pattern to a storage group."""
+    below = nodes_of(pattern)[len(nodes_of(storage_group)) :]
+    return ".".join((storage_group, *below))
+
+
+def staged_name(move: int, file: SealedFile) -> str:
+    """The name of a moved file at the target. It has the digest, because the source's members use different names."""
+    return f"{move_prefix(move)}{file.digest.hex()}.parquet"
+
+
+def move_prefix(move: int) -> str:
+    """The prefix of the names of a move's files."""
+    return f"move-{move}-"
+
+
+def move_of(name: str) -> int | None:
+    """The move that brought a file, complete or not. None for a file that this group sealed."""
+    word, _, rest = name.partition("-")
+    number = rest.partition("-")[0]
+    return int(number) if word == "move" and number.isascii() and number.isdigit() else None
+
+
+@dataclass(frozen=True, slots=True)
+class TranslatedMove:
+    """The content of a move with the numbers of its target."""
+
+    storage_groups: tuple[StorageGroupContent, ...]
+    deletions: tuple[Deletion, ...]
+
+
+def translated(content: MoveContent, move: int, next_deletion: int, next_created: int) -> TranslatedMove:
+    """Translate a content for a store whose next deletion and next series get these numbers.
+
+    Each deletion affects the same files as at the source. Files get versions up to 0, so they are older than all files
+    that the target seals itself.
+    """
+    deletions = sorted(content.deletions, key=lambda deletion: (deletion.number, deletion.path))
+    numbers = [deletion.number for deletion in deletions]
+    versions = sorted({file.version for file in content.files})
+    ages = {version: place - len(versions) + 1 for place, version in enumerate(versions)}
+    created = sorted(series.created for group in content.storage_groups for series in group.series)
+    places = {number: next_created + place for place, number in enumerate(created)}
+
+    def file_here(file: SealedFile) -> SealedFile:
+        carried_out = bisect_right(numbers, file.clean)
+        return replace(
+            file,
+            name=staged_name(move, file),
+            version=ages[file.version],
+            clean=next_deletion - 1 + carried_out,
+        )
+
+    groups: list[StorageGroupContent] = []
+    for group in content.storage_groups:
+        series = tuple(Series(one.schema, places[one.created]) for one in group.series)
+        files = sorted(map(file_here, group.files), key=lambda file: (file.version, file.name))
+        groups.append(replace(group, series=series, files=tuple(files)))
+    renumbered = tuple(replace(deletion, number=next_deletion + place) for place, deletion in enumerate(deletions))
+    return TranslatedMove(tuple(groups), renumbered)
+
+
+def check_narrow(content: MoveContent) -> None:
+    """Raise `MalformedInput` if a deletion affects more than the storage groups of the content."""
+    for deletion in content.deletions:
+        if not any(is_prefix(path, deletion.path) for path in content.paths):
+            raise MalformedInput(f"a deletion of {deletion.path} in a move of {', '.join(content.paths)}")

@@ -1,0 +1,68 @@
+"""Files of a slot move that a target pulls, possibly over several starts.
+
+A file is stored in the folder of its storage group. Its name contains the number of the move and its digest. A start
+removes the files unless the record of the move, `moves/{number}`, exists.
+"""
+
+from dataclasses import dataclass
+
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent, check_narrow, move_prefix, staged_name
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.types.disk import Disk
+
+MOVES_FOLDER = "moves"
+
+
+@dataclass(frozen=True, slots=True)
+class MoveStaging:
+    """The files of one move in a target's folder. For one thread at a time."""
+
+    disk: Disk
+    folder: str
+    move: int
+
+    @property
+    def _record(self) -> str:
+        return f"{self.folder}/{MOVES_FOLDER}/{self.move}"
+
+    def begin(self, content: MoveContent) -> None:
+        """Record durably which files the move needs. Call it again if the source offers newer files."""
+        check_narrow(content)
+        self.disk.write_durably(self._record, content.encode())
+
+    def content(self) -> MoveContent | None:
+        """The content recorded last by `begin`, also in an earlier start. None if there is none, or after `remove`."""
+        if not self.disk.exists(self._record):
+            return None
+        try:
+            return MoveContent.decode(self.disk.read(self._record))
+        except FileNotFoundError:
+            # `remove` runs in the background after a seal that covers the end of the move.
+            return None
+
+    def path_of(self, file: SealedFile) -> str:
+        """The path of a complete file here. Other members of the target may pull it from there."""
+        return f"{self.folder}/{file.storage_group}/{staged_name(self.move, file)}"
+
+    def missing(self, content: MoveContent) -> tuple[SealedFile, ...]:
+        """The files that are not complete yet."""
+        return tuple(file for file in content.files if not self.disk.exists(self.path_of(file)))
+
+    def is_complete(self, content: MoveContent) -> bool:
+        """True if all files are durable here. Only then may this member save the install entry in its log."""
+        return not self.missing(content)
+
+    def remove(self, kept: frozenset[str]) -> None:
+        """Remove the move's files except those in `kept` (paths in the group's folder), then its record."""
+        prefix = move_prefix(self.move)
+        for group in self.disk.list_folder(self.folder):
+            if group.startswith("root."):
+                for name in self.disk.list_folder(f"{self.folder}/{group}"):
+                    if name.startswith(prefix) and f"{group}/{name}" not in kept:
+                        self.disk.remove(f"{self.folder}/{group}/{name}")
+        self.disk.remove(self._record)
+
+
+def recorded_moves(disk: Disk, folder: str) -> list[int]:
+    """The moves with a record in a group's folder, ascending."""
+    return sorted(int(name) for name in disk.list_folder(f"{folder}/{MOVES_FOLDER}") if name.isdigit())

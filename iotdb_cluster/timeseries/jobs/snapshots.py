@@ -1,0 +1,192 @@
+"""Snapshots of a store: its state after the log entry `covered`, and the files that belong to it."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+
+from iotdb_cluster.errors import Corruption, MalformedInput
+from iotdb_cluster.timeseries.jobs.seal import Job, StoreFolder, file_name
+from iotdb_cluster.timeseries.memory.deletions import concerns
+from iotdb_cluster.timeseries.parquet.format import FileIndex
+from iotdb_cluster.timeseries.parquet.manifest import (
+    MANIFEST_VERSION,
+    Manifest,
+    SealedFile,
+    StorageGroupContent,
+    save_manifest,
+)
+from iotdb_cluster.timeseries.parquet.reader import load_index, verify_footer
+from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.schema.file import load_schema, whole_schema, write_schema
+from iotdb_cluster.timeseries.schema.tree import SchemaTree
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.identity import EntryId
+from iotdb_cluster.types.schema import TimeseriesSchema
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotFile:
+    """A sealed file of a snapshot. `path` is relative to the node's folder.
+
+    `has_deletions` is true if the file may contain deleted points.
+    """
+
+    path: str
+    file: SealedFile
+    index: FileIndex
+    has_deletions: bool
+
+    @property
+    def start_times(self) -> tuple[tuple[str, int], ...]:
+        """The first time of each device, sorted by device."""
+        return tuple([(device, first) for device, first, _ in self.index.time_ranges()])
+
+    @property
+    def end_times(self) -> tuple[tuple[str, int], ...]:
+        """The last time of each device, sorted by device."""
+        return tuple([(device, last) for device, _, last in self.index.time_ranges()])
+
+    @property
+    def folder_path(self) -> str:
+        """`{storage group}/{name}`. `install` uses it to find the staged file."""
+        return self.file.folder_path
+
+
+@dataclass(frozen=True, slots=True)
+class StoreSnapshot:
+    """Some or all storage groups of a store, as they were at the log entry `covered`."""
+
+    manifest: Manifest
+    files: tuple[SnapshotFile, ...]
+
+    @property
+    def covered(self) -> EntryId:
+        return self.manifest.covered
+
+    @property
+    def storage_groups(self) -> tuple[str, ...]:
+        return tuple(group.path for group in self.manifest.storage_groups)
+
+    def schemas(self, storage_group: str) -> tuple[TimeseriesSchema, ...]:
+        """The series of one storage group, by path."""
+        return tuple(
+            series.schema
+            for group in self.manifest.storage_groups
+            if group.path == storage_group
+            for series in group.series
+        )
+
+    def files_of(self, storage_group: str) -> tuple[SnapshotFile, ...]:
+        """The files of one storage group, oldest first."""
+        return tuple(file for file in self.files if file.file.storage_group == storage_group)
+
+    def encode(self) -> bytes:
+        """Encode the snapshot without its files, for `decode_snapshot` on another member."""
+        return self.manifest.encode()
+
+
+def decode_snapshot(data: bytes) -> Manifest:
+    """Decode the result of `StoreSnapshot.encode`. Raise `MalformedInput` if it is damaged."""
+    manifest = Manifest.decode(data)
+    if manifest.version != MANIFEST_VERSION:
+        raise MalformedInput(f"a snapshot of version {manifest.version}, which its sender should have converted")
+    if manifest.schema is not None:
+        raise MalformedInput("a snapshot refers to a schema file, which it does not contain")
+    return manifest
+
+
+def snapshot_of(manifest: Manifest, folder: str, indexed: Mapping[str, Indexed]) -> StoreSnapshot:
+    """Make a snapshot of a durable manifest. `indexed` maps the paths of its files to their indexes."""
+    files: list[SnapshotFile] = []
+    for file in manifest.files:
+        files.append(
+            SnapshotFile(
+                path=f"{folder}/{file.folder_path}",
+                file=file,
+                index=indexed[file.folder_path][1],
+                has_deletions=any(
+                    deletion.hides_in(file.clean, file.min_time, file.max_time)
+                    and concerns(deletion, file.storage_group)
+                    for deletion in manifest.deletions
+                ),
+            )
+        )
+    return StoreSnapshot(manifest, tuple(files))
+
+
+def restricted(manifest: Manifest, storage_groups: set[str]) -> Manifest:
+    """Restrict a manifest to some of its storage groups."""
+    groups = tuple(group for group in manifest.storage_groups if group.path in storage_groups)
+    deletions = tuple(d for d in manifest.deletions if any(concerns(d, group.path) for group in groups))
+    return replace(manifest, storage_groups=groups, deletions=deletions)
+
+
+@dataclass(slots=True)
+class InstallTask:
+    """Input and result of an install. `staged` maps the `folder_path` of each received file to its path here."""
+
+    received: Manifest
+    staged: Mapping[str, str]
+    next_file: int
+    ended_moves: tuple[int, ...]
+    indexed: dict[str, Indexed] | None = None
+    schema: SchemaTree | None = None
+    manifest: Manifest | None = None
+
+
+class InstallJob(Job):
+    """Moves staged files into the group's folder, and makes a manifest durable that names them.
+
+    The staged files must be synced and compared with their checksums. Reading all of them again would take minutes, in
+    which the group lacks this member. If the end of one is missing or damaged, the job raises `MalformedInput` before
+    it moves a file, and the store does not change.
+    """
+
+    def __init__(
+        self, place: StoreFolder, task: InstallTask, on_finish: Callable[[], None], on_end: Callable[[], None]
+    ) -> None:
+        super().__init__(on_finish, on_end)
+        self._place = place
+        self._task = task
+
+    def _work(self) -> None:
+        task, disk, folder = self._task, self._place.disk, self._place.folder
+        for file in task.received.files:
+            path = task.staged.get(file.folder_path)
+            if path is None or not disk.exists(path):
+                raise MalformedInput(f"the file {file.folder_path} of the snapshot was not staged")
+            try:
+                verify_footer(disk, path, file)
+            except Corruption as error:
+                raise MalformedInput(f"a file of the snapshot is damaged: {error}") from error
+        next_file = task.next_file
+        groups: list[StorageGroupContent] = []
+        indexed: dict[str, Indexed] = {}
+        for group in task.received.storage_groups:
+            files: list[SealedFile] = []
+            for file in group.files:
+                # The sender's name may belong to another file here.
+                here = replace(file, name=file_name(next_file))
+                next_file += 1
+                disk.rename(task.staged[file.folder_path], f"{folder}/{here.folder_path}")
+                files.append(here)
+                indexed[here.folder_path] = (here, _index(disk, folder, here))
+            groups.append(replace(group, files=tuple(files)))
+        series = {group.path: group.series for group in groups}
+        schema = write_schema(disk, folder, next_file, whole_schema(series))
+        manifest = replace(
+            task.received,
+            storage_groups=tuple(replace(group, series=()) for group in groups),
+            next_file=next_file + 1,
+            ended_moves=task.ended_moves,
+            schema=schema,
+        )
+        task.schema = load_schema(disk, folder, schema)
+        save_manifest(disk, folder, manifest)
+        task.indexed, task.manifest = indexed, manifest
+
+
+def _index(disk: Disk, folder: str, file: SealedFile) -> FileIndex:
+    try:
+        return load_index(disk, folder, file)
+    except Corruption as error:
+        raise MalformedInput(f"a file of the snapshot is not a sealed file: {error}") from error

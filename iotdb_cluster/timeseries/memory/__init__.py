@@ -1,0 +1,1 @@
+"""Points and deletions that are not yet in a file."""

@@ -1,0 +1,169 @@
+"""Deletions, which are kept until a seal or compaction has dropped the deleted points."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import groupby
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.values import TIME, Times
+from iotdb_cluster.types.paths import WILDCARD, Pattern, nodes_of, split_series
+
+LEAST_TIME, GREATEST_TIME = -(1 << 63), (1 << 63) - 1
+NOTHING_DELETED = LEAST_TIME - 1
+
+Span = tuple[int, int]
+"""A first and a last time, both included."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deletion:
+    """Deletes the points from `since` to `until`, both included, of all series that match `path`.
+
+    It affects only files whose `clean` is below `number`. Other files were written without the deleted points.
+    """
+
+    number: int
+    path: str
+    until: int
+    since: int = LEAST_TIME
+
+    def hides_in(self, clean: int, first: int, last: int) -> bool:
+        """True if a file with this `clean`, and with times from `first` to `last`, may contain deleted points."""
+        return clean < self.number and self.since <= last and first <= self.until
+
+    def covers(self, other: "Deletion") -> bool:
+        """True if it deletes every time that the other one deletes."""
+        return self.since <= other.since and other.until <= self.until
+
+
+class DeletionList:
+    """The deletions of a group. Changed by one thread, under the store's lock."""
+
+    def __init__(self, deletions: Iterable[Deletion] = ()) -> None:
+        self._exact: dict[str, list[Deletion]] = {}
+        self._patterns: list[tuple[Pattern, Deletion]] = []
+        self.last = 0
+        for deletion in deletions:
+            self.add(deletion)
+
+    def add(self, deletion: Deletion) -> None:
+        """Add the newest deletion, and drop those that it makes redundant."""
+        self.last = max(self.last, deletion.number)
+        pattern = Pattern.parse(deletion.path)
+        same = self._exact.setdefault(deletion.path, []) if not pattern.has_wildcard else None
+        if same is None:
+            self._patterns = [(p, d) for p, d in self._patterns if d.path != deletion.path or not deletion.covers(d)]
+            self._patterns.append((pattern, deletion))
+        else:
+            same[:] = [d for d in same if not deletion.covers(d)]
+            same.append(deletion)
+
+    def __len__(self) -> int:
+        return len(self._patterns) + sum(map(len, self._exact.values()))
+
+    def for_series(self, path: str) -> tuple[Deletion, ...]:
+        """The deletions that affect one series."""
+        found = [deletion for pattern, deletion in self._patterns if pattern.matches(path)]
+        if self._exact:
+            nodes = nodes_of(path)
+            for level in range(1, len(nodes) + 1):
+                found.extend(self._exact.get(".".join(nodes[:level]), ()))
+        return tuple(found)
+
+    def all(self) -> tuple[Deletion, ...]:
+        """All deletions, sorted by number."""
+        found = [deletion for _, deletion in self._patterns]
+        for deletions in self._exact.values():
+            found.extend(deletions)
+        return tuple(sorted(found, key=lambda deletion: deletion.number))
+
+
+def spans_left(
+    deletions: Sequence[Deletion], clean: int | None, first: int = LEAST_TIME, last: int = GREATEST_TIME
+) -> list[Span]:
+    """The times from `first` to `last` that no deletion removes from a source with this `clean`.
+
+    `clean` is None for a source to which all deletions were applied.
+    """
+    gone = () if clean is None else ((d.since, d.until) for d in deletions if d.number > clean)
+    return spans_without(gone, first, last)
+
+
+def spans_without(gone: Iterable[Span], first: int = LEAST_TIME, last: int = GREATEST_TIME) -> list[Span]:
+    """The times from `first` to `last` outside of all given spans, as ascending spans."""
+    left: list[Span] = []
+    for since, until in sorted(gone):
+        if since > first and first <= last:
+            left.append((first, min(since - 1, last)))
+        first = max(first, until + 1)
+    if first <= last:
+        left.append((first, last))
+    return left
+
+
+def times_within(times: Times, spans: Sequence[Span]) -> Mask | None:
+    """True for each time that is in one of the spans; None if all times are in the first one."""
+    if not spans:
+        return np.zeros(len(times), np.bool_)
+    if not len(times) or (spans[0][0] <= times.min() and times.max() <= spans[0][1]):
+        return None
+    begins, ends = np.array(spans, TIME).T
+    at = np.searchsorted(begins, times, "right") - 1
+    found: Mask = (at >= 0) & (times <= ends[at])
+    return found
+
+
+def concerns(deletion: Deletion, storage_group: str) -> bool:
+    """True if a deletion may affect a storage group."""
+    return Pattern.parse(deletion.path).may_match_below(nodes_of(storage_group))
+
+
+def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion]) -> DeviceRows:
+    """Apply the deletions whose number is above `clean` to rows."""
+    later = [deletion for deletion in deletions if deletion.number > clean]
+    if not later or not len(rows):
+        return rows
+    valid: dict[ColumnKey, Mask] = {}
+    first, last = int(rows.times.min()), int(rows.times.max())
+    for deletion in later:
+        if not deletion.hides_in(clean, first, last):
+            continue
+        for begin, end, measurement in matching_devices(rows.devices, Pattern.parse(deletion.path)):
+            low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
+            times = rows.times[low:high]
+            gone = (times >= deletion.since) & (times <= deletion.until)
+            if gone.any():
+                for key, column in rows.columns.items():
+                    if measurement in (WILDCARD, key[0]):
+                        if key not in valid:
+                            valid[key] = np.ones(len(rows), np.bool_) if column.valid is None else column.valid.copy()
+                        valid[key][low:high] &= ~gone
+    if not valid:
+        return rows
+    columns = {key: Column(column.values, valid.get(key, column.valid)) for key, column in rows.columns.items()}
+    return DeviceRows(rows.devices, rows.ends, rows.times, columns).with_values()
+
+
+def matching_devices(devices: Sequence[str], pattern: Pattern) -> Iterator[tuple[int, int, str]]:
+    """Ranges of sorted devices that match a pattern, each with the matching measurement or `WILDCARD`."""
+    if pattern.has_wildcard:
+        found = ((at, pattern.measurement_of(nodes_of(device))) for at, device in enumerate(devices))
+        for measurement, run in groupby(found, key=lambda pair: pair[1]):
+            if measurement is not None:
+                places = [at for at, _ in run]
+                yield places[0], places[-1] + 1, measurement
+        return
+    # The path may name a series, a device, or a node above devices. "/" is the character after ".".
+    path = pattern.path
+    device, measurement = split_series(path)
+    for low, high, matched in (
+        (bisect_left(devices, device), bisect_right(devices, device), measurement),
+        (bisect_left(devices, path), bisect_right(devices, path), WILDCARD),
+        (bisect_left(devices, f"{path}."), bisect_left(devices, f"{path}/"), WILDCARD),
+    ):
+        if low < high:
+            yield low, high, matched

@@ -1,0 +1,392 @@
+"""Points in memory: blocks in the order of the log.
+
+A block is sorted by device, but not by time. A reader collects its points from all blocks. Once reading has cost more
+than joining the blocks would have, they are joined for all readers.
+"""
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from operator import itemgetter
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column, Points, selection_of_latest
+from iotdb_cluster.columns.values import (
+    CONVERTERS,
+    NATIVE,
+    TIME,
+    Times,
+    Value,
+    Values,
+    array_of,
+    blank,
+    native,
+    python_value,
+)
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Deletion, spans_left, times_within
+from iotdb_cluster.types.schema import DataType
+
+ROWS_PER_BLOCK = 512
+"""Single rows wait until there are this many, and then become a block."""
+
+_ROW_BYTES = 160
+_VALUE_BYTES = 40
+_TEXT_BYTES = 90
+"""A `bytes` object without its content, and the list slots that refer to it."""
+_BLOCK_BYTES = 1000
+_COLUMN_BYTES = 300
+
+JOINED_CELLS = 1 << 20
+JOINED_CELLS_PER_POINT = 4
+"""Blocks with different columns are joined up to so many cells, or so many for each point. Most could be empty."""
+
+POINTS_PER_VISIT = 20
+"""Searching one block for one series takes as long as joining about this many points."""
+
+
+class RowShape(NamedTuple):
+    """The common properties of rows with the same measurements and types."""
+
+    keys: tuple[ColumnKey, ...]
+    converters: tuple[Callable[[str], Value], ...]
+    places: dict[str, int]
+    """The last position of each measurement, so that readers need not search for it."""
+
+
+@lru_cache(1_024)
+def shape_of(keys: tuple[ColumnKey, ...]) -> RowShape:
+    """The shape of rows with these columns. Rows with equal shapes share it."""
+    converters = tuple(CONVERTERS[data_type] for _, data_type in keys)
+    return RowShape(keys, converters, {name: place for place, (name, _) in enumerate(keys)})
+
+
+Row = tuple[str, int, RowShape, tuple[Value, ...]]
+"""Device, time, shape and converted values."""
+
+
+class MemoryBlock:
+    """Rows that arrived together or were joined.
+
+    `clean` is the number of the last deletion that was applied to them. No earlier block has a time after
+    `latest_before`. It tells a search for the last value when to stop.
+    """
+
+    __slots__ = ("_latest", "clean", "latest_before", "points", "rows", "size_bytes")
+
+    def __init__(self, rows: DeviceRows, clean: int, latest_before: int = GREATEST_TIME) -> None:
+        self.rows = rows
+        self.clean = clean
+        self._latest: int | None = None
+        self.latest_before = latest_before
+        self.points = rows.points
+        self.size_bytes: int = _size_of(rows)
+
+    @property
+    def latest(self) -> int:
+        """The greatest time. The first reader computes it, not the writer.
+
+        numpy lets other threads run meanwhile. The thread that applies all entries would have to wait for them.
+        """
+        if self._latest is None:
+            self._latest = int(self.rows.times.max())
+        return self._latest
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesMemory:
+    """One series in one memory table at one moment. `rows` are newer than the blocks."""
+
+    device: str
+    measurement: str
+    data_type: DataType
+    blocks: Sequence[MemoryBlock]
+    rows: Sequence[Row]
+    deletions: tuple[Deletion, ...]
+    """The deletions that affect the series."""
+    clean: int
+    """The number of the last deletion before `rows`."""
+    wants_join: bool = False
+    """True if the blocks were read so often that joining them saves time."""
+
+    def points(self) -> Points:
+        """All points without deleted ones. At equal times, the last value counts."""
+        return self._merged(self.blocks, self.rows)
+
+    def value_at(self, time: int) -> Value | None:
+        """The value at a time, or None."""
+        at = _at_time(self._merged((), self.rows), time) if self.rows else None
+        for block in reversed(self.blocks):
+            if at is not None:
+                break
+            if block.latest >= time:
+                at = _at_time(self._merged((block,), ()), time)
+        return at
+
+    def last(self, first: int, last: int) -> tuple[int, Value] | None:
+        """The last point between two times, both included. Reads as few blocks as possible."""
+        found = self._merged((), self.rows).between(first, last).last() if self.rows else None
+        for block in reversed(self.blocks):
+            least = first if found is None else found[0] + 1
+            if block.latest >= least:
+                point = self._merged((block,), ()).between(least, last).last()
+                found = found if point is None else point
+            if block.latest_before < (first if found is None else found[0] + 1):
+                break
+        return found
+
+    def _merged(self, blocks: Sequence[MemoryBlock], rows: Sequence[Row]) -> Points:
+        times: list[Times] = []
+        values: list[Values] = []
+        for block, low, high, column in self._places(blocks):
+            found, here = block.rows.times[low:high], column.values[low:high]
+            keep = None if column.valid is None else column.valid[low:high]
+            if self.deletions:
+                alive = times_within(found, spans_left(self.deletions, block.clean))
+                if alive is not None:
+                    keep = alive if keep is None else keep & alive
+            if keep is not None and not keep.all():
+                found, here = found[keep], here[keep]
+            times.append(found)
+            values.append(native(here, self.data_type))
+        if rows:
+            waiting = self._waiting(rows)
+            times.append(waiting.times)
+            values.append(waiting.values)
+        if not times:
+            return Points(np.empty(0, TIME), np.empty(0, NATIVE[self.data_type]))
+        all_times = (times[0] if len(times) == 1 else np.concatenate(times)).astype(TIME, copy=False)
+        all_values = values[0] if len(values) == 1 else np.concatenate(values)
+        chosen = selection_of_latest(all_times)
+        return Points(all_times, all_values) if chosen is None else Points(all_times[chosen], all_values[chosen])
+
+    def _waiting(self, rows: Sequence[Row]) -> Points:
+        """The points in single rows."""
+        times: list[int] = []
+        values: list[Value] = []
+        for device, time, shape, row in rows:
+            if device == self.device and self.measurement in shape.places:
+                at = shape.places[self.measurement]
+                if shape.keys[at][1] is self.data_type:
+                    times.append(time)
+                    values.append(row[at])
+        points = Points(np.array(times, dtype=TIME), array_of(values, self.data_type))
+        left = times_within(points.times, spans_left(self.deletions, self.clean)) if self.deletions else None
+        return points if left is None else points.where(left)
+
+    def _places(self, blocks: Sequence[MemoryBlock]) -> Iterable[tuple[MemoryBlock, int, int, Column]]:
+        """The blocks that contain the series, with the bounds of its device's rows and its column."""
+        key = (self.measurement, self.data_type)
+        # Blocks often share their devices. Then the position of the device is searched once.
+        known: tuple[str, ...] | None = None
+        place: int | None = None
+        for block in blocks:
+            rows = block.rows
+            column = rows.columns.get(key)
+            if column is None:
+                continue
+            if rows.devices is not known:
+                known = rows.devices
+                place = _place_of(self.device, known)
+            if place is None:
+                continue
+            if len(known) == len(rows.times):
+                yield block, place, place + 1, column
+            else:
+                yield block, *rows.bounds(place), column
+
+
+class MemoryTable:
+    """The points that one storage group received since the last seal. Changed by one thread, under the store's lock.
+
+    Invariant: `rows` are newer than all blocks with the same devices.
+    """
+
+    def __init__(self) -> None:
+        self.blocks: list[MemoryBlock] = []
+        self.rows: list[Row] = []
+        self.clean = 0
+        """The number of the last deletion before `rows`."""
+        self._row_devices: set[str] = set()
+        self._row_bytes = 0
+        self._visits = 0
+        self._points_since_join = 0
+
+    def __bool__(self) -> bool:
+        return bool(self.blocks or self.rows)
+
+    def add_row(self, row: Row, clean: int) -> int:
+        """Add one row. Return by how many bytes the memory grew."""
+        self.rows.append(row)
+        self._row_devices.add(row[0])
+        self.clean = clean
+        grown = _ROW_BYTES + _VALUE_BYTES * len(row[3])
+        for value in row[3]:
+            if type(value) is bytes:
+                grown += len(value)
+        self._row_bytes += grown
+        return grown + self.settle() if len(self.rows) >= ROWS_PER_BLOCK else grown
+
+    def add(self, rows: DeviceRows, clean: int) -> int:
+        """Add rows that are newer than all others. Return by how many bytes the memory grew."""
+        if len(rows) == 1:
+            # As a block of its own, a row would take ten times as much memory.
+            return self.add_row(_single_row(rows), clean)
+        grown = 0 if self._row_devices.isdisjoint(rows.devices) else self.settle()
+        return grown + self._append(rows, clean)
+
+    def settle(self) -> int:
+        """Turn the waiting rows into a block. Return by how many bytes the memory grew. Usually it shrinks."""
+        if not self.rows:
+            return 0
+        rows, self.rows = self.rows, []
+        before, self._row_bytes = self._row_bytes, 0
+        self._row_devices = set()
+        return self._append(arrays_of_rows(rows), self.clean) - before
+
+    def _append(self, rows: DeviceRows, clean: int) -> int:
+        block = MemoryBlock(rows, clean)
+        self.blocks.append(block)
+        self._points_since_join += len(rows) * len(rows.columns)
+        return block.size_bytes
+
+    def view(self, device: str, measurement: str, data_type: DataType, deletions: tuple[Deletion, ...]) -> SeriesMemory:
+        """The current state of a series."""
+        self._visits += len(self.blocks)
+        self._note_latest()
+        rows = tuple(self.rows) if device in self._row_devices else ()
+        wants_join = self._wants_join
+        return SeriesMemory(device, measurement, data_type, tuple(self.blocks), rows, deletions, self.clean, wants_join)
+
+    def _note_latest(self) -> None:
+        """Set `latest_before` of the blocks that came since the last call."""
+        first = len(self.blocks)
+        while first and self.blocks[first - 1].latest_before == GREATEST_TIME:
+            first -= 1
+        latest = max(self.blocks[first - 1].latest, self.blocks[first - 1].latest_before) if first else LEAST_TIME
+        for block in self.blocks[first:]:
+            block.latest_before = latest
+            latest = max(latest, block.latest)
+
+    def open_parts(self, series: int) -> tuple[list[tuple[DeviceRows | tuple[Row, ...], int]], bool]:
+        """As `parts`, but the single rows as they are; and whether joining the blocks saves time.
+
+        `series` is the number of series that will be read.
+        """
+        self._visits += len(self.blocks) * series
+        parts: list[tuple[DeviceRows | tuple[Row, ...], int]] = [(block.rows, block.clean) for block in self.blocks]
+        if self.rows:
+            parts.append((tuple(self.rows), self.clean))
+        return parts, self._wants_join
+
+    def parts(self) -> list[tuple[DeviceRows, int]]:
+        """All rows, oldest first, each part with the number of the last deletion before it."""
+        parts = [(block.rows, block.clean) for block in self.blocks]
+        return [*parts, (arrays_of_rows(self.rows), self.clean)] if self.rows else parts
+
+    # -- joining -------------------------------------------------------------------------------------------------------
+
+    @property
+    def _wants_join(self) -> bool:
+        return len(self.blocks) > 1 and self._visits * POINTS_PER_VISIT >= self._points_since_join
+
+    def begin_join(self) -> list[MemoryBlock]:
+        """The newest blocks if joining them saves time, else none. The caller must join them."""
+        if not self._wants_join:
+            return []
+        self._visits = self._points_since_join = 0
+        newest = self.blocks[-1]
+        total, points, keys = len(newest.rows), newest.points, set(newest.rows.columns)
+        first = len(self.blocks) - 1
+        # An older block waits until the newer ones have half its size. So each row is joined only a few times.
+        while first and len(self.blocks[first - 1].rows) <= 2 * total:
+            older = self.blocks[first - 1]
+            total += len(older.rows)
+            points += older.points
+            keys.update(older.rows.columns)
+            if len(keys) * total > max(JOINED_CELLS, JOINED_CELLS_PER_POINT * points):
+                break
+            first -= 1
+        return self.blocks[first:] if first < len(self.blocks) - 1 else []
+
+    def finish_join(self, before: Sequence[MemoryBlock], rows: DeviceRows, clean: int) -> int:
+        """Replace blocks by their joined rows, if they are still here. Return by how many bytes the memory grew."""
+        try:
+            at = self.blocks.index(before[0])
+        except ValueError:
+            return 0
+        if self.blocks[at : at + len(before)] != before:
+            return 0
+        block = MemoryBlock(rows, clean, before[0].latest_before) if len(rows) else None
+        self.blocks = [*self.blocks[:at], *([] if block is None else [block]), *self.blocks[at + len(before) :]]
+        grown: int = (0 if block is None else block.size_bytes) - sum(each.size_bytes for each in before)
+        return grown
+
+
+def _single_row(rows: DeviceRows) -> Row:
+    present = [(key, column) for key, column in rows.columns.items() if column.valid is None or column.valid[0]]
+    values = tuple([python_value(native(column.values, key[1]), 0) for key, column in present])
+    return rows.devices[0], int(rows.times[0]), shape_of(tuple([key for key, _ in present])), values
+
+
+def arrays_of_rows(rows: Sequence[Row]) -> DeviceRows:
+    """Convert single rows to arrays. The rows of a device stay in their order."""
+    rows = sorted(rows, key=itemgetter(0))
+    devices: list[str] = []
+    ends: list[int] = []
+    for at, row in enumerate(rows, 1):
+        if devices and devices[-1] == row[0]:
+            ends[-1] = at
+        else:
+            devices.append(row[0])
+            ends.append(at)
+    shapes = list({id(row[2]): row[2] for row in rows}.values())
+    columns: dict[ColumnKey, Column] = {}
+    if len(shapes) == 1:
+        for key, values in zip(shapes[0].keys, zip(*(row[3] for row in rows), strict=True), strict=True):
+            columns[key] = Column(array_of(values, key[1]))
+    else:
+        for shape in shapes:
+            places = [at for at, row in enumerate(rows) if row[2] is shape]
+            _scatter(columns, len(rows), shape, places, [rows[at][3] for at in places])
+    times = np.array([row[1] for row in rows], dtype=TIME)
+    return DeviceRows(tuple(devices), np.array(ends, ENDS), times, columns)
+
+
+def _scatter(
+    columns: dict[ColumnKey, Column], count: int, shape: RowShape, places: list[int], rows: Sequence[tuple[Value, ...]]
+) -> None:
+    """Put the values of some rows at their positions. New columns have no value elsewhere."""
+    for key, values in zip(shape.keys, zip(*rows, strict=True), strict=True):
+        column = columns.get(key)
+        if column is None:
+            column = columns[key] = Column(blank(count, key[1]), np.zeros(count, np.bool_))
+        assert column.valid is not None
+        column.values[places] = array_of(values, key[1])
+        column.valid[places] = True
+
+
+def _place_of(device: str, devices: tuple[str, ...]) -> int | None:
+    at = bisect_left(devices, device)
+    return at if at < len(devices) and devices[at] == device else None
+
+
+def _at_time(points: Points, time: int) -> Value | None:
+    at = int(np.searchsorted(points.times, time))
+    return python_value(points.values, at) if at < len(points) and points.times[at] == time else None
+
+
+def _size_of(rows: DeviceRows) -> int:
+    """The approximate size of rows in memory."""
+    count = len(rows)
+    size: int = _BLOCK_BYTES + 8 * count + _COLUMN_BYTES * len(rows.columns)
+    for column in rows.columns.values():
+        size += column.values.nbytes
+        if column.valid is not None:
+            size += count
+        if column.values.dtype.hasobject:
+            size += sum(map(len, column.values)) + _TEXT_BYTES * count
+    return size

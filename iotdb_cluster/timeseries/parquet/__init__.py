@@ -1,0 +1,1 @@
+"""Sealed data files, and the manifest that lists them."""

@@ -1,0 +1,58 @@
+"""Decides which devices share a sealed file. Usually all devices of a storage group do."""
+
+from collections.abc import Iterable, Mapping
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.timeseries.parquet.format import Signature
+
+COLUMNS_MAX = 256
+"""People open the files, too, and each row group has a part for each column."""
+
+DeviceColumns = Mapping[str, Iterable[ColumnKey]]
+"""The columns in which each device has values."""
+
+
+def fits_one_file(columns: Iterable[ColumnKey]) -> bool:
+    """True if no measurement has two types, and there are not too many columns."""
+    names = [name for name, _ in columns]
+    return len(names) <= COLUMNS_MAX and len(set(names)) == len(names)
+
+
+def devices_by_file(devices: DeviceColumns) -> list[tuple[Signature, frozenset[str]]]:
+    """Distribute devices over files. Return the columns and the devices of each file."""
+    kinds: dict[frozenset[ColumnKey], list[str]] = {}
+    for device in sorted(devices):
+        kinds.setdefault(frozenset(devices[device]), []).append(device)
+    files: list[tuple[set[ColumnKey], list[str]]] = []
+    for columns, members in kinds.items():
+        for file_columns, file_devices in files:
+            if fits_one_file(file_columns | columns):
+                file_columns |= columns
+                file_devices += members
+                break
+        else:
+            files.append((set(columns), list(members)))
+    return [(tuple(sorted(columns)), frozenset(members)) for columns, members in files]
+
+
+def columns_by_device(parts: Iterable[DeviceRows]) -> DeviceColumns:
+    """The columns in which each device of these parts has values."""
+    found: dict[str, set[ColumnKey]] = {}
+    for part in parts:
+        begins = part.ends - part.counts
+        for key, column in part.columns.items():
+            devices: Iterable[str] = part.devices
+            if column.valid is not None:
+                present = np.logical_or.reduceat(column.valid, begins)
+                devices = [part.devices[at] for at in np.flatnonzero(present).tolist()]
+            for device in devices:
+                found.setdefault(device, set()).add(key)
+    return found
+
+
+def select_devices(part: DeviceRows, devices: frozenset[str]) -> DeviceRows:
+    """The rows of these devices."""
+    wanted = np.fromiter((device in devices for device in part.devices), np.bool_, len(part.devices))
+    return part.where(np.repeat(wanted, part.counts)) if not wanted.all() else part

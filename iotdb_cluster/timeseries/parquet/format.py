@@ -1,0 +1,280 @@
+"""The layout of sealed Parquet files: columns, types, encodings, and our data in the footer.
+
+Columns: `device` (string), `time` (UTC, in the unit of the cluster), then one for each measurement. DuckDB ignores
+upper and lower case in names, so a column gets a number as suffix if its name is not distinct. The footer says which
+measurement each column holds. TEXT is a string column, or a binary column if the file has a value that is not valid
+UTF-8.
+"""
+
+import json
+import sys
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from iotdb_cluster.columns.arrow_arrays import ARROW, time_type
+from iotdb_cluster.columns.compact_ints import CompactInts
+from iotdb_cluster.columns.values import TIME, Times
+from iotdb_cluster.errors import MalformedInput, UnknownVersion
+from iotdb_cluster.types.paths import name_of
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
+
+SEALED_FORMAT = "iotdb-cluster sealed"
+SEALED_VERSION = 2
+FIXED_COLUMNS = ("device", "time")
+COMPRESSION = "lz4"
+
+_KEY = "iotdb_cluster."
+FORMAT_KEY, COLUMNS_KEY, PARTS_KEY, ORIGIN_KEY = (_KEY + name for name in ("format", "columns", "parts", "origin"))
+
+_DELTA_TYPES = (DataType.INT32, DataType.INT64)
+
+Signature = tuple[tuple[str, DataType], ...]
+"""Measurements and their types, sorted by name. All devices of a file share them."""
+
+
+class Part(NamedTuple):
+    """Consecutive rows of one device in one row group, with their first and last time."""
+
+    row_group: int
+    first_row: int
+    rows: int
+    min_time: int
+    max_time: int
+    fill: int = 0
+    """The position of its fill pattern in `FileIndex.fills`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Parts:
+    """The parts of a file in the order of their rows, with a column for each field of `Part`."""
+
+    row_group: CompactInts
+    first_row: CompactInts
+    rows: CompactInts
+    min_time: CompactInts
+    max_time: CompactInts
+    fill: CompactInts
+
+    def listed(self, low: int, high: int) -> list[Part]:
+        """The parts from position `low` up to `high`."""
+        columns = (self.row_group, self.first_row, self.rows, self.min_time, self.max_time, self.fill)
+        return [Part(*[column.at(position) for column in columns]) for position in range(low, high)]
+
+
+class Fill:
+    """How many of a part's rows have a value of a column."""
+
+    ALL, SOME, NONE = "a", "s", "n"
+
+
+@dataclass(frozen=True, slots=True)
+class FileIndex:
+    """Our data from the footer: where the rows of each device are, and which column holds a measurement.
+
+    It stays in memory as long as the file exists. So files share what is equal, and numbers take few bytes.
+    """
+
+    devices: tuple[str, ...]
+    """Sorted, in the order of their rows."""
+    columns: Mapping[str, tuple[int, DataType]]
+    """By measurement: the position of its column in the file, and its type."""
+    types: tuple[DataType, ...]
+    """The types of the measurements, in the order of their columns."""
+    part_starts: CompactInts
+    """The position of the first part of each device, and the number of all parts."""
+    parts: Parts
+    row_groups: tuple[int, ...]
+    """Rows of each row group."""
+    extents: Times
+    """For each row group: the position of its first part, the end of its parts, and their first and last time."""
+    fills: tuple[str, ...]
+    """Fill patterns. Each has a `Fill` for each measurement's column."""
+    deleted: dict[int, float] = field(default_factory=dict, compare=False)
+    """About how many rows are deleted, by the numbers of the deletions. The last seal has counted them."""
+
+    def extent_of(self, row_group: int) -> tuple[int, int, int]:
+        """How many parts a row group has, and their first and last time."""
+        low, high, first, last = self.extents[row_group].tolist()
+        return high - low, first, last
+
+    def parts_of(self, device: str) -> list[Part]:
+        """The parts of a device in order of time; empty if it has no rows here."""
+        at = bisect_left(self.devices, device)
+        if at == len(self.devices) or self.devices[at] != device:
+            return []
+        return self.parts.listed(self.part_starts.at(at), self.part_starts.at(at + 1))
+
+    def fill_of(self, part: Part, measurement: str) -> str:
+        """The `Fill` of a measurement in a part."""
+        return self.fills[part.fill][self.columns[measurement][0] - len(FIXED_COLUMNS)]
+
+    def rows_in(self, row_group: int) -> tuple[tuple[str, ...], Times]:
+        """The devices of a row group, and the end of the rows of each."""
+        low, high = self.extents[row_group, :2].tolist()
+        first = self._device_at(low)
+        # Each device of a row group has one part there.
+        return self.devices[first : first + high - low], np.cumsum(self.parts.rows[low:high])
+
+    def first_key_of(self, row_group: int) -> tuple[str, int]:
+        """The device and time of the first row in a row group."""
+        at = int(self.extents[row_group, 0])
+        return self.devices[self._device_at(at)], self.parts.min_time.at(at)
+
+    def _device_at(self, part: int) -> int:
+        """The position of the device of a part."""
+        return int(np.searchsorted(self.part_starts[:], part, "right")) - 1
+
+    def measurements_by_device(self) -> Iterator[tuple[str, list[str]]]:
+        """Each device with the measurements of which it has a value here."""
+        names = list(self.columns)
+        known = [[name for name, fill in zip(names, fills, strict=True) if fill != Fill.NONE] for fills in self.fills]
+        device_of = np.repeat(np.arange(len(self.devices)), np.diff(self.part_starts[:]))
+        pairs = np.unique(np.column_stack([device_of, self.parts.fill[:]]), axis=0)
+        for device, fill in pairs.tolist():
+            yield self.devices[device], known[fill]
+
+    def time_ranges(self) -> list[tuple[str, int, int]]:
+        """The first and last time of each device, sorted by device."""
+        first, last, parts = self.part_starts[:-1], self.part_starts[1:] - 1, self.parts
+        return list(zip(self.devices, parts.min_time[first].tolist(), parts.max_time[last].tolist(), strict=True))
+
+
+def column_names(measurements: Sequence[str]) -> list[str]:
+    """A column name for each measurement: its own name, with a number if it would not be distinct."""
+    taken = {name.casefold() for name in FIXED_COLUMNS}
+    names: list[str] = []
+    for measurement in measurements:
+        own = name = name_of(measurement)
+        number = 1
+        while name.casefold() in taken:
+            name, number = f"{own}_{number}", number + 1
+        taken.add(name.casefold())
+        names.append(name)
+    return names
+
+
+def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precision) -> Any:
+    """The Arrow schema of a file. TEXT measurements in `binary` get a binary column."""
+    fields = [
+        pa.field("device", pa.dictionary(pa.int32(), pa.string()), nullable=False),
+        pa.field("time", time_type(precision), nullable=False),
+    ]
+    for name, (measurement, data_type) in zip(column_names([m for m, _ in signature]), signature, strict=True):
+        fields.append(pa.field(name, pa.binary() if measurement in binary else ARROW[data_type]))
+    return pa.schema(fields)
+
+
+def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: frozenset[str]) -> Any:
+    """A writer with page checksums, statistics and page index.
+
+    The type of a column decides its encoding. Numbers of `repeating` measurements get a dictionary, like texts.
+    """
+    names = schema.names
+    encodings = {"time": "DELTA_BINARY_PACKED"}
+    dictionaries = ["device"]
+    for name, (measurement, data_type) in zip(names[2:], signature, strict=True):
+        if data_type is DataType.TEXT or measurement in repeating:
+            dictionaries.append(name)
+        elif data_type in _DELTA_TYPES:
+            encodings[name] = "DELTA_BINARY_PACKED"
+        else:
+            encodings[name] = "PLAIN"
+    return pq.ParquetWriter(
+        sink,
+        schema,
+        compression=COMPRESSION,
+        use_dictionary=dictionaries,
+        column_encoding=encodings,
+        write_statistics=True,
+        write_page_index=True,
+        write_page_checksum=True,
+        store_schema=False,
+    )
+
+
+def footer_texts(
+    signature: Signature, devices: Sequence[str], parts: Times, fills: Sequence[str], origin: Mapping[str, object]
+) -> dict[str, str]:
+    """Our data for the footer: format, columns, the parts of each device, and the origin of the file."""
+    return {
+        FORMAT_KEY: f"{SEALED_FORMAT} {SEALED_VERSION}",
+        COLUMNS_KEY: json.dumps([[measurement, int(data_type)] for measurement, data_type in signature]),
+        PARTS_KEY: json.dumps({"devices": list(devices), "fills": list(fills), "parts": parts.tolist()}),
+        ORIGIN_KEY: json.dumps(dict(origin), sort_keys=True),
+    }
+
+
+def read_index(metadata: Any) -> FileIndex:
+    """Read the index from the footer of a file. Raise `MalformedInput` if it is not a sealed file."""
+    texts = metadata.metadata or {}
+    try:
+        stated = texts[FORMAT_KEY.encode()].decode()
+        if stated != f"{SEALED_FORMAT} {SEALED_VERSION}":
+            is_later = int(stated.removeprefix(SEALED_FORMAT)) > SEALED_VERSION
+            raise (UnknownVersion if is_later else MalformedInput)(f"a data file of the format {stated!r}")
+        columns = json.loads(texts[COLUMNS_KEY.encode()])
+        # The numbers are last. numpy reads them five times as fast as `json`.
+        names, _, table = texts[PARTS_KEY.encode()].rpartition(b', "parts": ')
+        placed = json.loads(names + b"}")
+        parts = np.fromstring(table.translate(None, b"[]}"), dtype=TIME, sep=",").reshape(-1, 6)
+        row_groups = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
+        signature = tuple((name, DataType(data_type)) for name, data_type in columns)
+        fills = tuple(map(str, placed["fills"]))
+        numbers = parts[:, 5]
+        if any(len(fill) != len(signature) for fill in fills) or not 0 <= numbers.min() <= numbers.max() < len(fills):
+            raise MalformedInput("fill patterns that do not suit the columns or parts")
+        return make_index(placed["devices"], signature, parts, row_groups, fills)
+    except (KeyError, ValueError, TypeError, IndexError) as error:
+        raise MalformedInput(f"the footer is not of a sealed file: {error!r}") from error
+
+
+def make_index(
+    devices: Iterable[str], signature: Signature, parts: Times, row_groups: Sequence[int], fills: Iterable[str]
+) -> FileIndex:
+    """Make an index from parts in the form of the footer: row group, device, rows, first time, last time, fill."""
+    names = _shared_names(devices)
+    columns, types = _shared_columns(signature)
+    row_group, device_of, rows, first, last, fill = parts.T
+    begins = np.searchsorted(row_group, np.arange(len(row_groups)))
+    ends = np.append(begins[1:], len(parts))
+    first_row = np.cumsum(rows) - rows
+    first_row -= first_row[begins][row_group]
+    return FileIndex(
+        devices=names,
+        columns=columns,
+        types=types,
+        part_starts=CompactInts.of(np.searchsorted(device_of, np.arange(len(names) + 1))),
+        parts=Parts(*map(CompactInts.of, (row_group, first_row, rows, first, last, fill))),
+        row_groups=tuple(row_groups),
+        extents=np.column_stack((begins, ends, np.minimum.reduceat(first, begins), np.maximum.reduceat(last, begins))),
+        fills=_shared_names(fills),
+    )
+
+
+_SHARED_MAX = 64
+"""Files share their devices and columns with the files that were written or loaded shortly before."""
+
+
+def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
+    """The same tuple for equal names. Tuples that differ share the names that they have in common."""
+    return _first_equal(tuple(map(sys.intern, names)))
+
+
+@lru_cache(_SHARED_MAX)
+def _first_equal(names: tuple[str, ...]) -> tuple[str, ...]:
+    return names
+
+
+@lru_cache(_SHARED_MAX)
+def _shared_columns(signature: Signature) -> tuple[Mapping[str, tuple[int, DataType]], tuple[DataType, ...]]:
+    """The position and type of each measurement's column, and the types alone."""
+    columns = {name: (at, data_type) for at, (name, data_type) in enumerate(signature, len(FIXED_COLUMNS))}
+    return columns, tuple([data_type for _, data_type in signature])

@@ -1,0 +1,282 @@
+"""The manifest lists the content of a group's folder. It is one file, which is always replaced as a whole.
+
+Layout: one line of JSON with format, version, CRC-32 and length of the rest, then one JSON object.
+
+Version 1 lists the series itself, and has the names and data files of format 1. `migration.py` converts it.
+"""
+
+import base64
+import json
+import zlib
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
+from iotdb_cluster.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_series, series_changes
+from iotdb_cluster.timeseries.schema.tree import Series
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.format_1_names import old_split, respelled
+from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
+from iotdb_cluster.types.paths import check_pattern, check_storage_group, series_path
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
+
+MANIFEST_FILE = "manifest"
+MANIFEST_FORMAT = "iotdb-cluster manifest"
+MANIFEST_VERSION = 2
+CHECK_BLOCK_BYTES = 1 << 20
+"""A file has a checksum for each block of this size, so that damage can be located."""
+_HEAD_MAX_BYTES = 256
+
+
+@dataclass(frozen=True, slots=True)
+class SealedFile:
+    """A sealed file according to the manifest.
+
+    `version` orders the files of a storage group: at equal times, the greater one counts. `clean` is the number of the
+    last deletion that was applied before the file was written. Files with equal content have the same `digest` of 16
+    bytes, also on other nodes.
+    """
+
+    name: str
+    storage_group: str
+    version: int
+    clean: int
+    rows: int
+    min_time: int
+    max_time: int
+    size: int
+    digest: bytes
+    block_checks: tuple[int, ...]
+
+    @property
+    def folder_path(self) -> str:
+        """Path inside the group's folder."""
+        return f"{self.storage_group}/{self.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class StorageGroupContent:
+    """One storage group: files sorted by version and name, and series sorted by path.
+
+    The series are here only if the content is sent to another node; on disk they are in the schema file. Points up to
+    `expired` have expired: existing ones are deleted, and new ones are refused.
+    """
+
+    path: str
+    series: tuple[Series, ...] = ()
+    files: tuple[SealedFile, ...] = ()
+    expired: int = NOTHING_DELETED
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """The state of a data group up to the log entry `covered`. Storage groups are sorted by path, deletions by number.
+
+    `context` holds the owner's bytes (membership, slot states) at the same entry. The `next_` numbers were never used.
+    `schema` is the file with the series; None if `storage_groups` has them. The files pulled for `ended_moves` are no
+    longer needed, unless they are named here.
+    """
+
+    covered: EntryId = BEFORE_FIRST
+    context: bytes = b""
+    storage_groups: tuple[StorageGroupContent, ...] = ()
+    deletions: tuple[Deletion, ...] = ()
+    next_file: int = 1
+    next_version: int = 1
+    next_deletion: int = 1
+    next_created: int = 1
+    ended_moves: tuple[int, ...] = ()
+    schema: SchemaMark | None = None
+    version: int = MANIFEST_VERSION
+
+    @property
+    def files(self) -> tuple[SealedFile, ...]:
+        return tuple(file for group in self.storage_groups for file in group.files)
+
+    def encode(self) -> bytes:
+        """Encode the manifest. Equal manifests give equal bytes."""
+        body = "".join(self._body()).encode("ascii")
+        head = {
+            "format": MANIFEST_FORMAT,
+            "version": self.version,
+            "crc32": zlib.crc32(body),
+            "bytes": len(body),
+        }
+        return json.dumps(head).encode("ascii") + b"\n" + body
+
+    @classmethod
+    def decode(cls, data: bytes) -> "Manifest":
+        """Decode the result of `encode`. Raise `UnknownVersion`, or `MalformedInput` with the offset of the damage."""
+        line, newline, body = data[: _HEAD_MAX_BYTES + 1].partition(b"\n")
+        if not newline:
+            raise MalformedInput("offset 0: not a manifest")
+        body = data[len(line) + 1 :]
+        try:
+            head = json.loads(line)
+            stated = (head["format"], head["version"], head["crc32"], head["bytes"])
+        except (ValueError, KeyError, TypeError) as error:
+            raise MalformedInput("offset 0: not a manifest") from error
+        version = stated[1]
+        if stated[0] != MANIFEST_FORMAT or type(version) is not int or version < 1:
+            raise MalformedInput("offset 0: not a manifest")
+        if version > MANIFEST_VERSION:
+            raise UnknownVersion(f"a manifest of version {version}")
+        if stated[2:] != (zlib.crc32(body), len(body)):
+            raise MalformedInput(f"offset {len(line) + 1}: the checksum or length is wrong")
+        try:
+            return _manifest(json.loads(body), version)
+        except (ValueError, KeyError, TypeError, IndexError, RecursionError, RequestError) as error:
+            raise MalformedInput(f"offset {len(line) + 1}: {error}") from error
+
+    def _body(self) -> Iterator[str]:
+        """JSON in pieces, one for each storage group, so that no piece blocks other threads for long."""
+        fixed = {
+            "covered": [self.covered.term, self.covered.index],
+            "context": base64.b64encode(self.context).decode("ascii"),
+            "next": [self.next_file, self.next_version, self.next_deletion, self.next_created],
+            "deletions": [_deletion_json(deletion) for deletion in self.deletions],
+            "ended_moves": list(self.ended_moves),
+        }
+        if self.schema is not None:
+            mark = self.schema
+            fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
+        yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
+        for number, group in enumerate(self.storage_groups):
+            yield (",\n" if number else "\n") + json.dumps(_group_json(group, self.version))
+        yield "]}\n"
+
+
+def load_manifest(disk: Disk, folder: str) -> Manifest | None:
+    """The manifest of a group's folder, or None. Raise `Corruption` or `ReleaseTooOld`."""
+    path = f"{folder}/{MANIFEST_FILE}"
+    if not disk.exists(path):
+        return None
+    try:
+        return Manifest.decode(disk.read(path))
+    except UnknownVersion as error:
+        raise release_too_old(f"{path} is {error.message}") from error
+    except MalformedInput as error:
+        raise Corruption(path, 0, error.message) from error
+
+
+def save_manifest(disk: Disk, folder: str, manifest: Manifest) -> None:
+    """Replace the manifest of a group's folder durably."""
+    disk.write_durably(f"{folder}/{MANIFEST_FILE}", manifest.encode())
+
+
+def _group_json(group: StorageGroupContent, version: int) -> dict[str, Any]:
+    files = [
+        [f.name, f.version, f.clean, f.rows, f.min_time, f.max_time, f.size, f.digest.hex(), list(f.block_checks)]
+        for f in group.files
+    ]
+    found: dict[str, Any] = {"path": group.path, "files": files}
+    if version == 1:
+        found["devices"] = _devices_json(group.series)
+    elif group.series:
+        found["series"] = list(series_changes(group.path, group.series))
+    if group.expired != NOTHING_DELETED:
+        found["expired"] = group.expired
+    return found
+
+
+def _manifest(found: dict[str, Any], version: int) -> Manifest:
+    term, index = found["covered"]
+    numbers = [_number(number) for number in found["next"]]
+    groups = tuple(_group(group, version) for group in found["storage_groups"])
+    if [group.path for group in groups] != sorted({group.path for group in groups}):
+        raise ValueError("storage groups that are not in ascending order")
+    return Manifest(
+        covered=EntryId(_number(term), _number(index)),
+        context=base64.b64decode(found["context"], validate=True),
+        storage_groups=groups,
+        deletions=tuple(_deletion(entry, version) for entry in found["deletions"]),
+        next_file=numbers[0],
+        next_version=numbers[1],
+        next_deletion=numbers[2],
+        next_created=numbers[3],
+        ended_moves=tuple(_number(move) for move in found.get("ended_moves", ())),
+        schema=_schema(found["schema"]) if "schema" in found else None,
+        version=version,
+    )
+
+
+def _group(found: dict[str, Any], version: int) -> StorageGroupContent:
+    path = _text(found["path"])
+    check_storage_group(respelled(path) if version == 1 else path)
+    series = _series_of_devices(found["devices"]) if version == 1 else decoded_series(path, found.get("series", ()))
+    files = tuple(_file(path, entry) for entry in found["files"])
+    return StorageGroupContent(path, series, files, _number(found.get("expired", NOTHING_DELETED)))
+
+
+def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:
+    """Version 1: for each device, `[name, type, encoding, compression, created]` of each series."""
+    devices: dict[str, list[list[Any]]] = {}
+    for each in series:
+        device, name = old_split(each.schema.path)
+        kinds = each.schema.data_type, each.schema.encoding, each.schema.compression
+        devices.setdefault(device, []).append([name, *map(int, kinds), each.created])
+    return devices
+
+
+def _series_of_devices(devices: Any) -> tuple[Series, ...]:
+    return tuple(
+        Series(
+            TimeseriesSchema(
+                series_path(device, _text(name)), DataType(kind), Encoding(encoding), Compression(packing)
+            ),
+            _number(created),
+        )
+        for device, entries in dict(devices).items()
+        for name, kind, encoding, packing, created in entries
+    )
+
+
+def _schema(entry: list[Any]) -> SchemaMark:
+    name, size, crc32, compact_bytes = entry
+    if "/" in name or not name.startswith(SCHEMA_PREFIX):
+        raise ValueError(f"{name!r} is not the name of a schema file")
+    return SchemaMark(_text(name), _number(size), _number(crc32), _number(compact_bytes))
+
+
+def _deletion_json(deletion: Deletion) -> list[Any]:
+    entry: list[Any] = [deletion.number, deletion.path, deletion.until]
+    return entry if deletion.since == LEAST_TIME else [*entry, deletion.since]
+
+
+def _deletion(entry: list[Any], version: int) -> Deletion:
+    number, path, until, *since = entry
+    check_pattern(respelled(_text(path)) if version == 1 else _text(path))
+    return Deletion(_number(number), path, _number(until), *map(_number, since))
+
+
+def _file(group: str, entry: list[Any]) -> SealedFile:
+    name, version, clean, rows, min_time, max_time, size, digest, checks = entry
+    if "/" in name or name.startswith("."):
+        raise ValueError(f"{name!r} is not the name of a sealed file")
+    return SealedFile(
+        name=_text(name),
+        storage_group=group,
+        version=_number(version),
+        clean=_number(clean),
+        rows=_number(rows),
+        min_time=_number(min_time),
+        max_time=_number(max_time),
+        size=_number(size),
+        digest=bytes.fromhex(digest),
+        block_checks=tuple(_number(check) for check in checks),
+    )
+
+
+def _number(value: object) -> int:
+    if type(value) is not int:
+        raise ValueError(f"{value!r} is not a whole number")
+    return value
+
+
+def _text(value: object) -> str:
+    if type(value) is not str:
+        raise ValueError(f"{value!r} is not a text")
+    return value

@@ -1,0 +1,281 @@
+"""Reads sealed files: checksums, the index, and the points of a series in one part."""
+
+from collections import OrderedDict
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from itertools import takewhile
+from threading import Lock
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+from zlib_ng.zlib_ng import crc32
+
+from iotdb_cluster.columns.arrow_arrays import column_from_arrow
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.values import NUMBERS, Times
+from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, StorageFailure, UnknownVersion
+from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill, Part, read_index
+from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedFile
+from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.schema import DataType
+
+WAY_OUT = (
+    "the node pulls it from another member; without one, 'iotdb-cluster check DIR --set-aside' lets it start without "
+    "this file"
+)
+_END_BYTES = 8
+"""A Parquet file ends with the length of its footer and 4 bytes that never change."""
+
+
+def verify_file(disk: Disk, path: str, file: SealedFile) -> None:
+    """Compare the file at `path` with its checksums. Raise `Corruption` for the first block that differs."""
+    for _ in verified_blocks(disk, path, file):
+        pass
+
+
+def verify_footer(disk: Disk, path: str, file: SealedFile) -> None:
+    """Like `verify_file`, but compare only the size, and the blocks that hold the footer."""
+    end = _bytes(disk, path, max(0, file.size - _END_BYTES), _END_BYTES) if disk.exists(path) else b""
+    footer = int.from_bytes(end[:4], "little")
+    for _ in verified_blocks(disk, path, file, max(0, file.size - _END_BYTES - footer) // CHECK_BLOCK_BYTES):
+        pass
+
+
+def verified_blocks(disk: Disk, path: str, file: SealedFile, first: int = 0) -> Iterator[None]:
+    """Compare the blocks of a file with their checksums, one at each step. Raise `Corruption` if one differs.
+
+    The file is not memory-mapped, because a bad sector under a mapping would kill the process.
+    """
+    try:
+        size = disk.size(path)
+        if size != file.size:
+            raise Corruption(path, min(size, file.size), f"{size} bytes instead of {file.size}", WAY_OUT)
+        for number, expected in enumerate(file.block_checks[first:], first):
+            start = number * CHECK_BLOCK_BYTES
+            end = min(start + CHECK_BLOCK_BYTES, size)
+            if crc32(_bytes(disk, path, start, end - start)) != expected:
+                raise Corruption(path, start, f"the checksum of bytes {start} to {end} is wrong", WAY_OUT)
+            yield
+    except FileNotFoundError as error:
+        raise Corruption(path, 0, "the file is missing", WAY_OUT) from error
+
+
+def _bytes(disk: Disk, path: str, start: int, length: int) -> bytes:
+    """Read a part of a file. A bad sector counts as damage to the file."""
+    try:
+        return disk.read(path, start, length)
+    except StorageFailure as failure:
+        if failure.is_bad_sector:
+            raise Corruption(path, start, f"it cannot be read: {failure}", WAY_OUT) from failure
+        raise
+
+
+def load_index(disk: Disk, folder: str, file: SealedFile) -> FileIndex:
+    """The index of a file with a verified footer. Raise `Corruption` if the file does not match the manifest."""
+    path = f"{folder}/{file.folder_path}"
+    try:
+        index = read_index(pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))))
+        if sum(index.row_groups) != file.rows or int(index.parts.rows[:].sum()) != file.rows:
+            raise MalformedInput(f"its parts are not the {file.rows} rows of the manifest")
+    except FileNotFoundError as error:
+        raise Corruption(path, 0, "the file is missing", WAY_OUT) from error
+    except UnknownVersion as error:
+        raise release_too_old(f"{path} is {error.message}") from error
+    except (pa.ArrowException, MalformedInput) as error:
+        raise Corruption(path, max(0, file.size - 8), str(error), WAY_OUT) from error
+    return index
+
+
+_INTEGERS = frozenset({DataType.INT32, DataType.INT64})
+
+COLUMNS_TOGETHER = 16
+VALUES_TOGETHER = 16_384
+"""Columns of few rows are decoded together, because each call costs as much as decoding some thousand values."""
+
+AGGREGATE_BYTES = 300
+"""The memory for one number in a cache, with its key."""
+
+
+class ReadCache:
+    """Decoded columns of row groups, and what was computed of them. The least recently used ones are dropped first.
+
+    Any thread may use it. No lock is held while something is decoded or computed.
+    """
+
+    def __init__(self, limit_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self._lock = Lock()
+        self._kept: OrderedDict[Hashable, tuple[Any, int]] = OrderedDict()
+        self._bytes = 0
+
+    def get(self, key: Hashable) -> Any:
+        """The cached value of this key, or None."""
+        with self._lock:
+            found = self._kept.get(key)
+            if found is None:
+                return None
+            self._kept.move_to_end(key)
+            return found[0]
+
+    def put(self, key: Hashable, value: Any, size: int) -> None:
+        """Keep a value of so many bytes, unless it alone exceeds the limit."""
+        if size > self.limit_bytes:
+            return
+        with self._lock:
+            if key in self._kept:
+                return
+            self._kept[key] = (value, size)
+            self._bytes += size
+            while self._bytes > self.limit_bytes:
+                self._bytes -= self._kept.popitem(last=False)[1][1]
+
+
+def _size_of(column: Column) -> int:
+    size = column.values.nbytes + (0 if column.valid is None else column.valid.nbytes)
+    if column.values.dtype == object:
+        size += sum(map(len, column.values)) + 40 * len(column.values)
+    return size
+
+
+@dataclass(frozen=True, slots=True)
+class FileAccess:
+    """The open files and caches that all readers of a folder share."""
+
+    opened: OpenedFiles
+    cache: ReadCache
+    aggregates: ReadCache
+    """Partial aggregates of large parts, by file, part, column and name."""
+
+
+class FileReader:
+    """One sealed file, for one thread at a time."""
+
+    def __init__(self, access: FileAccess, file: SealedFile, index: FileIndex) -> None:
+        self.file = file
+        self.index = index
+        self._access = access
+        self._path = file.folder_path
+
+    def times(self, part: Part, *, keep: bool = False) -> Times:
+        """The times of a part. With `keep`, the whole column stays in the cache."""
+        return self._sliced(part, 1, None, keep=keep).values
+
+    def column(self, part: Part, measurement: str, *, keep: bool = False) -> Column:
+        """The column of a measurement in a part. With `keep`, the whole column stays in the cache."""
+        position, data_type = self.index.columns[measurement]
+        return self._sliced(part, position, data_type, keep=keep)
+
+    def is_filled(self, part: Part, measurement: str) -> bool:
+        """True if the series has a value in every row of a part."""
+        return self.index.fill_of(part, measurement) == Fill.ALL
+
+    def bounds(self, part: Part, measurement: str) -> tuple[int, int] | None:
+        """The least and the greatest value from the file's statistics; None if these are not exact for this part.
+
+        Statistics cover a whole row group. For types other than integers, they ignore NaN or are shortened.
+        """
+        position, data_type = self.index.columns[measurement]
+        if data_type not in _INTEGERS or part.rows != self.index.row_groups[part.row_group]:
+            return None
+        with self._parquet() as parquet:
+            statistics = parquet.metadata.row_group(part.row_group).column(position).statistics
+            return (statistics.min, statistics.max) if statistics is not None and statistics.has_min_max else None
+
+    def cached_aggregate(self, part: Part, measurement: str, name: str) -> Any:
+        """A cached partial aggregate of a part, or None."""
+        return self._access.aggregates.get(self._aggregate_key(part, measurement, name))
+
+    def cache_aggregate(self, part: Part, measurement: str, name: str, value: Any) -> None:
+        """Keep a partial aggregate, which is a number, for a while."""
+        self._access.aggregates.put(self._aggregate_key(part, measurement, name), value, AGGREGATE_BYTES)
+
+    def _aggregate_key(self, part: Part, measurement: str, name: str) -> Hashable:
+        return self._path, part.row_group, part.first_row, self.index.columns[measurement][0], name
+
+    def points(self, part: Part, measurement: str) -> Points:
+        """The points of a series in a part. The times stay cached, because a query often reads several series."""
+        return self.column(part, measurement).present(self.times(part, keep=True))
+
+    def rows(self, row_group: int, columns: Iterable[ColumnKey]) -> DeviceRows:
+        """Read a whole row group with those of the columns that the file has."""
+        own = self.index.columns
+        here = sorted((own[key[0]][0], key) for key in columns if own.get(key[0], (0, None))[1] is key[1])
+        # The table has its columns in the order of the file, and the times are in column 1.
+        table = self._read(row_group, [1, *(position for position, _ in here)])
+        times = column_from_arrow(table.column(0), None).values
+        found = {key: column_from_arrow(table.column(at), key[1]) for at, (_, key) in enumerate(here, 1)}
+        devices, ends = self.index.rows_in(row_group)
+        return DeviceRows(devices, ends.astype(ENDS), times, found)
+
+    def whole_columns(self, row_group: int, keys: Sequence[ColumnKey | None], *, keep: bool) -> list[Column]:
+        """Columns of a whole row group, or its times for None. With `keep`, they stay in the cache."""
+        positions = [1 if key is None else self.index.columns[key[0]][0] for key in keys]
+        found = [self._access.cache.get((self._path, row_group, position)) for position in positions]
+        missing = [at for at, column in enumerate(found) if column is None]
+        if missing:
+            # The table has its columns in the order of the file.
+            missing.sort(key=positions.__getitem__)
+            table = self._read(row_group, [positions[at] for at in missing])
+            for place, at in enumerate(missing):
+                key = keys[at]
+                column = found[at] = column_from_arrow(table.column(place), None if key is None else key[1])
+                if keep:
+                    self._keep(row_group, positions[at], column)
+        return [column for column in found if column is not None]
+
+    def _sliced(self, part: Part, position: int, data_type: DataType | None, *, keep: bool) -> Column:
+        low, high = part.first_row, part.first_row + part.rows
+        key = (self._path, part.row_group, position)
+        column: Column | None = self._access.cache.get(key)
+        if column is None:
+            column, *others = self._decoded(part.row_group, position, data_type)
+            if keep or others or _is_small(part, self.index):
+                self._keep(part.row_group, position, column)
+            for at, other in enumerate(others, position + 1):
+                self._keep(part.row_group, at, other)
+        return column.slice(low, high)
+
+    def _keep(self, row_group: int, position: int, column: Column) -> None:
+        self._access.cache.put((self._path, row_group, position), column, _size_of(column))
+
+    def _decoded(self, row_group: int, position: int, data_type: DataType | None) -> list[Column]:
+        """Decode a column. If it has few rows, also decode the next ones, because a query often reads several."""
+        types = [data_type]
+        rows = self.index.row_groups[row_group]
+        most = min(COLUMNS_TOGETHER, VALUES_TOGETHER // rows)
+        # Series are not read in the order of the columns, so the next columns must stay in the cache for a while.
+        if data_type in NUMBERS and 2 * 8 * rows * len(self.index.types) <= self._access.cache.limit_bytes:
+            following = position + 1 - len(FIXED_COLUMNS)
+            types += takewhile(NUMBERS.__contains__, self.index.types[following : following + most - 1])
+        table = self._read(row_group, list(range(position, position + len(types))))
+        return [column_from_arrow(table.column(at), of_type) for at, of_type in enumerate(types)]
+
+    def _read(self, row_group: int, positions: list[int]) -> Any:
+        with self._parquet() as parquet:
+            return parquet.reader.read_row_group(row_group, column_indices=positions, use_threads=False)
+
+    @contextmanager
+    def _parquet(self) -> Iterator[Any]:
+        """The opened file. Raise `FileDamaged` if it cannot be read because of damage."""
+        opened = self._access.opened
+        try:
+            with opened.borrow(self._path) as parquet:
+                yield parquet
+        except (pa.ArrowException, OSError):
+            # Only checksums tell a damaged file from other errors, such as too little memory.
+            try:
+                verify_file(opened.disk, f"{opened.folder}/{self._path}", self.file)
+            except Corruption as damage:
+                opened.note_damage(self._path, damage)
+                raise FileDamaged(str(damage)) from damage
+            raise
+
+
+def _is_small(part: Part, index: FileIndex) -> bool:
+    """True for a small part of a row group. Its columns stay cached, because other parts are likely to be read."""
+    return 4 * part.rows < index.row_groups[part.row_group]

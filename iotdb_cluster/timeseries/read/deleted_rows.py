@@ -1,0 +1,89 @@
+"""Estimates by the index of a sealed file how many of its rows are deleted. The file itself is not read."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import lru_cache
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, matching_devices, spans_left
+from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
+from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.types.paths import WILDCARD, Pattern, is_prefix, nodes_of
+
+_EXPIRED_WEIGHT = 1 / 3
+"""Rows count less if a deletion removes the oldest points of a whole storage group, as a time to live does.
+
+The next such deletion will remove more of the same file. It is written again only if some of its rows stay for long.
+"""
+
+
+def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Indexed | None:
+    """Compare a file with all deletions that concern its storage group. `clean` is the number of the last one.
+
+    Return None if everything is deleted. If nothing is, the returned file has the new `clean`. Otherwise, the index
+    keeps the estimated number of deleted rows.
+    """
+    file, index = source
+    late = [each for each in deletions if each.hides_in(file.clean, file.min_time, file.max_time)]
+    if not late:
+        return source
+    of_all = [each for each in late if is_prefix(each.path, file.storage_group)]
+    if not spans_left(of_all, file.clean, file.min_time, file.max_time):
+        return None
+    known = index.deleted.copy()
+    index.deleted.clear()
+    for each in late:
+        if each.number not in known:
+            weight = _EXPIRED_WEIGHT if each in of_all and each.since == LEAST_TIME else 1
+            known[each.number] = weight * _deleted_rows(index, each)
+        index.deleted[each.number] = known[each.number]
+    return source if any(index.deleted.values()) else (replace(file, clean=clean), index)
+
+
+def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
+    """About how many rows a deletion removes. Zero is exact. A row counts in part if it keeps other values."""
+    parts, count = index.parts, 0.0
+    for is_matching, measurement in _matches(index.devices, Pattern.parse(deletion.path)):
+        own = np.flatnonzero(np.repeat(is_matching, np.diff(index.part_starts[:])))
+        # As floats, because the difference of two times may exceed 64 bits.
+        first, last = parts.min_time[own].astype(float), parts.max_time[own].astype(float)
+        deleted = np.minimum(last, deletion.until) - np.maximum(first, deletion.since) + 1
+        share = np.maximum(deleted, 0) / (last - first + 1)
+        if measurement != WILDCARD:
+            share *= _shares_of_column(index, parts.fill[own], measurement)
+        count += float(parts.rows[own] @ share)
+    return count
+
+
+@lru_cache(64)
+def _matches(devices: tuple[str, ...], pattern: Pattern) -> tuple[tuple[Mask, str], ...]:
+    """The devices that match a pattern, for each matching measurement. Most files of a storage group have the same."""
+    if pattern.has_wildcard:
+        found = np.array([_measurement_of(pattern, device) for device in devices], object)
+        return tuple((found == name, name) for name in {*found} if name is not None)
+    matches = []
+    for low, high, measurement in matching_devices(devices, pattern):
+        is_matching = np.zeros(len(devices), np.bool_)
+        is_matching[low:high] = True
+        matches.append((is_matching, measurement))
+    return tuple(matches)
+
+
+@lru_cache(1 << 16)
+def _measurement_of(pattern: Pattern, device: str) -> str | None:
+    return pattern.measurement_of(nodes_of(device))
+
+
+def _shares_of_column(index: FileIndex, fills: Times, measurement: str) -> NDArray[np.float64]:
+    """For each of these fill patterns, the share of a measurement in all columns with values."""
+    if measurement not in index.columns:
+        return np.zeros(len(fills))
+    column = index.columns[measurement][0] - len(FIXED_COLUMNS)
+    different, which = np.unique(fills, return_inverse=True)
+    patterns = [index.fills[fill] for fill in different.tolist()]
+    shares = [0 if each[column] == Fill.NONE else 1 / (len(each) - each.count(Fill.NONE)) for each in patterns]
+    return np.array(shares, float)[which]

@@ -1,0 +1,204 @@
+"""Reads one series in order of time, each time once, in bounded memory."""
+
+from collections.abc import Callable
+
+import numpy as np
+
+from iotdb_cluster.columns.filters import fulfilled, is_time_range, time_bounds
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.values import NATIVE, TIME, Times, Value, Values, python_value
+from iotdb_cluster.timeseries.memory.deletions import Span, spans_left
+from iotdb_cluster.timeseries.parquet.format import FileIndex, Fill, Part
+from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
+from iotdb_cluster.timeseries.read.pieces import Segment, WholePart, pieces_in_order
+from iotdb_cluster.timeseries.read.storage_group import SeriesView
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.schema import DataType
+
+Point = tuple[int, Value]
+"""Time and value."""
+
+BATCH_MAX_BYTES = 16 * 1024 * 1024
+"""Limit on the values of one batch. It is below a quarter of the largest frame, so the rest of the frame fits, too."""
+
+
+class SeriesReader:
+    """Reads a series in batches, as it was when the reader was opened. For one thread at a time."""
+
+    def __init__(self, data_type: DataType | None, segments: list[Segment], condition: Filter | None) -> None:
+        self.data_type = data_type
+        self._condition = condition
+        self._pieces = pieces_in_order(segments)
+        self._ready: Points | None = None
+        self._on_close: list[Callable[[], None]] = []
+
+    def when_closed(self, action: Callable[[], None]) -> None:
+        """Call `action` once, at the end of the data or when the reader is closed."""
+        self._on_close.append(action)
+
+    def next_batch(self, max_pairs: int, max_bytes: int = BATCH_MAX_BYTES) -> tuple[Times, Values]:
+        """The next `max_pairs` points. There are fewer only at the end, or if long texts reach `max_bytes`.
+
+        Returns native arrays. They are empty only at the end.
+        """
+        taken: list[Points] = []
+        missing, room = max_pairs, max_bytes
+        while missing > 0 and room > 0 and (piece := self._next()) is not None:
+            points = piece.points() if isinstance(piece, WholePart) else piece
+            fitting, size = _fitting(points, missing, room)
+            if fitting < len(points):
+                self._ready = points.slice(fitting, len(points))
+                taken.append(points.slice(0, fitting))
+                break
+            missing -= fitting
+            room -= size
+            taken.append(points)
+        if not taken:
+            self.close()
+            return np.empty(0, TIME), np.empty(0, TIME if self.data_type is None else NATIVE[self.data_type])
+        if len(taken) == 1:
+            return taken[0].times, taken[0].values
+        return np.concatenate([p.times for p in taken]), np.concatenate([p.values for p in taken])
+
+    def next_piece(self) -> Points | WholePart | None:
+        """The next points, or a part of a file that was not read yet; None at the end."""
+        piece = self._next()
+        if piece is None:
+            self.close()
+        return piece
+
+    def close(self) -> None:
+        """Release files and memory. A second call does nothing."""
+        self._pieces = iter(())
+        self._ready = None
+        actions, self._on_close = self._on_close, []
+        for action in actions:
+            action()
+
+    def _next(self) -> Points | WholePart | None:
+        """The next points that match the condition; None at the end."""
+        if self._ready is not None:
+            ready, self._ready = self._ready, None
+            return ready
+        for piece in self._pieces:
+            if self._condition is None and isinstance(piece, WholePart):
+                return piece
+            points = piece.points() if isinstance(piece, WholePart) else piece
+            if self._condition is not None:
+                assert self.data_type is not None
+                points = points.where(fulfilled(self._condition, points, self.data_type))
+            if len(points):
+                return points
+        return None
+
+
+def _fitting(points: Points, most: int, room: int) -> tuple[int, int]:
+    """How many points fit, at least one, and the size of their texts. Numbers count as size 0."""
+    count = min(len(points), most)
+    if points.values.dtype != object:
+        return count, 0
+    ends = np.cumsum(np.fromiter(map(len, points.values[:count]), dtype=np.int64, count=count))
+    fitting = max(1, int(np.searchsorted(ends, room, "right")))
+    return fitting, int(ends[fitting - 1])
+
+
+def open_reader(view: SeriesView, access: FileAccess, condition: Filter | None) -> SeriesReader:
+    """Open a reader for a view of a series. The filter must be checked already."""
+    first, last = time_bounds(condition)
+    segments: list[Segment] = []
+    for age, (file, index) in enumerate(view.files):
+        if file.max_time < first or file.min_time > last or not _has_series(view, index):
+            continue
+        reader = FileReader(access, file, index)
+        parts = _parts_with_values(view, index)
+        for low, high in spans_left(view.deletions, file.clean, first, last):
+            for part in parts:
+                if part.max_time < low or part.min_time > high:
+                    continue
+                is_whole = low <= part.min_time and part.max_time <= high
+                whole = WholePart(reader, part, view.measurement) if is_whole else None
+                load = _file_points(reader, part, view.measurement, (low, high))
+                segments.append(Segment(max(part.min_time, low), min(part.max_time, high), age, load, whole))
+    for age, memory in enumerate(view.memory, len(view.files)):
+        points = memory.points().between(first, last)
+        if len(points):
+            segments.append(Segment(int(points.times[0]), int(points.times[-1]), age, _loaded(points)))
+    # Only points within the bounds are loaded, so a condition that is just a time range needs no further check.
+    left = None if condition is None or is_time_range(condition) else condition
+    return SeriesReader(view.data_type, segments, left)
+
+
+def _file_points(reader: FileReader, part: Part, measurement: str, span: Span) -> Callable[[], Points]:
+    return lambda: reader.points(part, measurement).between(*span)
+
+
+def _loaded(points: Points) -> Callable[[], Points]:
+    return lambda: points
+
+
+def value_in(view: SeriesView, access: FileAccess, time: int) -> Value | None:
+    """The value of a series at one time, or None. The newest source with a value counts."""
+    for memory in reversed(view.memory):
+        value = memory.value_at(time)
+        if value is not None:
+            return value
+    for file, index in reversed(view.files):
+        outside = time < file.min_time or time > file.max_time
+        if outside or not _has_series(view, index) or not spans_left(view.deletions, file.clean, time, time):
+            continue
+        reader = FileReader(access, file, index)
+        for part in _parts_with_values(view, index):
+            if part.min_time <= time <= part.max_time:
+                times = reader.times(part, keep=True)
+                at = int(np.searchsorted(times, time))
+                if at < len(times) and times[at] == time:
+                    column = reader.column(part, view.measurement, keep=True)
+                    if column.valid is None or column.valid[at]:
+                        return python_value(column.values, at)
+    return None
+
+
+def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> tuple[int, Value] | None:
+    """The last point between two times, both included, or None. Usually reads only the end of one or two files."""
+    found: Point | None = None
+    for memory in reversed(view.memory):
+        here = memory.last(first if found is None else found[0] + 1, last)
+        found = found if here is None else here
+    for file, index in reversed(view.files):
+        least = first if found is None else found[0] + 1
+        if file.max_time < least or file.min_time > last or not _has_series(view, index):
+            continue
+        reader = FileReader(access, file, index)
+        for span in reversed(spans_left(view.deletions, file.clean, least, last)):
+            point = _last_in_file(reader, _parts_with_values(view, index), view, span)
+            if point is not None:
+                found = point
+                break
+    return found
+
+
+def _last_in_file(reader: FileReader, parts: list[Part], view: SeriesView, span: Span) -> Point | None:
+    """The last point of a file within a span of times."""
+    low, high = span
+    for part in reversed(parts):
+        if part.max_time < low:
+            break
+        if part.max_time <= high and reader.is_filled(part, view.measurement):
+            # The last row has a value, and the index contains its time. So the times need not be read.
+            return part.max_time, python_value(reader.column(part, view.measurement).values, -1)
+        if part.min_time <= high:
+            point = reader.points(part, view.measurement).between(low, high).last()
+            if point is not None:
+                return point
+    return None
+
+
+def _has_series(view: SeriesView, index: FileIndex) -> bool:
+    """True if a file has the series. A column of another type belongs to an earlier series, which was deleted."""
+    found = index.columns.get(view.measurement)
+    return found is not None and found[1] is view.data_type
+
+
+def _parts_with_values(view: SeriesView, index: FileIndex) -> list[Part]:
+    """The parts of the device in which the series has a value, in order of time. A device may write it rarely."""
+    return [part for part in index.parts_of(view.device) if index.fill_of(part, view.measurement) != Fill.NONE]

@@ -1,0 +1,1 @@
+"""The databases, devices and series of a data group."""

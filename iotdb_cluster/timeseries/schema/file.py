@@ -1,0 +1,236 @@
+"""The schema of a data group on disk: a file to which each seal appends the changes since the last one.
+
+Every line is a JSON array:
+    ["group", path]                                   creates a storage group
+    ["drop", path]                                    deletes a storage group with its series
+    ["series", group, created, measurements, devices] adds the measurements to each device
+    ["remove", pattern]                               deletes series
+    ["properties", path, pairs]                       replaces the properties of a series
+`created` is the position of the first series in the order of creation. The others follow, device by device. A
+measurement is [name, type, encoding, compression], followed by a list of pairs if it has properties.
+
+The manifest contains the valid length of the file and its CRC-32. The next seal cuts off the rest after a crash.
+"""
+
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
+from iotdb_cluster.timeseries.schema.tree import SchemaTree, Series, measurement_of
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.paths import Pattern, check_device, check_series, check_storage_group, is_prefix, split_series
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
+
+SCHEMA_PREFIX = "schema-"
+_REWRITE_BYTES = 4 * 1024 * 1024
+"""A file is rewritten when it exceeds twice its original size by more than this."""
+
+Change = Sequence[Any]
+"""A line of the file."""
+
+
+@dataclass(frozen=True, slots=True)
+class SchemaMark:
+    """The valid part of the schema file. `compact_bytes` is its size when it was written as a whole."""
+
+    name: str
+    size: int
+    crc32: int
+    compact_bytes: int
+
+    @property
+    def wants_rewrite(self) -> bool:
+        return self.size > 2 * self.compact_bytes + _REWRITE_BYTES
+
+
+# -- changes -----------------------------------------------------------------------------------------------------------
+
+
+class SchemaJournal:
+    """The changes since the last seal."""
+
+    def __init__(self) -> None:
+        self._changes: list[Change] = []
+        self._open: tuple[str, tuple[Measurement, ...], int, list[str]] | None = None
+        """Storage group, measurements, next number and devices of the last change, if it may get more devices."""
+
+    def group_created(self, path: str) -> None:
+        self._add(("group", path))
+
+    def group_dropped(self, path: str) -> None:
+        self._add(("drop", path))
+
+    def series_removed(self, pattern: str) -> None:
+        self._add(("remove", pattern))
+
+    def properties_changed(self, path: str, props: Properties) -> None:
+        self._add(("properties", path, props))
+
+    def series_added(self, group: str, created: int, measurements: tuple[Measurement, ...], device: str) -> None:
+        """A device got measurements. The first series has the number `created`."""
+        if self._open is not None:
+            last_group, last_measurements, next_created, devices = self._open
+            if (last_group, next_created) == (group, created) and last_measurements == measurements:
+                devices.append(device)
+                self._open = group, last_measurements, created + len(measurements), devices
+                return
+        devices = [device]
+        self._add(_series_change(group, created, measurements, devices))
+        self._open = group, measurements, created + len(measurements), devices
+
+    def take(self) -> Sequence[Change]:
+        """Return the changes since the last call."""
+        changes, self._changes, self._open = self._changes, [], None
+        return changes
+
+    def _add(self, change: Change) -> None:
+        self._changes.append(change)
+        self._open = None
+
+
+def _series_change(group: str, created: int, measurements: Iterable[Measurement], devices: Sequence[str]) -> Change:
+    return "series", group, created, [_measurement_json(each) for each in measurements], devices
+
+
+def series_changes(group: str, series: Iterable[Series]) -> Sequence[Change]:
+    """The changes that add these series to a storage group, in the order of their creation."""
+    journal = SchemaJournal()
+    device, first = "", 0
+    run: list[Measurement] = []
+    for each in sorted(series, key=lambda each: each.created):
+        here, _ = split_series(each.schema.path)
+        if run and (here != device or each.created != first + len(run)):
+            journal.series_added(group, first, tuple(run), device)
+            run = []
+        if not run:
+            device, first = here, each.created
+        run.append(measurement_of(each.schema))
+    if run:
+        journal.series_added(group, first, tuple(run), device)
+    return journal.take()
+
+
+def apply_change(tree: SchemaTree, change: Any) -> None:
+    """Apply one line. An invalid line raises `ValueError`, `KeyError`, `TypeError` or `RequestError`."""
+    match change:
+        case ["group", str(path)]:
+            check_storage_group(path)
+            tree.add_storage_group(path)
+        case ["drop", str(path)]:
+            tree.remove_storage_group(path)
+        case ["remove", str(pattern)]:
+            for device, names in list(tree.matching(Pattern.parse(pattern))):
+                for name in names:
+                    tree.remove_series(device, name)
+        case ["properties", str(path), [*pairs]]:
+            tree.change_properties(path, _properties(pairs))
+        case ["series", str(group), int(created), [*measurements], [*devices]]:
+            new = tuple(_measurement(each) for each in measurements)
+            for each in new:
+                check_series(f"{group}.{each.name}")
+            for device in devices:
+                check_device(device)
+                if not is_prefix(group, device):
+                    raise ValueError(f"{device} does not lie in {group}")
+                here = tree.devices.get(device)
+                if here is not None and any(each.name in here.template.measurements for each in new):
+                    raise ValueError(f"a series of {device} is created twice")
+                tree.add_series(group, device, new, range(created, created + len(new)))
+                created += len(new)
+        case _:
+            raise ValueError(f"no change of a schema: {str(change)[:100]}")
+
+
+def _measurement_json(each: Measurement) -> list[Any]:
+    found: list[Any] = [each.name, int(each.data_type), int(each.encoding), int(each.compression)]
+    if each.props:
+        found.append([list(pair) for pair in each.props])
+    return found
+
+
+def _measurement(found: Any) -> Measurement:
+    name, data_type, encoding, compression, *props = found
+    pairs = _properties(props[0]) if props else ()
+    return Measurement(str(name), DataType(data_type), Encoding(encoding), Compression(compression), pairs)
+
+
+def _properties(pairs: Any) -> Properties:
+    return tuple((str(key), str(value)) for key, value in pairs)
+
+
+# -- the file ----------------------------------------------------------------------------------------------------------
+
+
+def append_changes(disk: Disk, folder: str, mark: SchemaMark, changes: Iterable[Change]) -> SchemaMark:
+    """Append changes durably. They count once a manifest contains the new mark."""
+    data = _encoded(changes)
+    if not data:
+        return mark
+    file = disk.append(f"{folder}/{mark.name}", truncate_to=mark.size)
+    try:
+        file.write(data)
+        file.sync()
+    finally:
+        file.close()
+    return SchemaMark(mark.name, mark.size + len(data), zlib.crc32(data, mark.crc32), mark.compact_bytes)
+
+
+def write_schema(disk: Disk, folder: str, number: int, changes: Iterable[Change]) -> SchemaMark:
+    """Write a whole schema to a new file."""
+    name = f"{SCHEMA_PREFIX}{number}"
+    data = _encoded(changes)
+    disk.write_durably(f"{folder}/{name}", data)
+    return SchemaMark(name, len(data), zlib.crc32(data), len(data))
+
+
+def load_schema(disk: Disk, folder: str, mark: SchemaMark | None) -> SchemaTree:
+    """Load the schema that a manifest names. Raise `Corruption` if it is damaged."""
+    tree = SchemaTree()
+    if mark is None:
+        return tree
+    path = f"{folder}/{mark.name}"
+    try:
+        data = disk.read(path, 0, mark.size)
+    except FileNotFoundError as error:
+        raise Corruption(path, 0, "the file is missing") from error
+    if (len(data), zlib.crc32(data)) != (mark.size, mark.crc32):
+        raise Corruption(path, 0, f"the checksum or length of the first {mark.size} bytes is wrong")
+    offset = 0
+    for line in data.splitlines(keepends=True):
+        try:
+            apply_change(tree, json.loads(line))
+        except (ValueError, KeyError, TypeError, RecursionError, RequestError) as error:
+            raise Corruption(path, offset, str(error)) from error
+        offset += len(line)
+    return tree
+
+
+def whole_schema(series: Mapping[str, Iterable[Series]]) -> Iterator[Change]:
+    """The changes that create storage groups with these series."""
+    for path in sorted(series):
+        yield "group", path
+        yield from series_changes(path, series[path])
+
+
+def _encoded(changes: Iterable[Change]) -> bytes:
+    return "".join([json.dumps(change, separators=(",", ":")) + "\n" for change in changes]).encode("ascii")
+
+
+def decoded_series(group: str, changes: Any) -> tuple[Series, ...]:
+    """Decode the result of `series_changes`, sorted by path. Raise `MalformedInput` for other changes."""
+    tree = SchemaTree()
+    tree.add_storage_group(group)
+    for change in changes:
+        if change[:1] != ["series"]:
+            raise MalformedInput(f"{group}: no series: {str(change)[:100]}")
+        apply_change(tree, change)
+    return series_of(tree, group)
+
+
+def series_of(tree: SchemaTree, group: str) -> tuple[Series, ...]:
+    """The series of a storage group, sorted by path."""
+    devices = tree.storage_groups[group]
+    return tuple(series for path in sorted(devices) for series in devices[path].all_series().values())

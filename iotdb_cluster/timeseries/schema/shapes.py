@@ -1,0 +1,93 @@
+"""Checks that the series of rows, tablets and blocks exist and have the right types."""
+
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, counts_of, present_of
+from iotdb_cluster.columns.values import CONVERTERS, refused
+from iotdb_cluster.errors import RequestError, ValueRefused, WrongType
+from iotdb_cluster.timeseries.memory.memtable import RowShape, shape_of
+from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, SchemaTree
+from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.plans import TabletPlan
+from iotdb_cluster.types.schema import DataType
+
+Refusal = tuple[RequestError, NDArray[np.intp]]
+"""An error, and the positions of the rows that it refuses."""
+
+
+def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None, ...]) -> RowShape:
+    """The shape of rows with these measurements. Raise an error if a series does not exist."""
+    keys: list[ColumnKey] = []
+    for measurement in measurements:
+        if measurement is None:
+            raise ValueRefused(f"{device.path}: a measurement has no name")
+        known = device.template.measurements.get(measurement)
+        if known is None:
+            raise schema.refusal_of(device.path, measurement)
+        keys.append((measurement, known.data_type))
+    return shape_of(tuple(keys))
+
+
+def check_tablet_types(plan: TabletPlan, series: Sequence[ColumnKey]) -> None:
+    """Raise `ValueRefused` unless a tablet of 2020 has exactly the types of its series. Its values never convert."""
+    if len(plan.data_types) != len(series):
+        raise ValueRefused(f"{plan.device}: {len(series)} measurements, {len(plan.data_types)} types")
+    for (name, is_type), given in zip(series, plan.data_types, strict=True):
+        if is_type is not given:
+            raise ValueRefused(f"{plan.device}.{name} is {is_type.name}, the tablet has {given.name} values")
+
+
+def first_refused(shape: RowShape, values: tuple[str | None, ...]) -> ValueRefused:
+    """The error for the first text that cannot be converted to the type of its series."""
+    for (measurement, data_type), text in zip(shape.keys, values, strict=True):
+        if text is None:
+            return ValueRefused(f"{measurement}: no value for a {data_type.name} series")
+        try:
+            CONVERTERS[data_type](text)
+        except ValueError:
+            return refused(text, data_type, measurement)
+    raise AssertionError("every value converts")
+
+
+def values_without_series(block: Block, layout: CheckedLayout) -> Iterator[tuple[BlockColumn, int]]:
+    """The columns, and the positions of devices, that have values but no series of their type."""
+    for at, is_missing in layout.missing.items():
+        column = block.columns[at]
+        present = present_of(column, block.rows)
+        if present is not None and len(block.devices) < block.rows:
+            ends = np.frombuffer(block.row_ends, ENDS)
+            present = np.logical_or.reduceat(present, ends - counts_of(ends))
+        for place in np.flatnonzero(is_missing if present is None else is_missing & present).tolist():
+            yield column, place
+
+
+def rows_without_series(schema: SchemaTree, block: Block, rows: DeviceRows, layout: CheckedLayout) -> list[Refusal]:
+    """The rows of a block with a value that has no series of its type. `rows` are those of the block."""
+    refusals: list[Refusal] = []
+    for column, place in values_without_series(block, layout):
+        assert column.data_type is not None
+        key = column.name, column.data_type
+        low, high = rows.bounds(place)
+        valid = rows.columns[key].valid
+        positions = np.arange(low, high) if valid is None else low + np.flatnonzero(valid[low:high])
+        refusals.append((_no_series(schema, rows.devices[place], key), positions))
+    return refusals
+
+
+def _no_series(schema: SchemaTree, device: str, key: ColumnKey) -> RequestError:
+    """The error for a value that has no series of its type."""
+    name, data_type = key
+    here = schema.devices.get(device)
+    known = None if here is None else here.template.measurements.get(name)
+    if known is None:
+        return schema.refusal_of(device, name)
+    return wrong_type(device, name, known.data_type, data_type)
+
+
+def wrong_type(device: str, measurement: str, is_type: DataType, given: DataType) -> WrongType:
+    """The error for a value of the type `given`, which cannot be converted to the type of its series."""
+    return WrongType(f"{series_path(device, measurement)} is {is_type.name}: a value of type {given.name} does not fit")

@@ -1,0 +1,419 @@
+"""The schema of a data group: storage groups, devices and series. It decides what may be created."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from typing import NamedTuple
+from weakref import WeakValueDictionary, ref
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
+from iotdb_cluster.timeseries.memory.memtable import RowShape
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.paths import (
+    WILDCARD,
+    Pattern,
+    check_series,
+    check_storage_group,
+    is_prefix,
+    nodes_of,
+    series_path,
+    split_series,
+)
+from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
+from iotdb_cluster.types.schema import ALIAS, DataType, Measurement, Properties, TimeseriesSchema
+
+_MAX_SHAPES = 64
+_LAYOUTS_MAX_BYTES = 16 << 20
+_MOST_SHARED = 64
+"""Larger templates are not kept for other devices, because a device that grows series by series creates many."""
+
+Measurements = tuple[str | None, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Series:
+    """A series and its position in the order of creation."""
+
+    schema: TimeseriesSchema
+    created: int
+
+
+class Template:
+    """The measurements of similar devices. A template never changes: a device that gets a series gets another one."""
+
+    __slots__ = ("__weakref__", "_derived", "_latest", "_parent", "aliases", "measurements", "row_shapes", "types")
+
+    def __init__(
+        self,
+        measurements: Mapping[str, Measurement],
+        parent: "Template | None" = None,
+        aliases: Mapping[str, str] | None = None,
+    ) -> None:
+        self.measurements = measurements
+        """In the order of their creation."""
+        self.aliases = _aliases(measurements.values()) if aliases is None else aliases
+        """The names of series by their aliases."""
+        self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
+        self.types = measurements
+        """For checks of names and types only. Devices that differ in nothing but tags share this object."""
+        if len(measurements) <= _MOST_SHARED and any(each.props for each in measurements.values()):
+            self.types = _plain(tuple([(name, each.data_type) for name, each in measurements.items()]))
+        self._derived: WeakValueDictionary[object, Template] = WeakValueDictionary()
+        self._latest: tuple[object, ref[Template]] | None = None
+        """The last call of `with_more` and its result. Similar devices are often created one after the other."""
+        # Keeps the parents alive, so that the next device with these measurements finds the same templates. A parent
+        # has fewer measurements. So a device whose series change again and again does not keep all earlier templates.
+        self._parent = parent
+
+    def with_more(self, measurements: tuple[Measurement, ...]) -> "Template":
+        """The template for a device that also gets these measurements."""
+        if self._latest is not None and self._latest[0] is measurements and (latest := self._latest[1]()) is not None:
+            return latest
+        found = self._derived.get(measurements)
+        if found is None:
+            together = {**self.measurements, **{each.name: each for each in measurements}}
+            are_new = len(together) == len(self.measurements) + len(measurements)
+            parent = self if len(self.measurements) < len(together) <= _MOST_SHARED else None
+            found = Template(together, parent, {**self.aliases, **_aliases(measurements)} if are_new else None)
+            self._derived[measurements] = found
+        self._latest = measurements, ref(found)
+        return found
+
+    def without(self, name: str) -> "Template":
+        """The template for a device that loses a measurement."""
+        found = self._derived.get(name)
+        if found is None:
+            left = {each: measurement for each, measurement in self.measurements.items() if each != name}
+            found = self._derived[name] = Template(left)
+        return found
+
+
+@lru_cache(256)
+def _plain(keys: tuple[ColumnKey, ...]) -> Mapping[str, Measurement]:
+    return {name: Measurement(name, data_type) for name, data_type in keys}
+
+
+def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
+    return {value: each.name for each in measurements for key, value in each.props if key == ALIAS}
+
+
+NO_MEASUREMENTS = Template({})
+
+
+class Device:
+    """A device and its series. Changed by one thread, under the store's lock."""
+
+    __slots__ = ("_all", "created", "path", "storage_group", "template")
+
+    def __init__(self, path: str, storage_group: str) -> None:
+        self.path = path
+        self.storage_group = storage_group
+        self.template = NO_MEASUREMENTS
+        self.created: Sequence[int] = ()
+        """The position of each series in the order of creation. Sorted like the measurements of the template."""
+        self._all: Mapping[str, Series] | None = None
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        return nodes_of(self.path)
+
+    def all_series(self) -> Mapping[str, Series]:
+        """All series by measurement, sorted. The result never changes."""
+        if self._all is None:
+            pairs = zip(self.template.measurements.values(), self.created, strict=True)
+            self._all = {
+                each.name: Series(schema_of(self.path, each), created)
+                for each, created in sorted(pairs, key=lambda pair: pair[0].name)
+            }
+        return self._all
+
+    def add(self, measurements: tuple[Measurement, ...], created: Sequence[int]) -> None:
+        """Add series. `created` holds their positions in the order of creation."""
+        self.template = self.template.with_more(measurements)
+        self.created = (*self.created, *created) if self.created else created
+        self._all = None
+
+    def replace(self, measurement: Measurement) -> None:
+        """Replace the measurement of the same name. It keeps its place in the order of creation."""
+        self.template = self.template.with_more((measurement,))
+        self._all = None
+
+    def remove(self, name: str) -> None:
+        places = zip(self.template.measurements, self.created, strict=True)
+        self.created = tuple(place for each, place in places if each != name)
+        self.template = self.template.without(name)
+        self._all = None
+
+    def series_named(self, wanted: str, *, or_alias: bool) -> Sequence[Series]:
+        """The series with this name, or with this alias if there is none. All for a wildcard."""
+        if wanted == WILDCARD:
+            return tuple(self.all_series().values())
+        # CREATE TIMESERIES asks for a missing name after each change. That must not build all series again.
+        names = self.template.measurements
+        if or_alias and wanted not in names:
+            wanted = self.template.aliases.get(wanted, wanted)
+        return (self.all_series()[wanted],) if wanted in names else ()
+
+    def matching(self, pattern: Pattern) -> list[str]:
+        """The measurements that match, sorted."""
+        wanted = pattern.measurement_of(self.nodes)
+        if wanted is None:
+            return []
+        if wanted == WILDCARD:
+            return sorted(self.template.measurements)
+        return [wanted] if wanted in self.template.measurements else []
+
+
+def schema_of(device: str, measurement: Measurement) -> TimeseriesSchema:
+    """The schema of a device's series."""
+    return TimeseriesSchema(
+        series_path(device, measurement.name),
+        measurement.data_type,
+        measurement.encoding,
+        measurement.compression,
+        measurement.props,
+    )
+
+
+def measurement_of(schema: TimeseriesSchema) -> Measurement:
+    """A series without its device."""
+    name = split_series(schema.path)[1]
+    return Measurement(name, schema.data_type, schema.encoding, schema.compression, schema.props)
+
+
+class DeviceKinds(NamedTuple):
+    """The series of some devices, of which thousands often have the same ones."""
+
+    kinds: Sequence[Mapping[str, Measurement]]
+    """The different sets of series, by measurement."""
+    kind_of: NDArray[np.intp]
+    """For each device, the position of its series in `kinds`."""
+
+
+def device_kinds(known: Sequence[Mapping[str, Measurement]]) -> DeviceKinds:
+    """Group devices by their series. Similar devices share one mapping."""
+    kinds = dict(zip(map(id, known), known, strict=True))
+    if len(kinds) == 1:
+        return DeviceKinds(known[:1], np.zeros(len(known), np.intp))
+    numbers = {key: number for number, key in enumerate(kinds)}
+    return DeviceKinds(tuple(kinds.values()), np.array([numbers[id(each)] for each in known], np.intp))
+
+
+ColumnKeys = tuple[tuple[str, DataType | None], ...]
+
+
+class CheckedLayout(NamedTuple):
+    """How the devices and columns of a block fit the schema."""
+
+    devices: tuple[str, ...]
+    """The schema's own objects for the names. Blocks in memory share them, as they may outweigh the values."""
+    missing: Mapping[int, NDArray[np.bool_]]
+    """By the position of a column: True for each device without such a series. Only for columns with such devices."""
+
+
+class SchemaTree:
+    """Storage groups, devices, series. Invariants: storage groups do not nest; nothing lies below a series."""
+
+    def __init__(self) -> None:
+        self.storage_groups: dict[str, dict[str, Device]] = {}
+        self.devices: dict[str, Device] = {}
+        self.next_created = 1
+        self.version = object()
+        """Another object after each change of a series."""
+        self._layouts: BoundedCache[tuple[Sequence[str], ColumnKeys], CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
+        """Results of `checked` since the last change of a series."""
+        self._inner: dict[str, int] = {}
+        """Devices at or below each path."""
+
+    def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
+        """The series of some devices. For any thread, without a lock."""
+        here = map(self.devices.get, devices)
+        return device_kinds([(NO_MEASUREMENTS if each is None else each.template).types for each in here])
+
+    def checked(self, devices: tuple[str, ...], keys: ColumnKeys) -> CheckedLayout:
+        """Compare devices and columns with the schema, once for each kind of device. For any thread, without a lock."""
+        layouts = self._layouts  # a change during this call replaces it, so that nothing outdated is kept
+        found = layouts.get((devices, keys))
+        if found is not None:
+            return found
+        kinds, kind_of = self.kinds_of(devices)
+        missing: dict[int, NDArray[np.bool_]] = {}
+        for at, (name, data_type) in enumerate(keys):
+            lacks = [name not in known or known[name].data_type is not data_type for known in kinds]
+            if any(lacks):
+                missing[at] = np.array(lacks)[kind_of]
+        shared = tuple([each.path for each in map(self.devices.get, devices) if each is not None])
+        if len(shared) < len(devices):
+            return CheckedLayout(devices, missing)  # not kept: the new devices are about to change the schema
+        size = 500 + sum(map(len, devices)) + (70 + len(missing)) * len(devices)
+        size += sum([250 + len(name) for name, _ in keys])
+        return layouts.put((devices, keys), CheckedLayout(shared, missing), size)
+
+    def check_new_storage_group(self, path: str) -> bool:
+        """True if the storage group must be created, False if it exists. Raise an error if it is not allowed."""
+        check_storage_group(path)
+        if path in self.storage_groups:
+            return False
+        for other in sorted(self.storage_groups):
+            if is_prefix(other, path):
+                raise MetadataRefused(f"storage group {path}: lies inside the storage group {other}")
+            if is_prefix(path, other):
+                raise PathExists(f"storage group {path}: above the storage group {other}")
+        return True
+
+    def add_storage_group(self, path: str) -> None:
+        """Add a storage group that `check_new_storage_group` has allowed."""
+        self.storage_groups[path] = {}
+
+    def storage_group_of(self, path: str) -> str:
+        """The storage group at or above a path. Raise `StorageGroupUnknown` if there is none."""
+        at = path.find(".")
+        while at >= 0:
+            at = path.find(".", at + 1)
+            prefix = path if at < 0 else path[:at]
+            if prefix in self.storage_groups:
+                return prefix
+        raise StorageGroupUnknown(f"{path}: no storage group holds this path")
+
+    def check_new_series(self, plan: CreateTimeseriesPlan) -> str:
+        """The storage group of a new series. Raise an error if the series is not allowed."""
+        path = plan.path
+        check_series(path)
+        device, measurement = split_series(path)
+        group = self.storage_group_of(path)
+        self._check_place(group, device)
+        self._check_measurement(group, device, measurement)
+        return group
+
+    def _check_place(self, group: str, device: str) -> None:
+        """Raise `PathExists` if the device would lie below a series."""
+        above = device
+        while len(above) > len(group):
+            above, last = split_series(above)
+            other = self.devices.get(above)
+            if other is not None and last in other.template.measurements:
+                raise PathExists(f"device {device}: lies below the series {series_path(above, last)}")
+
+    def _check_measurement(self, group: str, device: str, measurement: str) -> None:
+        """Raise `PathExists` if the series exists, or if something lies below its path."""
+        path = series_path(device, measurement)
+        if path == group or path in self._inner:
+            raise PathExists(f"series {path}: the path has series below it or is a storage group")
+        found = self.devices.get(device)
+        if found is not None and measurement in found.template.measurements:
+            raise PathExists(f"series {path}: exists")
+
+    def refusal_of(self, device: str, measurement: str) -> RequestError:
+        """The error for a missing series: it was not created, or its path is in use."""
+        try:
+            self._check_place(self.storage_group_of(device), device)
+            self._check_measurement("", device, measurement)
+        except RequestError as refusal:
+            return refusal
+        return PathNotFound(f"series {series_path(device, measurement)} does not exist")
+
+    def missing(self, group: str, device: str, measurements: Sequence[Measurement]) -> tuple[Measurement, ...]:
+        """The measurements that a device does not have but can get. Their names must be checked already."""
+        try:
+            self._check_place(group, device)
+        except PathExists:
+            return ()
+        here = self.devices.get(device)
+        # True if no other device lies below this one. Then nothing lies below its series.
+        is_leaf = self._inner.get(device, 0) == (here is not None)
+        if is_leaf and here is None:
+            return tuple(measurements)
+        known = {} if here is None else here.template.measurements
+        return tuple(
+            each
+            for each in measurements
+            if each.name not in known and (is_leaf or series_path(device, each.name) not in self._inner)
+        )
+
+    def add_series(
+        self, group: str, device: str, measurements: tuple[Measurement, ...], created: Sequence[int] | None = None
+    ) -> None:
+        """Add checked series to a device. `created` holds their positions if they come from a file."""
+        here = self.devices.get(device)
+        if here is None:
+            here = self.devices[device] = self.storage_groups[group][device] = Device(device, group)
+            self._count(here, 1)
+        if created is None:
+            created = range(self.next_created, self.next_created + len(measurements))
+        here.add(measurements, created)
+        self.next_created = max(self.next_created, created[-1] + 1)
+        self._end_change()
+
+    def check_change(self, plan: ChangePropertiesPlan) -> None:
+        """Raise an error if a series does not exist, or if its properties are not those that were to be changed."""
+        found = self.find(plan.path)
+        if found is None:
+            raise PathNotFound(f"Path [{plan.path}] does not exist")
+        if found.schema.props not in (plan.before, plan.after):
+            raise MetadataRefused(f"{plan.path} was changed by somebody else at the same time; nothing was done")
+
+    def change_properties(self, path: str, props: Properties) -> None:
+        """Replace the properties of a series that exists."""
+        device, name = split_series(path)
+        here = self.devices[device]
+        here.replace(replace(here.template.measurements[name], props=props))
+        self._end_change()
+
+    def remove_series(self, device: Device, measurement: str) -> None:
+        """Remove a series. If it is the last one of its device, remove the device, too."""
+        device.remove(measurement)
+        if not device.template.measurements:
+            del self.devices[device.path]
+            del self.storage_groups[device.storage_group][device.path]
+            self._count(device, -1)
+        self._end_change()
+
+    def remove_storage_group(self, path: str) -> None:
+        """Remove a storage group with its devices."""
+        for device in self.storage_groups.pop(path).values():
+            del self.devices[device.path]
+            self._count(device, -1)
+        self._end_change()
+
+    def find(self, path: str) -> Series | None:
+        """A series by its full path."""
+        device, measurement = split_series(path)
+        found = self.devices.get(device)
+        return None if found is None else found.all_series().get(measurement)
+
+    def matching(self, pattern: Pattern) -> Iterator[tuple[Device, list[str]]]:
+        """Devices with their matching series, sorted by storage group and device."""
+        for device in self.candidate_devices(pattern):
+            if found := device.matching(pattern):
+                yield device, found
+
+    def candidate_devices(self, pattern: Pattern) -> list[Device]:
+        """All devices that may have matching series, sorted by storage group and device."""
+        if not pattern.has_wildcard and pattern.path not in self._inner:
+            # No device is at this path or below it, so it can only be that of a series.
+            device = self.devices.get(split_series(pattern.path)[0])
+            return [] if device is None else [device]
+        return [
+            self.storage_groups[group][path]
+            for group in sorted(self.storage_groups)
+            if pattern.may_match_below(nodes_of(group))
+            for path in sorted(self.storage_groups[group])
+        ]
+
+    def _end_change(self) -> None:
+        self.version = object()
+        self._layouts = BoundedCache(_LAYOUTS_MAX_BYTES)
+
+    def _count(self, device: Device, change: int) -> None:
+        path = device.path
+        while path:
+            count = self._inner.get(path, 0) + change
+            if count:
+                self._inner[path] = count
+            else:
+                del self._inner[path]
+            path = path.rpartition(".")[0]

@@ -1,0 +1,458 @@
+"""The state of a data group in memory: schema, memory tables, files and deletions. Applies plans."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from threading import Lock
+from typing import assert_never
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows, joined, rows_of
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.values import PACKED_TIME, unpacked_column
+from iotdb_cluster.errors import (
+    MalformedInput,
+    MetadataRefused,
+    OutOfTtl,
+    PathExists,
+    PathIllegal,
+    RowsNotWritten,
+    StorageGroupUnknown,
+    Unsupported,
+    ValueRefused,
+)
+from iotdb_cluster.timeseries.jobs.move_content import TranslatedMove
+from iotdb_cluster.timeseries.memory.deletions import (
+    GREATEST_TIME,
+    LEAST_TIME,
+    NOTHING_DELETED,
+    Deletion,
+    DeletionList,
+    concerns,
+    without_deleted,
+)
+from iotdb_cluster.timeseries.memory.memtable import RowShape
+from iotdb_cluster.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.timeseries.read.storage_group import GroupView, Indexed, SeriesView, StorageGroup
+from iotdb_cluster.timeseries.schema.file import SchemaJournal
+from iotdb_cluster.timeseries.schema.shapes import (
+    Refusal,
+    check_tablet_types,
+    first_refused,
+    row_shape,
+    rows_without_series,
+    values_without_series,
+)
+from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
+from iotdb_cluster.types.block import Block
+from iotdb_cluster.types.paths import (
+    Pattern,
+    check_device,
+    check_measurement,
+    is_prefix,
+    nodes_of,
+    split_series,
+)
+from iotdb_cluster.types.plans import (
+    BlockPlan,
+    ChangePropertiesPlan,
+    CreateSeriesPlan,
+    CreateTimeseriesPlan,
+    DeletePlan,
+    DeleteStorageGroupPlan,
+    DeleteTimeseriesPlan,
+    ExpirePlan,
+    InsertPlan,
+    Plan,
+    SetStorageGroupPlan,
+    SetTtlPlan,
+    TabletPlan,
+)
+from iotdb_cluster.types.schema import Measurement
+
+
+class Content:
+    """The state of a data group in memory.
+
+    One thread applies plans. It holds `lock` while it changes data that readers use. Readers hold it only while they
+    take a view. Nothing is read, decoded or merged under the lock.
+    """
+
+    def __init__(self) -> None:
+        self.lock = Lock()
+        self.schema = SchemaTree()
+        self.groups: dict[str, StorageGroup] = {}
+        self.deletions = DeletionList()
+        self.next_deletion = 1
+        self.deletes = 0
+        """Deletes since the last seal began. Expiry does not count: its last deletion replaces those before it."""
+        self.removable_bytes = 0
+        """The size of files that lost all their points since the last seal began. They go after the next one."""
+        self.active_bytes = 0
+        self.frozen_bytes = 0
+        self.applied_points = 0
+        """The points that came by the log since the start, including those that were read back from it."""
+        self.pins: Counter[str] = Counter()
+        """How many views and snapshots may open each file."""
+        self.journal = SchemaJournal()
+        """The changes of the schema since the last seal began."""
+
+    def restore(self, manifest: Manifest, schema: SchemaTree, indexed: Mapping[str, Indexed]) -> None:
+        """Replace the whole state by that of a manifest. `indexed` maps the paths of its files to their indexes."""
+        groups: dict[str, StorageGroup] = {}
+        for entry in manifest.storage_groups:
+            files = tuple(indexed[file.folder_path] for file in entry.files)
+            groups[entry.path] = StorageGroup(entry.path, files, expired=entry.expired)
+        schema.next_created = manifest.next_created
+        with self.lock:
+            self.schema, self.groups = schema, groups
+            self.journal = SchemaJournal()
+            self.deletions = DeletionList(manifest.deletions)
+            self.next_deletion = manifest.next_deletion
+            self.active_bytes = self.frozen_bytes = self.deletes = self.removable_bytes = 0
+
+    def apply(self, plan: Plan) -> None:
+        """Apply a plan. After `RowsNotWritten` the other rows are written; after other errors nothing has changed."""
+        match plan:
+            case InsertPlan():
+                self._insert(plan)
+            case TabletPlan():
+                self._insert_tablet(plan)
+            case DeletePlan():
+                self._delete(plan)
+                self.deletes += 1
+            case BlockPlan():
+                self._insert_block(plan)
+            case CreateTimeseriesPlan():
+                group = self.schema.check_new_series(plan)
+                device, name = split_series(plan.path)
+                new = (Measurement(name, plan.data_type, plan.encoding, plan.compression),)
+                with self.lock:
+                    self._add_series(group, device, new)
+            case CreateSeriesPlan():
+                self._create_series(plan)
+            case SetStorageGroupPlan():
+                if self.schema.check_new_storage_group(plan.path):
+                    with self.lock:
+                        self._add_storage_group(StorageGroup(plan.path))
+            case ChangePropertiesPlan():
+                self.schema.check_change(plan)
+                with self.lock:
+                    self.schema.change_properties(plan.path, plan.after)
+                    self.journal.properties_changed(plan.path, plan.after)
+            case DeleteTimeseriesPlan():
+                self._delete_series(plan)
+                self.deletes += 1
+            case DeleteStorageGroupPlan():
+                if plan.path not in self.groups:
+                    raise MetadataRefused(f"{plan.path} is not a storage group")
+                self.drop(plan.path)
+            case ExpirePlan():
+                self._expire(plan)
+            case SetTtlPlan():
+                raise Unsupported("only the meta group can set a time to live")
+            case _:
+                assert_never(plan)
+
+    def install(self, move: TranslatedMove, indexed: Mapping[str, Indexed]) -> None:
+        """Add the storage groups of a move. `indexed` maps the paths of their files to their indexes."""
+        with self.lock:
+            for group in move.storage_groups:
+                files = tuple(indexed[file.folder_path] for file in group.files)
+                self._add_storage_group(StorageGroup(group.path, files, expired=group.expired))
+                for each in sorted(group.series, key=lambda each: each.created):
+                    device, _ = split_series(each.schema.path)
+                    self._add_series(group.path, device, (measurement_of(each.schema),), each.created)
+            for deletion in move.deletions:
+                self.deletions.add(deletion)
+                self.next_deletion = deletion.number + 1
+
+    def drop(self, path: str) -> None:
+        """Remove a storage group with its series and points."""
+        with self.lock:
+            self.schema.remove_storage_group(path)
+            self.journal.group_dropped(path)
+            self.removable_bytes += self.groups.pop(path).file_bytes_within(LEAST_TIME, GREATEST_TIME)
+
+    def view(self, path: str) -> SeriesView | None:
+        """The current state of a series, or None if it does not exist. For any thread.
+
+        The caller must call `unpin` afterwards. Until then, the files stay on disk.
+        """
+        device_path, measurement = split_series(path)
+        with self.lock:
+            device = self.schema.devices.get(device_path)
+            series = None if device is None else device.all_series().get(measurement)
+            if device is None or series is None:
+                return None
+            group = self.groups[device.storage_group]
+            deletions = self.deletions.for_series(path) if len(self.deletions) else ()
+            data_type = series.schema.data_type
+            memory = tuple(
+                table.view(device_path, measurement, data_type, deletions)
+                for table in (group.frozen, group.active)
+                if table
+            )
+            view = SeriesView(
+                path=path,
+                storage_group=group.path,
+                device=device_path,
+                measurement=measurement,
+                schema=series.schema,
+                files=group.files,
+                memory=memory,
+                deletions=deletions,
+            )
+            for pinned in view.pinned:
+                self.pins[pinned] += 1
+            return view
+
+    def group_views(self, devices: Iterable[str], series: int) -> list[GroupView]:
+        """The current state of some devices, one view for each storage group. Unknown devices are left out.
+
+        `series` is the number of series that will be read. The caller must call `unpin` for each view afterwards.
+        """
+        found: dict[str, list[str]] = {}
+        views: list[GroupView] = []
+        with self.lock:
+            known = self.schema.devices
+            for path in devices:
+                device = known.get(path)
+                if device is not None:
+                    found.setdefault(device.storage_group, []).append(path)
+            deletions = self.deletions.all() if len(self.deletions) else ()
+            for path, members in found.items():
+                group = self.groups[path]
+                frozen, _ = group.frozen.open_parts(0)
+                active, wants_join = group.active.open_parts(series)
+                concerned = tuple([deletion for deletion in deletions if concerns(deletion, path)])
+                views.append(GroupView(path, tuple(members), group.files, (*frozen, *active), concerned, wants_join))
+                for pinned in views[-1].pinned:
+                    self.pins[pinned] += 1
+        return views
+
+    def unpin(self, paths: list[str]) -> None:
+        """Release the files of a view. The caller holds the lock."""
+        for path in paths:
+            self.pins[path] -= 1
+            if self.pins[path] <= 0:
+                del self.pins[path]
+
+    def matching(self, pattern: Pattern, *, by_alias: bool = False) -> list[Series]:
+        """The matching series in any order, with `by_alias` also those whose alias matches.
+
+        For any thread. Holds the lock only briefly.
+        """
+        with self.lock:
+            devices = self.schema.candidate_devices(pattern)
+        found: list[Series] = []
+        for device in devices:
+            wanted = pattern.measurement_of(device.nodes)
+            if wanted is not None:
+                with self.lock:
+                    found.extend(device.series_named(wanted, or_alias=by_alias))
+        return found
+
+    def join_blocks(self, storage_group: str) -> None:
+        """Join blocks in memory if they were read often enough. For any thread. Holds the lock only briefly."""
+        group = self.groups.get(storage_group)
+        if group is None:
+            return
+        with self.lock:
+            table = group.active
+            blocks = table.begin_join()
+            deletions = self.deletions.all() if blocks else ()
+            clean = self.next_deletion - 1
+        if blocks:
+            rows = joined([without_deleted(block.rows, block.clean, deletions) for block in blocks])
+            with self.lock:
+                grown = table.finish_join(blocks, rows, clean)
+                if table is group.active:
+                    self.active_bytes += grown
+                else:
+                    self.frozen_bytes += grown
+
+    def has_series(self, plan: InsertPlan | TabletPlan | BlockPlan) -> bool:
+        """True if each value of an insert has its series. For any thread, without a lock.
+
+        The values of a tablet or block must have the types of their series, too.
+        """
+        if isinstance(plan, BlockPlan):
+            block = plan.block
+            if None in [column.data_type for column in block.columns]:
+                return False
+            layout = self._checked(block)
+            return not layout.missing or next(values_without_series(block, layout), None) is None
+        device = self.schema.devices.get(plan.device or "")
+        if device is None:
+            return False
+        known = device.template.measurements
+        if isinstance(plan, TabletPlan):
+            pairs = zip(plan.measurements, plan.data_types, strict=True)
+            return all(name and name in known and known[name].data_type is data_type for name, data_type in pairs)
+        is_cached = device.template.row_shapes.get(plan.measurements) is not None
+        return is_cached or all(name in known for name in plan.measurements)
+
+    def _checked(self, block: Block) -> CheckedLayout:
+        return self.schema.checked(block.devices, tuple([(each.name, each.data_type) for each in block.columns]))
+
+    def _device(self, path: str | None, measurements: tuple[str | None, ...]) -> Device:
+        if path is None:
+            raise ValueRefused("the row has no device")
+        if not measurements:
+            raise ValueRefused(f"{path}: the row has no measurements")
+        device = self.schema.devices.get(path)
+        if device is None:
+            raise self.schema.refusal_of(path, str(measurements[0]))
+        return device
+
+    def _shape(self, device: Device, measurements: Measurements) -> RowShape:
+        shapes = device.template.row_shapes
+        return shapes.get(measurements) or shapes.put(measurements, row_shape(self.schema, device, measurements))
+
+    def _insert(self, plan: InsertPlan) -> None:
+        device = self._device(plan.device, plan.measurements)
+        shape = self._shape(device, plan.measurements)
+        values = plan.values
+        if len(values) != len(shape.converters):
+            raise ValueRefused(
+                f"{plan.device}: {len(shape.converters)} measurements, but {len(values)} values at time {plan.time}"
+            )
+        if None in values:
+            raise first_refused(shape, values)
+        try:
+            # The lengths are equal and no value is None, as checked above. Checking again would slow down every row.
+            row = tuple([convert(text) for convert, text in zip(shape.converters, values)])  # type: ignore[arg-type]  # noqa: B905
+        except ValueError as error:
+            raise first_refused(shape, values) from error
+        group = self.groups[device.storage_group]
+        if plan.time <= group.expired:
+            raise _out_of_ttl(group)
+        self.applied_points += len(row)
+        with self.lock:
+            self.active_bytes += group.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
+
+    def _insert_tablet(self, plan: TabletPlan) -> None:
+        device = self._device(plan.device, plan.measurements)
+        shape = self._shape(device, plan.measurements)
+        check_tablet_types(plan, shape.keys)
+        rows = plan.rows
+        if rows < 0 or len(plan.times) != 8 * rows:
+            raise MalformedInput(f"{plan.device}: {len(plan.times)} bytes of times for {rows} rows")
+        if len(plan.columns) != len(shape.keys):
+            raise ValueRefused(f"{plan.device}: {len(shape.keys)} measurements, {len(plan.columns)} columns")
+        columns = {
+            key: Column(unpacked_column(data, key[1], rows, key[0]))
+            for data, key in zip(plan.columns, shape.keys, strict=True)
+        }
+        if rows == 0:
+            return
+        times = np.frombuffer(plan.times, PACKED_TIME)
+        group = self.groups[device.storage_group]
+        found = DeviceRows((device.path,), np.array([rows], ENDS), times, columns)
+        self._write(group, found, [])
+
+    def _insert_block(self, plan: BlockPlan) -> None:
+        """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
+        group = self.groups.get(plan.storage_group)
+        if group is None:
+            raise StorageGroupUnknown(f"{plan.storage_group} is not a storage group of this data group")
+        for column in plan.block.columns:
+            if column.data_type is None:
+                raise ValueRefused(f"{column.name}: texts that the leader did not convert")
+        rows, layout = rows_of(plan.block), self._checked(plan.block)
+        rows = DeviceRows(layout.devices, rows.ends, rows.times, rows.columns)
+        self._write(group, rows, rows_without_series(self.schema, plan.block, rows, layout))
+
+    def _write(self, group: StorageGroup, rows: DeviceRows, refusals: list[Refusal]) -> None:
+        """Write all rows but the refused and the expired ones. Raise `RowsNotWritten` for these."""
+        if group.expired != NOTHING_DELETED and (expired := rows.times <= group.expired).any():
+            refusals.append((_out_of_ttl(group), np.flatnonzero(expired)))
+        written = rows
+        if refusals:
+            keep = np.ones(len(rows), np.bool_)
+            keep[np.concatenate([positions for _, positions in refusals])] = False
+            written = rows.where(keep)
+        if len(written):
+            self.applied_points += written.points
+            with self.lock:
+                self.active_bytes += group.active.add(written, self.next_deletion - 1)
+        if refusals:
+            raise RowsNotWritten([(error, positions.tolist()) for error, positions in refusals])
+
+    def _expire(self, plan: ExpirePlan) -> None:
+        """Delete all points up to a time. Refuse new points of that age until another plan changes the time."""
+        group = self.groups.get(plan.path)
+        if group is None:
+            raise StorageGroupUnknown(f"{plan.path} is not a storage group of this data group")
+        until = NOTHING_DELETED if plan.until == LEAST_TIME else plan.until
+        if until > group.expired:
+            self._delete(DeletePlan(until, plan.path))
+            # Files that had expired before were counted then.
+            self.removable_bytes -= group.file_bytes_within(LEAST_TIME, group.expired)
+        group.expired = until
+
+    def _delete(self, plan: DeletePlan) -> None:
+        pattern = Pattern.parse(plan.path)
+        with self.lock:
+            self._delete_points(pattern, plan.first, plan.time)
+
+    def _delete_series(self, plan: DeleteTimeseriesPlan) -> None:
+        pattern = Pattern.parse(plan.path)
+        targets = list(self.schema.matching(pattern))
+        if not targets:
+            return
+        with self.lock:
+            self._delete_points(pattern, LEAST_TIME, GREATEST_TIME)
+            for device, measurements in targets:
+                for measurement in measurements:
+                    self.schema.remove_series(device, measurement)
+            self.journal.series_removed(plan.path)
+
+    def _delete_points(self, pattern: Pattern, since: int, until: int) -> None:
+        """Add a deletion if there may be points for it. It is applied when they are read, joined or sealed."""
+        groups = [group for path, group in self.groups.items() if pattern.may_match_below(nodes_of(path))]
+        for group in groups:
+            # All waiting rows share the number of the last deletion before them, so they must not span this one.
+            self.active_bytes += group.active.settle()
+            if is_prefix(pattern.path, group.path):
+                self.removable_bytes += group.file_bytes_within(since, until)
+        if any(group.has_points(until, since) for group in groups):
+            self.deletions.add(Deletion(self.next_deletion, pattern.path, until, since))
+            self.next_deletion += 1
+
+    # -- schema --------------------------------------------------------------------------------------------------------
+
+    def _create_series(self, plan: CreateSeriesPlan) -> None:
+        """Create the missing series. Skip those whose path is in use. Raise `PathExists` if none can be created."""
+        if plan.storage_group not in self.groups:
+            raise StorageGroupUnknown(f"{plan.storage_group} is not a storage group of this data group")
+        for measurement in plan.measurements:
+            check_measurement(measurement.name)
+        for device in plan.devices:
+            check_device(device)
+            if not is_prefix(plan.storage_group, device):
+                raise PathIllegal(f"{device} does not lie in {plan.storage_group}")
+        missing = {
+            device: self.schema.missing(plan.storage_group, device, plan.measurements) for device in plan.devices
+        }
+        if plan.measurements and missing and not any(missing.values()):
+            raise PathExists(f"{plan.devices[0]}.{plan.measurements[0].name} exists, or its path is taken")
+        with self.lock:
+            for device, new in missing.items():
+                if new:
+                    self._add_series(plan.storage_group, device, new)
+
+    def _add_storage_group(self, group: StorageGroup) -> None:
+        self.schema.add_storage_group(group.path)
+        self.journal.group_created(group.path)
+        self.groups[group.path] = group
+
+    def _add_series(self, group: str, device: str, new: tuple[Measurement, ...], created: int | None = None) -> None:
+        created = self.schema.next_created if created is None else created
+        self.schema.add_series(group, device, new, range(created, created + len(new)))
+        self.journal.series_added(group, created, new, device)
+
+
+def _out_of_ttl(group: StorageGroup) -> OutOfTtl:
+    return OutOfTtl(f"{group.path} does not take points that have expired")
