@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, TypeVar
 
@@ -37,6 +37,8 @@ class Account:
     password: str
     time_zone: str
     dialect: SqlDialect = SqlDialect.V2020
+    configuration: Mapping[str, str] = field(default_factory=dict)
+    """More entries for `openSession`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,7 +198,7 @@ class Logins:
                 client_protocol=PROTOCOL_V1,
                 username=account.user,
                 password=account.password,
-                configuration={SQL: account.dialect.on_wire},
+                configuration={SQL: account.dialect.on_wire, **account.configuration},
             )
             answer = _retryable(lambda: client.call("openSession", (request,), timeout_ms))
             check(answer.status)
