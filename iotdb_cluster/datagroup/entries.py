@@ -26,7 +26,7 @@ def decode_entry(entry: Entry) -> Change:
     """
     try:
         match entry.kind:
-            case EntryKind.PLAN_3:
+            case EntryKind.PLAN_3 | EntryKind.PLAN_4:
                 return decode_plan(entry.body)
             case EntryKind.PHYSICAL_PLAN:
                 return with_stored_names(decode_plan(entry.body), respelled)

@@ -14,7 +14,8 @@ from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.payloads.reader import PayloadReader, read_all
 from iotdb_cluster.payloads.roster import read_nodes, read_removal, read_replicas, read_report, read_start, write_nodes
 from iotdb_cluster.payloads.writer import Writer
-from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.entries import Entry, EntryKind, Payload, format_of
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import Plan
@@ -93,6 +94,13 @@ MetaChange = (
     | Progress
     | Plan
 )
+
+
+def format_needed(entry: Entry) -> int:
+    """The format of a directory that holds this entry. A FORMAT entry has the format that it begins."""
+    # If it cannot be decoded, or is beyond this release, the node stops when it applies the entry.
+    begun = int.from_bytes(entry.body[:4]) if entry.kind == EntryKind.FORMAT else 0
+    return max(format_of([entry]), min(begun, NEWEST_FORMAT))
 
 
 def decode_change(kind: int, body: bytes) -> MetaChange | None:

@@ -10,7 +10,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutcomeUnknown, RequestError, Unsupported
-from iotdb_cluster.metagroup.entries import decode_change
+from iotdb_cluster.metagroup.entries import decode_change, format_needed
 from iotdb_cluster.metagroup.founding import nodes_named_by
 from iotdb_cluster.metagroup.majorities import checked_change
 from iotdb_cluster.metagroup.state import MetaState
@@ -26,7 +26,7 @@ from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
 from iotdb_cluster.storage.snapshots import MetaSnapshotFile
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.entries import Entry, EntryKind, Payload, format_of
+from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, LogIndex, Node
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, PlanKind, SetStorageGroupPlan, SetTtlPlan
@@ -140,8 +140,8 @@ class MetaGroupMember(RaftMember):
         return outcome
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:
-        self._listener.require_format(format_of(entries))
         for entry in entries:
+            self._listener.require_format(format_needed(entry))
             for node in nodes_named_by(entry):
                 self._listener.remember_address(node)
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
 
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
 from iotdb_cluster.types.values import value
 
@@ -36,9 +36,14 @@ class EntryKind(IntEnum):
     """Meta log: a backup was made, or a step of a restore."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
+    PLAN_4 = 68
 
 
-PLAN_FORMATS: Mapping[int, int] = {EntryKind.PHYSICAL_PLAN: FORMAT_2, EntryKind.PLAN_3: FORMAT_3}
+PLAN_FORMATS: Mapping[int, int] = {
+    EntryKind.PHYSICAL_PLAN: FORMAT_2,
+    EntryKind.PLAN_3: FORMAT_3,
+    EntryKind.PLAN_4: FORMAT_4,
+}
 """The format whose rules apply to each kind of plan. Format 1 wrote PHYSICAL_PLAN, too."""
 
 PLAN_KINDS: Mapping[int, int] = {number: kind for kind, number in PLAN_FORMATS.items()}

@@ -12,8 +12,10 @@ FORMAT_2 = 2
 """The format of a cluster whose meta log names none."""
 FORMAT_3 = 3
 """Adds FORMAT and BACKUP entries, and plans that name their format."""
+FORMAT_4 = 4
+"""Adds files by time partition, and continuous queries."""
 
-NEWEST_FORMAT = FORMAT_3
+NEWEST_FORMAT = FORMAT_4
 
 
 def release_too_old(what: str, release: str | None = None) -> ReleaseTooOld:

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from iotdb_cluster.client.cluster_status import merge_reports
 from iotdb_cluster.metagroup.entries import FormatChange
 from iotdb_cluster.rpc.nodes import introduction_struct
@@ -11,11 +13,12 @@ from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scene import Scene
 
 
-def old_cluster(kind=Scene, **knobs):
-    scene = kind(**knobs)
+def old_cluster(old=FORMAT_2):
+    scene = Scene()
     for node in scene.nodes:
-        node.old_starts = 1
+        node.old_starts, node.old_format = 1, old
     scene.boot()
+    scene.settle()
     return scene
 
 
@@ -42,16 +45,17 @@ def status(scene):
     return merge_reports([node.node.report() for node in scene.nodes])
 
 
-def test_the_format_rises_after_the_last_node_was_upgraded():
-    scene = old_cluster()
+@pytest.mark.parametrize(("old", "in_hello"), [(2, 1), (3, 3)])
+def test_the_format_rises_after_the_last_node_was_upgraded(old, in_hello):
+    scene = old_cluster(old)
     for node in scene.nodes[:2]:
         upgrade(scene, node)
-        assert ({FORMAT_2}, {FORMAT_2}, {FORMAT_2}) == formats(scene)
-        assert (FORMAT_2, False) == (status(scene).format, status(scene).upgrade_complete)
-        assert 1 == introduction_struct(node.node.introductions.own()).format_version
+        assert ({old}, {old}, {old}) == formats(scene)
+        assert (old, False) == (status(scene).format, status(scene).upgrade_complete)
+        assert in_hello == introduction_struct(node.node.introductions.own()).format_version
     upgrade(scene, scene.nodes[2])
     scene.settle()
-    assert ({NEWEST_FORMAT}, {NEWEST_FORMAT}, {FORMAT_2, NEWEST_FORMAT}) == formats(scene)
+    assert ({NEWEST_FORMAT}, {NEWEST_FORMAT}, {old, NEWEST_FORMAT}) == formats(scene)
     assert (NEWEST_FORMAT, True) == (status(scene).format, status(scene).upgrade_complete)
     scene.check_everything()
 

@@ -91,7 +91,12 @@ def node():
 
 @pytest.mark.parametrize(
     ("kind", "body"),
-    [(EntryKind.PHYSICAL_PLAN, b"\x7f"), (EntryKind.PLAN_3, b"\0cut"), (EntryKind.MOVE_STEP, b"\x63"), (68, b"")],
+    [
+        (EntryKind.PHYSICAL_PLAN, b"\x7f"),
+        (EntryKind.PLAN_3, b"\0cut"),
+        (EntryKind.MOVE_STEP, b"\x63"),
+        (65 + NEWEST_FORMAT, b""),
+    ],
 )
 def test_a_committed_entry_that_cannot_be_decoded_stops_the_node(node, kind, body):
     for member in (node.cluster.member, *node.groups):

@@ -165,6 +165,7 @@ class SimNode:
         self.is_paused = False
         self.starts = 0
         self.old_starts = 0
+        self.old_format = NEWEST_FORMAT - 1
         """So many starts are those of the release before this one."""
         self.stops_by_fault = 0
         self.has_other_disk = False
@@ -198,7 +199,7 @@ class SimNode:
 
     @property
     def newest_format(self) -> int:
-        return NEWEST_FORMAT - (self.starts <= self.old_starts)
+        return self.old_format if self.starts <= self.old_starts else NEWEST_FORMAT
 
     @property
     def tasks(self) -> frozenset[Task]:

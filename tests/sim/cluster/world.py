@@ -18,6 +18,7 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
@@ -321,10 +322,13 @@ class World:
         self.run_until(self._objection_to_founding, 400 * self.short_ms, "the cluster is not founded")
 
     def _choose_releases(self, random: Random) -> None:
-        """In a third of the clusters, nodes begin with the release before this one, and are upgraded at some start."""
+        """In a third of the clusters, nodes begin with an earlier release, and are upgraded at some start."""
         if random.random() < 1 / 3:
             for node in self.nodes:
                 node.old_starts = random.choice([0, 1, 1, 1, 2])
+            old_format = random.randrange(FORMAT_2, NEWEST_FORMAT)
+            for node in self.nodes:
+                node.old_format = old_format
 
     def _disturb(self, victim: SimNode, steps: int) -> None:
         victim.crash_at_step(steps)
