@@ -2,9 +2,8 @@
 
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import ClassVar
 
-from iotdb_cluster.sql.statements import Statement
+from iotdb_cluster.sql.statements import QueryStatement, Statement
 
 
 class Grantee(StrEnum):
@@ -96,24 +95,18 @@ class RevokeRole(Statement):
 
 
 @dataclass(frozen=True, slots=True)
-class ListUsers(Statement):
+class ListUsers(QueryStatement):
     """LIST USER."""
 
-    is_query: ClassVar[bool] = True
-
 
 @dataclass(frozen=True, slots=True)
-class ListRoles(Statement):
+class ListRoles(QueryStatement):
     """LIST ROLE."""
 
-    is_query: ClassVar[bool] = True
-
 
 @dataclass(frozen=True, slots=True)
-class ListPrivileges(Statement):
+class ListPrivileges(QueryStatement):
     """LIST PRIVILEGES USER or ROLE n ON path, or LIST USER or ROLE PRIVILEGES n if `path` is None."""
-
-    is_query: ClassVar[bool] = True
 
     grantee: Grantee
     name: str
@@ -121,19 +114,15 @@ class ListPrivileges(Statement):
 
 
 @dataclass(frozen=True, slots=True)
-class ListRolesOfUser(Statement):
+class ListRolesOfUser(QueryStatement):
     """LIST ALL ROLE OF USER."""
-
-    is_query: ClassVar[bool] = True
 
     user: str
 
 
 @dataclass(frozen=True, slots=True)
-class ListUsersOfRole(Statement):
+class ListUsersOfRole(QueryStatement):
     """LIST ALL USER OF ROLE."""
-
-    is_query: ClassVar[bool] = True
 
     role: str
 

@@ -4,16 +4,17 @@ Operators are calls, like those of functions: `a + 1` is a call of `+`. This kee
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from itertools import product
 from math import prod
 
 from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.values import value
 
 Value = bool | int | float | str | bytes | None
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Constant:
     """A constant, with its text as written. Times are integers. A word without quotes is a string in 2020."""
 
@@ -21,7 +22,7 @@ class Constant:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Path:
     """The path of a series. The parser returns it as written, relative to FROM. The binder makes it begin with root.
 
@@ -32,7 +33,7 @@ class Path:
     shown: str = field(default="", compare=False)
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class MergedSeries:
     """The points of several series as if they were one series, for GROUP BY LEVEL and GROUP BY TAGS."""
 
@@ -40,12 +41,12 @@ class MergedSeries:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Time:
     """The time of a row."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Call:
     """A function or operator with its arguments. `name` is in lower case, `written` is the name as typed."""
 
@@ -64,6 +65,11 @@ Expression = Constant | Path | MergedSeries | Time | Call
 NULL = Constant(None, "null")
 END_OF_GROUP = Path("__endTime")
 """This stands for the end time of a group, not for a series."""
+
+MIRRORED = {"=": "=", "!=": "!=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+OPPOSITE = {"=": "!=", "!=": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
+"""For each comparison, the one with its operands swapped, and the one that is its negation."""
+COMPARISONS = frozenset(OPPOSITE)
 
 MAX_DEPTH = 200
 """Functions that walk an expression recurse this deep."""
@@ -146,8 +152,8 @@ def text_of(expression: Expression, path_text: PathText = current_path_text) -> 
     match expression:
         case Constant(str(), text) if text[:1] not in ("'", '"'):
             return text
-        case Constant(str(value)):
-            return f'"{value}"'
+        case Constant(str(content)):
+            return f'"{content}"'
         case Constant(_, text):
             return text
         case Path(path, shown):
@@ -174,7 +180,7 @@ def _operation(call: Call, path_text: PathText) -> str:
             return f"{first} {name.upper()}"
         case "in" | "not in":
             values = [each.value if isinstance(each, Constant) else "" for each in call.arguments[1:]]
-            texts = [str(value).lower() if isinstance(value, bool) else str(value) for value in values]
+            texts = [str(each).lower() if isinstance(each, bool) else str(each) for each in values]
             return f"{first} {name.upper()} ({','.join(texts)})"
         case "like" | "not like":
             return f"{first} {name.upper()} pattern = '{_content(call.arguments[1])}'"

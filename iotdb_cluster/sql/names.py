@@ -36,16 +36,12 @@ def quoted(name: str) -> str:
 
 def path_text(path: str) -> str:
     """Write a stored path or pattern as SQL. Names get back quotes unless they are words or whole numbers."""
-    if _PLAIN_PATH.fullmatch(path):
-        return path
-    return ".".join([_node_text(node) for node in nodes_of(path)])
+    return path if _PLAIN_PATH.fullmatch(path) else _with_quotes(path, _PLAIN)
 
 
 def current_path_text(path: str) -> str:
     """As `path_text`, but for the current dialect. Its names may begin with digits, but numbers need backticks."""
-    if _WORDS.fullmatch(path):
-        return path
-    return ".".join([_current_node_text(node) for node in nodes_of(path)])
+    return path if _WORDS.fullmatch(path) else _with_quotes(path, _CURRENT_PLAIN)
 
 
 def name_text(node: str) -> str:
@@ -58,14 +54,9 @@ def v2020_path_text(path: str) -> str:
     return path_text(path) if "." in path else name_text(path)
 
 
-def _node_text(node: str) -> str:
-    name = name_of(node)
-    return node if node in WILDCARDS or is_plain(name) else quoted(name)
-
-
-def _current_node_text(node: str) -> str:
-    name = name_of(node)
-    return node if node in WILDCARDS or _CURRENT_PLAIN.fullmatch(name) else quoted(name)
+def _with_quotes(path: str, plain: re.Pattern[str]) -> str:
+    names = [(node, name_of(node)) for node in nodes_of(path)]
+    return ".".join([node if node in WILDCARDS or plain.fullmatch(name) else quoted(name) for node, name in names])
 
 
 _NAME_ENDS = re.compile(r"[\s.,;()\[\]=<>!&|\"'`]")

@@ -1,20 +1,8 @@
 """The error that the parser raises. Its position becomes line and column of the message to the client."""
 
-from typing import Protocol
-
 from iotdb_cluster.errors import SqlError, SqlTreeRefused, StatusCode
 
 SHOWN_CHARACTERS = 40
-
-
-class HasPosition(Protocol):
-    """A token."""
-
-    @property
-    def start_pos(self) -> int: ...
-
-    @property
-    def end_pos(self) -> int: ...
 
 
 class ParseError(Exception):
@@ -27,7 +15,7 @@ class ParseError(Exception):
         self,
         problem: str,
         start: int,
-        end: int | None = None,
+        end: int,
         *,
         expected: tuple[str, ...] = (),
         is_semantic: bool = False,
@@ -36,23 +24,10 @@ class ParseError(Exception):
         super().__init__(problem)
         self.problem = problem
         self.start = start
-        self.end = start if end is None else end
+        self.end = end
         self.expected = expected
         self.is_semantic = is_semantic
         self.code = code
-
-    @classmethod
-    def at(
-        cls,
-        token: HasPosition,
-        problem: str,
-        *,
-        expected: tuple[str, ...] = (),
-        is_semantic: bool = False,
-        code: StatusCode | None = None,
-    ) -> "ParseError":
-        """An error about a token."""
-        return cls(problem, token.start_pos, token.end_pos, expected=expected, is_semantic=is_semantic, code=code)
 
     def to_error(self, text: str) -> SqlError:
         """The error for the statement `text`."""

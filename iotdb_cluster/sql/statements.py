@@ -16,10 +16,17 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """Any statement. Queries return rows. Only the call `executeStatement` accepts admin commands."""
+    """Any statement. Only the call `executeStatement` accepts admin commands."""
 
     is_query: ClassVar[bool] = False
     is_admin: ClassVar[bool] = False
+
+
+@dataclass(frozen=True, slots=True)
+class QueryStatement(Statement):
+    """A statement that returns rows."""
+
+    is_query: ClassVar[bool] = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,10 +157,8 @@ class TimeFilter:
 
 
 @dataclass(frozen=True, slots=True)
-class Show(Statement):
+class Show(QueryStatement):
     """SHOW, or COUNT if `counts` is True, for everything that the patterns match."""
-
-    is_query: ClassVar[bool] = True
 
     target: ShowTarget
     patterns: tuple[str, ...] = ("root.**",)
@@ -167,10 +172,8 @@ class Show(Statement):
 
 
 @dataclass(frozen=True, slots=True)
-class ShowInfo(Statement):
+class ShowInfo(QueryStatement):
     """SHOW of information about the server. `what` is the word of the statement, such as `functions` or `cluster`."""
-
-    is_query: ClassVar[bool] = True
 
     what: str
 

@@ -2,13 +2,12 @@
 
 from operator import add, mul, sub
 
-from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time
+from iotdb_cluster.sql.expressions import MIRRORED, OPPOSITE, Call, Constant, Expression, Time
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
 
 TIME_SPAN_ONLY = "can only bound the time, as in time >= 2024-03-05 AND time < 2024-03-06"
 
-_OPPOSITE = {"=": "!=", "!=": "=", "<": ">=", ">=": "<", ">": "<=", "<=": ">", "and": "or", "or": "and"}
-_MIRRORED = {"<": ">", ">": "<", "<=": ">=", ">=": "<="}
+_OPPOSITE = {**OPPOSITE, "and": "or", "or": "and"}
 _ARITHMETIC = {"+": add, "-": sub, "*": mul}
 
 
@@ -31,7 +30,7 @@ def time_span(condition: Expression, *, negated: bool = False) -> tuple[int, int
         case name, (Time(), bound):
             return _bounded(name, _integer(bound))
         case name, (bound, Time()):
-            return _bounded(_MIRRORED.get(name, name), _integer(bound))
+            return _bounded(MIRRORED.get(name, name), _integer(bound))
     return None
 
 

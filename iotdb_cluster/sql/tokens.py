@@ -58,6 +58,10 @@ class Token(NamedTuple):
         quote = self.text[0]
         return self.text[1:-1].replace(quote * 2, quote)
 
+    def error(self, problem: str, *, is_semantic: bool = False) -> ParseError:
+        """An error about this token."""
+        return ParseError(problem, self.start_pos, self.end_pos, is_semantic=is_semantic)
+
 
 def pieces(text: str, rules: Rules, start: int = 0) -> Iterator[tuple[str, int, int]]:
     """The kind, start and end of each token and comment. It accepts any text; the last kind is `end`."""

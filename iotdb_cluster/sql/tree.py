@@ -2,10 +2,9 @@
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar
 
 from iotdb_cluster.sql.expressions import Constant, Expression
-from iotdb_cluster.sql.statements import Statement
+from iotdb_cluster.sql.statements import QueryStatement
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.types.schema import DataType
 
@@ -143,14 +142,12 @@ class IntoDevice:
 
 
 @dataclass(frozen=True, slots=True)
-class Query(Statement):
+class Query(QueryStatement):
     """SELECT. `levels` and `tags` merge series, and `grouping` forms groups of rows. `into` has the target devices.
 
     Two fields come from clauses of 2020. `fill_at` is `WHERE time = t FILL(type[...])`: the items are paths, and there
     is no `where`. `aligned` is False for DISABLE ALIGN. GROUP BY DEVICE is `by_device`, as ALIGN BY DEVICE is.
     """
-
-    is_query: ClassVar[bool] = True
 
     items: tuple[Item, ...]
     prefixes: tuple[str, ...]
@@ -173,9 +170,7 @@ class Query(Statement):
 
 
 @dataclass(frozen=True, slots=True)
-class ExplainQuery(Statement):
+class ExplainQuery(QueryStatement):
     """EXPLAIN SELECT."""
-
-    is_query: ClassVar[bool] = True
 
     query: Query

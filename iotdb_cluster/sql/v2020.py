@@ -1,20 +1,15 @@
-"""The tokens of the dialect of 2020, and the queries that its plain clients may not send.
+"""The tokens of the dialect of 2020.
 
 Unlike in the current dialect, a path is one token, any quotes make a name in it, and a backslash escapes a quote.
 """
 
 import re
-from collections.abc import Mapping, Sequence
 from itertools import islice
 
-from iotdb_cluster.sql.expressions import Call, Expression, paths_in
-from iotdb_cluster.sql.limits import MAX_PATHS
 from iotdb_cluster.sql.names import LETTER, WORD, is_plain, quotes_hint
-from iotdb_cluster.sql.parse_error import HasPosition, ParseError, shown
-from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
-from iotdb_cluster.sql.tree import Item, Query
-from iotdb_cluster.types.node_patterns import ANY_NODES, WILDCARDS
-from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, name_of, node_of, nodes_of
+from iotdb_cluster.sql.parse_error import ParseError, shown
+from iotdb_cluster.types.node_patterns import WILDCARDS
+from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, name_of, node_of
 
 _RESERVED = """
 ADD ALIGN ALL ALTER AND BITMAP BOOLEAN BY CHILD COMPRESSION COMPRESSOR CONFIGURATION COUNT CREATE DATATYPE DELETE
@@ -30,8 +25,6 @@ RESERVED = frozenset(_RESERVED.split())
 FUNCTIONS = (
     "count", "sum", "avg", "min_time", "max_time", "min_value", "max_value", "first_value", "last_value", "extreme",
 )  # fmt: skip
-
-# ---- tokens
 
 # If a string has no end with escapes, its backslashes are ordinary characters, as in 'C:\'.
 STRING = r""" "[^"\\]*+(?:\\.[^"\\]*+)*+" | '[^'\\]*+(?:\\.[^'\\]*+)*+' | "[^"]*+" | '[^']*+' """
@@ -90,41 +83,3 @@ def check_root(word: str, start: int) -> None:
     """Raise `ParseError` for `ROOT` or `Root`."""
     if word != ROOT and word.lower() == ROOT:
         raise ParseError(f"{shown(word)}: paths begin with 'root', in lower case", start, start + len(word))
-
-
-# ---- refusals
-
-
-def check_items(items: Sequence[Item], starts: Sequence[HasPosition]) -> None:
-    """Raise `ParseError` for a list after SELECT that 2020 does not allow. `starts` are the items' first tokens."""
-    if len(items) > MAX_PATHS:
-        raise ParseError.at(starts[MAX_PATHS], f"the list has more than {MAX_PATHS} items")
-    for item, token in zip(items, starts, strict=True):
-        if type(item.expression) is not type(items[0].expression):
-            raise ParseError.at(token, "plain paths and functions cannot be selected together")
-
-
-def check_query(query: Query, items: Sequence[HasPosition], clauses: Mapping[str, HasPosition]) -> None:
-    """Raise `ParseError` for clauses that do not go together in 2020. The tokens are those where each part begins."""
-    has_functions = isinstance(query.items[0].expression, Call)
-    for item, token in zip(query.items, items, strict=True):
-        if query.by_device and len(nodes_of(paths_in(item.expression)[0])) != 1:
-            raise ParseError.at(token, "with GROUP BY DEVICE, select measurements: a name without dots")
-    if query.grouping and not has_functions:
-        raise ParseError.at(items[0], "GROUP BY needs functions, such as count(...)")
-    if query.fill and not query.grouping:
-        problem = "FILL needs GROUP BY, or WHERE time = ... and a type, as in FILL(double[linear])"
-        raise ParseError.at(clauses["FILL"], problem)
-    if query.last and (has_functions or query.by_device):
-        raise ParseError.at(clauses["LAST"], "SELECT LAST does not go with functions or GROUP BY")
-    if query.last and query.where and time_span(query.where) is None:
-        raise ParseError.at(clauses["WHERE"], f"the condition of SELECT LAST {TIME_SPAN_ONLY}")
-    expressions: list[Expression | None] = [query.where, *[item.expression for item in query.items]]
-    check_patterns([*query.prefixes, *paths_in(*expressions)], items[0])
-
-
-def check_patterns(patterns: Sequence[str], token: HasPosition) -> None:
-    """Raise `ParseError` for the wildcard `**`."""
-    for pattern in patterns:
-        if ANY_NODES in nodes_of(pattern):
-            raise ParseError.at(token, f"{shown(pattern)}: leave out '**'; a path also matches all series below it")

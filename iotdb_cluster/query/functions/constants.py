@@ -14,8 +14,8 @@ from iotdb_cluster.columns.values import CONVERTERS, Value
 from iotdb_cluster.query.functions.evaluation import constant_value
 from iotdb_cluster.query.functions.options import ExpressionRefused, option
 from iotdb_cluster.query.functions.scalars import SCALARS
-from iotdb_cluster.query.functions.sql_types import COMPARISONS, SqlType, TypedConstant, kind_of, stored_as
-from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, parts_of, text_of
+from iotdb_cluster.query.functions.sql_types import SqlType, TypedConstant, kind_of, stored_as
+from iotdb_cluster.sql.expressions import COMPARISONS, Call, Constant, Expression, Path, parts_of, text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.schema import DataType, LogicalType
 

@@ -19,17 +19,9 @@ from iotdb_cluster.query.functions.numbers import EXACT_IN_DOUBLE
 from iotdb_cluster.query.functions.options import ExpressionRefused, flag
 from iotdb_cluster.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
 from iotdb_cluster.query.functions.series_functions import Series
-from iotdb_cluster.query.functions.sql_types import (
-    ARITHMETIC,
-    COMPARISONS,
-    NUMBERS,
-    SqlType,
-    kind_of,
-    stored_as,
-    stored_type,
-)
+from iotdb_cluster.query.functions.sql_types import ARITHMETIC, NUMBERS, SqlType, kind_of, stored_as, stored_type
 from iotdb_cluster.query.rows import Rows, empty_column
-from iotdb_cluster.sql.expressions import NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
+from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
 from iotdb_cluster.types.schema import DataType
 
 _OPERATORS = {

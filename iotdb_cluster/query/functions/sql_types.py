@@ -1,13 +1,13 @@
 """Determines the types of expressions and refuses wrong argument types."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.query.functions.options import ExpressionRefused, check_options
 from iotdb_cluster.query.functions.scalars import SCALARS
-from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text_of
+from iotdb_cluster.sql.expressions import COMPARISONS, Call, Constant, Expression, Time, text_of
 from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.values import value
 
 SqlType = DataType | LogicalType
 """A type as current clients know it."""
@@ -17,13 +17,16 @@ TEXTS: frozenset[SqlType] = frozenset({DataType.TEXT, LogicalType.STRING})
 BOOLEANS: frozenset[SqlType] = frozenset({DataType.BOOLEAN})
 _COUNTED: frozenset[SqlType] = NUMBERS | {LogicalType.TIMESTAMP}
 
+_OF_CONSTANTS: dict[type, SqlType] = {
+    bool: DataType.BOOLEAN, int: DataType.INT64, float: DataType.DOUBLE, str: DataType.TEXT, bytes: LogicalType.BLOB,
+}  # fmt: skip
+
 ARITHMETIC = frozenset({"+", "-", "*", "/", "%"})
 _OF_NUMBERS = frozenset({"diff", "round"})
 """Functions that Apache IoTDB refuses in words of their own."""
-COMPARISONS = frozenset({"=", "!=", "<", "<=", ">", ">="})
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class TypedConstant(Constant):
     """A constant that the binder has converted to the type of the series that it is compared with."""
 
@@ -48,28 +51,13 @@ def kind_of(expression: Expression, known: Mapping[Expression, SqlType]) -> SqlT
     match expression:
         case TypedConstant():
             return expression.kind
-        case Constant(value):
-            return _kind_of_constant(value)
+        case Constant():
+            return _OF_CONSTANTS.get(type(expression.value))
         case Time():
             return DataType.INT64
         case Call():
             return _kind_of_call(expression, [kind_of(each, known) for each in expression.arguments])
     raise ExpressionRefused(f"{text_of(expression)} cannot be used here")
-
-
-def _kind_of_constant(value: object) -> SqlType | None:
-    match value:
-        case bool():
-            return DataType.BOOLEAN
-        case int():
-            return DataType.INT64
-        case float():
-            return DataType.DOUBLE
-        case str():
-            return DataType.TEXT
-        case bytes():
-            return LogicalType.BLOB
-    return None
 
 
 def _kind_of_call(call: Call, kinds: Sequence[SqlType | None]) -> SqlType | None:

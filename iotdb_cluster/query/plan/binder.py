@@ -24,12 +24,7 @@ from iotdb_cluster.query.plan.scope_binder import (
     patterns_below,
 )
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
-from iotdb_cluster.query.selection import (
-    BOUND_MATCHES,
-    Catalog,
-    KnownSeries,
-    OutputColumn,
-)
+from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import (
     END_OF_GROUP,
     Call,
@@ -177,11 +172,6 @@ def _check(query: Query) -> None:
             raise ExpressionRefused(f"Sorting by {key.by} is only supported in {needed} queries.")
     if has_aggregate(query.where):
         raise ExpressionRefused("aggregate functions are not supported in WHERE clause")
-    is_aggregated = any(has_aggregate(item.expression) for item in query.items)
-    if not query.aligned and any((is_aggregated, query.by_device, query.last, query.fill, query.fill_at, query.into)):
-        raise ExpressionRefused("DISABLE ALIGN does not go with aggregates, devices, LAST, FILL or INTO")
-    if query.fill_at and (is_aggregated or query.last):
-        raise ExpressionRefused("FILL with types does not go with aggregates or LAST")
 
 
 def _devices_of(query: Query, catalog: Catalog) -> list[str]:

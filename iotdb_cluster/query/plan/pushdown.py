@@ -9,7 +9,7 @@ from math import inf, isnan
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, Predicate, all_of, time_test, value_test
-from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
+from iotdb_cluster.sql.expressions import MIRRORED, OPPOSITE, Call, Constant, Expression, Path, Time
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.schema import DataType
@@ -18,8 +18,6 @@ _OPERATORS = {
     "=": CompareOp.EQ, "!=": CompareOp.NEQ, "<": CompareOp.LT, "<=": CompareOp.LTEQ, ">": CompareOp.GT,
     ">=": CompareOp.GTEQ,
 }  # fmt: skip
-_MIRRORED = {"=": "=", "!=": "!=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
-_OPPOSITE = {"=": "!=", "!=": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63}
 
 Columns = Mapping[str, tuple[int, DataType]]
@@ -60,7 +58,7 @@ def push_down(
     """
     match condition:
         case Call(name, (Time(), Constant(int(time)))) if name in _OPERATORS and not isinstance(time, bool):
-            return time_test(_OPERATORS[_OPPOSITE[name] if negated else name], time), True
+            return time_test(_OPERATORS[OPPOSITE[name] if negated else name], time), True
         case Call(name, (Path(path), Constant(value))) if name in _OPERATORS:
             test = _comparison(name, *columns[path], value, rules, negated=negated)
             return test, test is not None
@@ -89,8 +87,8 @@ def _simpler(condition: Expression) -> Expression | None:
             return Call("and", (Call(">=", (subject, low)), Call("<=", (subject, high))))
         case Call("in", (subject, *wanted)):
             return Call("or", tuple([Call("=", (subject, each)) for each in wanted]))
-        case Call(name, (Constant() as constant, other)) if name in _MIRRORED and not isinstance(other, Constant):
-            return Call(_MIRRORED[name], (other, constant))
+        case Call(name, (Constant() as constant, other)) if name in MIRRORED and not isinstance(other, Constant):
+            return Call(MIRRORED[name], (other, constant))
     return None
 
 
@@ -100,7 +98,7 @@ def _comparison(
     value = _value(data_type, constant)
     if value is None:
         return None
-    op = _OPERATORS[_OPPOSITE[name] if negated else name]
+    op = _OPERATORS[OPPOSITE[name] if negated else name]
     test = value_test(position, data_type, op, value)
     if not isinstance(value, float) or rules.nan_is_greatest:
         return test

@@ -100,7 +100,8 @@ def _check(reader: Reader, measurements: tuple[str, ...], counts: list[int]) -> 
             where = f" in row {number}" if len(counts) > 1 else ""
             if reader.is_2020:
                 problem = f"{counted(len(measurements), 'measurement')} and {counted(count, 'value')}{where}"
-                raise ParseError.at(reader.peek(-2), problem, code=StatusCode.EXECUTE_STATEMENT_ERROR)
+                last = reader.peek(-2)
+                raise ParseError(problem, last.start_pos, last.end_pos, code=StatusCode.EXECUTE_STATEMENT_ERROR)
             raise_semantic_error(
                 f"the measurementList's size {len(measurements)} is not consistent with the valueList's size "
                 f"{count}{where}"

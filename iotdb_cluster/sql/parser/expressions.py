@@ -1,12 +1,11 @@
 """Parses expressions by precedence climbing. The first token of an operand decides how to parse it."""
 
-from iotdb_cluster.sql.expressions import MAX_DEPTH, NULL, Call, Constant, Expression, Path, Time, depth_of
+from iotdb_cluster.sql.expressions import COMPARISONS, MAX_DEPTH, NULL, Call, Constant, Expression, Path, Time, depth_of
 from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader, raise_semantic_error
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME, is_timestamp
 from iotdb_cluster.sql.tokens import Token
 
 AND_PRIORITY = 2
-COMPARISONS = ("=", "!=", "<", "<=", ">", ">=")
 _BINARY_OPERATORS = {
     "OR": 1, "AND": AND_PRIORITY, **dict.fromkeys(COMPARISONS, 7), "+": 8, "-": 8, "*": 9, "/": 9, "%": 9,
 }  # fmt: skip

@@ -2,9 +2,8 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from datetime import tzinfo
-from typing import NoReturn, TypeVar
+from typing import NamedTuple, NoReturn, TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql import v2020
@@ -42,8 +41,7 @@ _AFTER_OPERAND = frozenset({
 })  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
-class Source:
+class Source(NamedTuple):
     """A statement, and all else that its tree depends on."""
 
     text: str
@@ -68,6 +66,8 @@ class Reader:
         self.position = 0
         """The index of the next token."""
         self._tokens, self._invalid = split(source.text, source.rules, is_strict=source.is_strict)
+        self.starts: dict[str, Token] = {}
+        """The first token of some clauses, for error messages."""
         self._depth = 0
         self._farthest = 0
         self._expected: list[str] = []
@@ -109,6 +109,13 @@ class Reader:
         """As `accept`, for a clause that the current dialect has dropped."""
         return self.is_2020 and self.accept(*words)
 
+    def begins(self, *words: str) -> bool:
+        """As `accept`, for the first words of a clause that `starts` must know."""
+        is_there = self.accept(*words)
+        if is_there:
+            self.starts[words[0]] = self.peek(-len(words))
+        return is_there
+
     def expect(self, *words: str) -> None:
         """Skip these words or signs; raises an error if others come next."""
         if not self.accept(*words):
@@ -129,7 +136,7 @@ class Reader:
     def nested(self) -> Iterator[None]:
         """Parse a nested expression. The limit keeps the recursion of the parser small."""
         if self._depth == MAX_DEPTH:
-            raise ParseError.at(self.next, f"more than {MAX_DEPTH} nested expressions")
+            raise self.next.error(f"more than {MAX_DEPTH} nested expressions")
         self._depth += 1
         yield
         self._depth -= 1
@@ -156,7 +163,7 @@ class Reader:
             problem += f"; {quotes_hint(name)}" if name else ""
         elif token.kind == "string" and "a time" in listed and is_timestamp(token.content):
             problem += f"; {NO_QUOTES}"
-        raise ParseError.at(token, problem, expected=listed)
+        raise ParseError(problem, token.start_pos, token.end_pos, expected=listed)
 
     def _missed(self, at: int, expected: str) -> None:
         if at > self._farthest:
@@ -169,7 +176,7 @@ class Reader:
         if self.next.kind == "invalid" and self._invalid:
             raise self._invalid
         if self.is_2020:
-            raise ParseError.at(token, problem, is_semantic=is_literal)
+            raise token.error(problem, is_semantic=is_literal)
         raise_semantic_error(problem)
 
     # ---- names and numbers
@@ -248,7 +255,7 @@ class Reader:
                 raise BadTime("a time looks like 2020-02-03 04:05:06, with .789 and +08:00 where needed")
             return timestamp_of(token.text, self.source.zone, self.source.precision)
         except BadTime as error:
-            raise ParseError.at(token, f"{shown(token.text)}: {error}", is_semantic=self.is_2020) from None
+            raise token.error(f"{shown(token.text)}: {error}", is_semantic=self.is_2020) from None
 
     def duration(self, precision: Precision | None = None, *, is_literal: bool = False) -> int:
         """Parse a duration. The result counts in `precision`, by default in the unit of the cluster."""
@@ -288,21 +295,21 @@ class Reader:
             self.take()
             nodes.append(self.node(in_pattern=in_pattern))
         if len(nodes) > MAX_LEVELS:
-            raise ParseError.at(self.next, f"the path has more than {MAX_LEVELS} levels")
+            raise self.next.error(f"the path has more than {MAX_LEVELS} levels")
         return ".".join(nodes)
 
     def patterns(self) -> tuple[str, ...]:
         """Parse patterns with commas between them."""
         found = self.list_of(Reader.pattern)
         if self.is_strict and len(found) > MAX_PATHS:
-            raise ParseError.at(self.peek(-1), f"the list has more than {MAX_PATHS} items")
+            raise self.peek(-1).error(f"the list has more than {MAX_PATHS} items")
         return found
 
     def path(self) -> str:
         """Parse the path of one device or series."""
         token, path = self.next, self.pattern()
         if self.is_2020 and not WILDCARDS.isdisjoint(nodes_of(path)):
-            raise ParseError.at(token, f"unexpected {shown(path)}, a path with '*', expected a path from root")
+            raise token.error(f"unexpected {shown(path)}, a path with '*', expected a path from root")
         return path
 
     def node(self, *, in_pattern: bool) -> str:

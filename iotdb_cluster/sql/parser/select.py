@@ -3,72 +3,41 @@
 import re
 from dataclasses import replace
 
-from iotdb_cluster.sql import v2020
+from iotdb_cluster.sql import tree
 from iotdb_cluster.sql.expressions import Call, Expression, Path, paths_in
-from iotdb_cluster.sql.parse_error import ParseError
 from iotdb_cluster.sql.parser import v2020_forms
 from iotdb_cluster.sql.parser.expressions import checked_depth, parse_constant, parse_expression, parse_keep
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.times import CalendarDuration, duration_of
 from iotdb_cluster.sql.tokens import Token
-from iotdb_cluster.sql.tree import (
-    REST,
-    ConditionGroups,
-    CountGroups,
-    FillMethod,
-    FillRule,
-    GapFill,
-    Grouping,
-    IntoDevice,
-    Item,
-    Query,
-    SessionGroups,
-    SortBy,
-    SortKey,
-    TimeGroups,
-    VariationGroups,
-)
+from iotdb_cluster.sql.tree import REST, FillMethod, FillRule, GapFill, Grouping, Item, Query, SortBy, SortKey
 from iotdb_cluster.types.paths import ROOT, nodes_of
 
 
 def query(reader: Reader) -> Query:
     """Parse the part after the word SELECT."""
-    clauses = _Clauses(reader)
-    is_last = _is_last(reader) and clauses.begins("LAST")
+    clauses = reader.starts
+    is_last = _is_last(reader) and reader.begins("LAST")
     starts, items = zip(*reader.list_of(_item), strict=True)
     into = reader.list_of(_into) if reader.accept_new("INTO") else ()
     reader.expect("FROM")
     if reader.is_strict:
-        v2020.check_items(items, starts)
+        v2020_forms.check_items(items, starts)
     prefixes = reader.patterns()
-    where = condition(reader) if clauses.begins("WHERE") else None
-    clauses.parse()
-    if into and (is_last or clauses.levels or clauses.tags):
+    where = condition(reader) if reader.begins("WHERE") else None
+    grouping, levels, tags = _group_by(reader)
+    having = parse_expression(reader) if reader.accept_new("HAVING") else None
+    order, fill, fill_rules = _order_and_fill(reader)
+    cuts, by_device = _cuts(reader), _is_by_device(reader)
+    if into and (is_last or levels or tags):
         raise_semantic_error("select into: LAST, GROUP BY LEVEL and GROUP BY TAGS are not supported.")
-    found = Query(
-        items,
-        prefixes,
-        where,
-        clauses.grouping,
-        clauses.levels,
-        clauses.tags,
-        clauses.having,
-        clauses.order,
-        clauses.fill,
-        clauses.numbers.get("LIMIT"),
-        clauses.numbers.get("OFFSET", 0),
-        clauses.numbers.get("SLIMIT"),
-        clauses.numbers.get("SOFFSET", 0),
-        clauses.by_device,
-        is_last,
-        into,
-    )
-    if "DISABLE" in clauses.starts:
-        found = _not_aligned(found, clauses.starts["DISABLE"])
+    found = Query(items, prefixes, where, grouping, levels, tags, having, order, fill, *cuts, by_device, is_last, into)
+    if "DISABLE" in clauses:
+        found = _not_aligned(found, clauses["DISABLE"])
     if reader.is_strict:
-        v2020.check_query(found, starts, clauses.starts)
-    if clauses.fill_rules:
-        return v2020_forms.filled_at(found, clauses.fill_rules, clauses.starts.get("WHERE") or clauses.starts["FILL"])
+        v2020_forms.check_query(found, starts, clauses)
+    if fill_rules:
+        return v2020_forms.filled_at(found, fill_rules, clauses.get("WHERE") or clauses["FILL"])
     return found if is_last or reader.is_strict else _last_in_parentheses(found)
 
 
@@ -110,11 +79,11 @@ def _item(reader: Reader) -> tuple[Token, Item]:
 def _not_aligned(found: Query, token: Token) -> Query:
     has_paths = all(isinstance(item.expression, Path) for item in found.items)
     if not has_paths or any((found.grouping, found.fill, found.order, found.last, found.into)):
-        raise ParseError.at(token, "DISABLE ALIGN only goes with paths, WHERE, LIMIT and SLIMIT")
+        raise token.error("DISABLE ALIGN only goes with paths, WHERE, LIMIT and SLIMIT")
     return replace(found, aligned=False)
 
 
-def _into(reader: Reader) -> IntoDevice:
+def _into(reader: Reader) -> tree.IntoDevice:
     """Parse a device after INTO, such as `root.copy.d(a, b)` or `ALIGNED root.${1}.::(::)`."""
     aligned = reader.accept("ALIGNED")
     if reader.next.text != REST and not reader.has_pattern:
@@ -127,88 +96,31 @@ def _into(reader: Reader) -> IntoDevice:
     reader.expect("(")
     measurements = [".".join(each) for each in reader.list_of(_into_nodes)]
     reader.expect(")")
-    return IntoDevice(tuple(nodes), tuple(measurements), aligned)
+    return tree.IntoDevice(tuple(nodes), tuple(measurements), aligned)
 
 
 def _into_nodes(reader: Reader) -> list[str]:
     return [reader.take().text] if reader.next.kind == "placeholder" else [*nodes_of(reader.node(in_pattern=False))]
 
 
-class _Clauses:
-    """The clauses after WHERE."""
-
-    def __init__(self, reader: Reader) -> None:
-        self._reader = reader
-        self.starts: dict[str, Token] = {}
-        """The first token of some clauses, for error messages."""
-        self.grouping: Grouping | None = None
-        self.levels: tuple[int, ...] = ()
-        self.tags: tuple[str, ...] = ()
-        self.having: Expression | None = None
-        self.order: tuple[SortKey, ...] = ()
-        self.fill: GapFill | None = None
-        self.fill_rules: tuple[FillRule, ...] = ()
-        self.numbers: dict[str, int] = {}
-        self.by_device = False
-
-    def begins(self, *words: str) -> bool:
-        """Skip the first words of a clause if they come next."""
-        token = self._reader.next
-        if not self._reader.accept(*words):
-            return False
-        self.starts[words[0]] = token
+def _is_by_device(reader: Reader) -> bool:
+    """Parse the last clause: ALIGN BY, GROUP BY DEVICE or DISABLE ALIGN."""
+    if reader.accept_new("ALIGN", "BY"):
+        return reader.expect_one_of("DEVICE", "TIME") == "DEVICE"
+    if reader.accept_2020("GROUP", "BY", "DEVICE"):
         return True
+    if reader.is_2020:
+        reader.begins("DISABLE", "ALIGN")
+    return False
 
-    def parse(self) -> None:
-        reader = self._reader
-        if not (reader.is_2020 and reader.peek(2).key == "DEVICE") and reader.accept("GROUP", "BY"):
-            self._group()
-            while reader.accept_new(","):
-                self._group()
-        if reader.accept_new("HAVING"):
-            self.having = parse_expression(reader)
-        while True:
-            if reader.accept_new("ORDER", "BY"):
-                self.order += reader.list_of(_sort_key)
-            elif not (reader.is_strict and "FILL" in self.starts) and self.begins("FILL", "("):
-                self._fill()
-            else:
-                break
-        self.numbers = limits(reader, "LIMIT", "OFFSET", "SLIMIT", "SOFFSET")
-        for word, symbol in (("LIMIT", "N"), ("SLIMIT", "SN")):
-            if self.numbers.get(word) == 0:
-                raise_semantic_error(f"{word} <{symbol}>: {symbol} should be greater than 0.")
-        if reader.accept_new("ALIGN", "BY"):
-            self.by_device = reader.expect_one_of("DEVICE", "TIME") == "DEVICE"
-        elif reader.accept_2020("GROUP", "BY", "DEVICE"):
-            self.by_device = True
-        elif reader.is_2020:
-            self.begins("DISABLE", "ALIGN")
 
-    def _group(self) -> None:
-        reader = self._reader
-        if reader.accept_new("LEVEL", "="):
-            self.levels = (reader.integer("LEVEL"),)
-            while reader.peek(1).kind == "integer" and reader.accept(","):
-                self.levels += (reader.integer("LEVEL"),)
-        elif reader.accept_new("TAGS", "("):
-            self.tags = reader.list_of(Reader.name)
-            reader.expect(")")
-        elif self.grouping is None:
-            self.grouping = _grouping(reader)
-            reader.expect(")")
-        else:
-            raise_semantic_error(
-                "only one of GROUP BY time, SESSION, VARIATION, CONDITION and COUNT can be used at a time"
-            )
-
-    def _fill(self) -> None:
-        reader = self._reader
-        if reader.is_2020 and reader.peek(1).key == "[":
-            self.fill_rules = reader.list_of(v2020_forms.fill_rule)
-        else:
-            self.fill = _gap_fill(reader)
-        reader.expect(")")
+def _cuts(reader: Reader) -> tuple[int | None, int, int | None, int]:
+    """Parse LIMIT, OFFSET, SLIMIT and SOFFSET."""
+    numbers = limits(reader, "LIMIT", "OFFSET", "SLIMIT", "SOFFSET")
+    for word, symbol in (("LIMIT", "N"), ("SLIMIT", "SN")):
+        if numbers.get(word) == 0:
+            raise_semantic_error(f"{word} <{symbol}>: {symbol} should be greater than 0.")
+    return numbers.get("LIMIT"), numbers.get("OFFSET", 0), numbers.get("SLIMIT"), numbers.get("SOFFSET", 0)
 
 
 def limits(reader: Reader, *words: str) -> dict[str, int]:
@@ -227,23 +139,48 @@ def limits(reader: Reader, *words: str) -> dict[str, int]:
 # ---- GROUP BY
 
 
+def _group_by(reader: Reader) -> tuple[Grouping | None, tuple[int, ...], tuple[str, ...]]:
+    """Parse the groups of rows, the levels and the tags."""
+    grouping: Grouping | None = None
+    levels: tuple[int, ...] = ()
+    tags: tuple[str, ...] = ()
+    has_more = not (reader.is_2020 and reader.peek(2).key == "DEVICE") and reader.accept("GROUP", "BY")
+    while has_more:
+        if reader.accept_new("LEVEL", "="):
+            levels = (reader.integer("LEVEL"),)
+            while reader.peek(1).kind == "integer" and reader.accept(","):
+                levels += (reader.integer("LEVEL"),)
+        elif reader.accept_new("TAGS", "("):
+            tags = reader.list_of(Reader.name)
+            reader.expect(")")
+        elif grouping is None:
+            grouping = _grouping(reader)
+            reader.expect(")")
+        else:
+            raise_semantic_error(
+                "only one of GROUP BY time, SESSION, VARIATION, CONDITION and COUNT can be used at a time"
+            )
+        has_more = reader.accept_new(",")
+    return grouping, levels, tags
+
+
 def _grouping(reader: Reader) -> Grouping:
     """Parse a grouping up to its last parenthesis."""
     if reader.accept_new("SESSION", "("):
-        return SessionGroups(reader.duration())
+        return tree.SessionGroups(reader.duration())
     if reader.accept_new("VARIATION", "("):
         control = parse_expression(reader)
         has_delta = reader.peek(1).kind in ("real", "integer") and reader.accept(",")
-        return VariationGroups(control, float(reader.take().text) if has_delta else 0.0, _ignores_null(reader))
+        return tree.VariationGroups(control, float(reader.take().text) if has_delta else 0.0, _ignores_null(reader))
     if reader.accept_new("CONDITION", "("):
         control = parse_expression(reader)
         if reader.peek(1).key == "IGNORENULL" or not reader.accept(","):
             raise_semantic_error("Keep threshold in group by condition should be set, such as keep >= 2")
-        return ConditionGroups(control, str(parse_keep(reader).value), _ignores_null(reader))
+        return tree.ConditionGroups(control, str(parse_keep(reader).value), _ignores_null(reader))
     if reader.accept_new("COUNT", "("):
         control = parse_expression(reader)
         reader.expect(",")
-        return CountGroups(control, reader.integer("GROUP BY COUNT: the number of rows", 1), _ignores_null(reader))
+        return tree.CountGroups(control, reader.integer("GROUP BY COUNT: the number of rows", 1), _ignores_null(reader))
     reader.accept_new("TIME")
     reader.expect("(")
     return _time_groups(reader)
@@ -259,7 +196,7 @@ def _ignores_null(reader: Reader) -> bool:
     return reader.text_or_name().lower() != "false"
 
 
-def _time_groups(reader: Reader) -> TimeGroups:
+def _time_groups(reader: Reader) -> tree.TimeGroups:
     if reader.next.kind == "duration":
         reader.invalid(reader.next, "The query time range should be specified in the GROUP BY TIME clause.")
     left_open = reader.accept_new("(")
@@ -279,10 +216,10 @@ def _time_groups(reader: Reader) -> TimeGroups:
         second, step = reader.next, _length(reader, "third parameter time slidingStep")
         precision = reader.source.precision
         if reader.is_strict and duration_of(second.text, precision) < duration_of(first.text, precision):
-            raise ParseError.at(second, f"the step {second.text} is shorter than the window {first.text}")
+            raise second.error(f"the step {second.text} is shorter than the window {first.text}")
     if start >= end and not reader.is_2020:
         raise_semantic_error("Start time should be smaller than endTime in GroupBy")
-    return TimeGroups(start, end, unit, step, left_open)
+    return tree.TimeGroups(start, end, unit, step, left_open)
 
 
 def _length(reader: Reader, parameter: str) -> CalendarDuration:
@@ -296,6 +233,24 @@ def _length(reader: Reader, parameter: str) -> CalendarDuration:
 _AFTER_SORT_KEY = frozenset(
     {",", "ASC", "DESC", "NULLS", "FILL", "LIMIT", "OFFSET", "SLIMIT", "SOFFSET", "ALIGN", "GROUP"}
 )
+
+
+def _order_and_fill(reader: Reader) -> tuple[tuple[SortKey, ...], GapFill | None, tuple[FillRule, ...]]:
+    """Parse ORDER BY, FILL, and FILL with types, in any order."""
+    order: tuple[SortKey, ...] = ()
+    fill: GapFill | None = None
+    rules: tuple[FillRule, ...] = ()
+    while True:
+        if reader.accept_new("ORDER", "BY"):
+            order += reader.list_of(_sort_key)
+            continue
+        if (reader.is_strict and "FILL" in reader.starts) or not reader.begins("FILL", "("):
+            return order, fill, rules
+        if reader.is_2020 and reader.peek(1).key == "[":
+            rules = reader.list_of(v2020_forms.fill_rule)
+        else:
+            fill = _gap_fill(reader)
+        reader.expect(")")
 
 
 def _sort_key(reader: Reader) -> SortKey:

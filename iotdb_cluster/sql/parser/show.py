@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from iotdb_cluster.sql import v2020
 from iotdb_cluster.sql.expressions import paths_in
-from iotdb_cluster.sql.parse_error import ParseError, shown
+from iotdb_cluster.sql.parse_error import shown
 from iotdb_cluster.sql.parser.expressions import parse_expression
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.parser.select import limits
+from iotdb_cluster.sql.parser.v2020_forms import check_patterns
 from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowInfo, ShowTarget, Statement, TimeFilter
 from iotdb_cluster.types.paths import ROOT, WILDCARD, nodes_of
 from iotdb_cluster.types.schema import TAG
@@ -67,7 +67,7 @@ def _pattern(reader: Reader, default: str = "root.**") -> tuple[str, ...]:
         return (default,)
     token, pattern = reader.next, reader.pattern()
     if reader.is_strict:
-        v2020.check_patterns([pattern], token)
+        check_patterns([pattern], token)
     return (pattern,)
 
 
@@ -75,7 +75,7 @@ def _node(reader: Reader, default: str = ROOT) -> tuple[str, ...]:
     """As `_pattern`, but a strict session must name a single node of the tree."""
     (pattern,) = _pattern(reader, default)
     if reader.is_strict and WILDCARD in nodes_of(pattern):
-        raise ParseError.at(reader.peek(-1), f"{shown(pattern)} is not a node: name one without wildcards")
+        raise reader.peek(-1).error(f"{shown(pattern)} is not a node: name one without wildcards")
     return (pattern,)
 
 

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from datetime import tzinfo
 from functools import lru_cache
 
@@ -47,13 +46,8 @@ def parse(
         raise SqlError(f"the statement is longer than {MAX_STATEMENT_CHARACTERS} characters", line=1, column=1)
     # The cache is for queries. Clients rarely repeat other statements, which may also contain passwords.
     if len(text) <= MAX_CACHED_CHARACTERS and text.lstrip()[:7].upper().startswith(_CACHED) and not _NOW.search(text):
-        return _parse_cached(text, rules, zone, precision, strict)
+        return _parse_cached(Source(text, rules, zone, 0, precision, strict))
     return _parse(Source(text, rules, zone, now, precision, strict))
-
-
-@lru_cache(MAX_CACHED_STATEMENTS)
-def _parse_cached(text: str, rules: Rules, zone: tzinfo, precision: Precision, strict: bool) -> Statement:
-    return _parse(Source(text, rules, zone, 0, precision, strict))
 
 
 def _parse(source: Source) -> Statement:
@@ -64,8 +58,11 @@ def _parse(source: Source) -> Statement:
     except ParseError as error:
         if not source.rules.has_2020_syntax and _ALSO_AS_IN_2020.match(source.text):
             with suppress(ParseError):
-                return _statement(Reader(replace(source, rules=V2020, is_strict=True)))
+                return _statement(Reader(source._replace(rules=V2020, is_strict=True)))
         raise error.to_error(source.text) from None
+
+
+_parse_cached = lru_cache(MAX_CACHED_STATEMENTS)(_parse)
 
 
 def _statement(reader: Reader) -> Statement:
@@ -202,7 +199,7 @@ def _check_supported(reader: Reader) -> None:
     first, second, third = (reader.peek(distance - reader.position) for distance in range(3))
     for name in (first.key, f"{first.key} {second.key}"):
         if name in _DROPPED:
-            raise ParseError.at(first, f"{name} is not supported")
+            raise first.error(f"{name} is not supported")
     what = _UNSUPPORTED.get(second.key) or _UNSUPPORTED.get(third.key)
     if what and first.key in _VERBS and not reader.is_strict:
         raise Unsupported(f"{what} not supported")

@@ -6,19 +6,22 @@ strict.
 """
 
 import re
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.sql import v2020
-from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
+from iotdb_cluster.sql.expressions import COMPARISONS, Call, Constant, Expression, Path, Time, paths_in
+from iotdb_cluster.sql.limits import MAX_PATHS
 from iotdb_cluster.sql.names import NOT_ALONE, quotes_hint
-from iotdb_cluster.sql.parse_error import ParseError, shown
-from iotdb_cluster.sql.parser.expressions import AND_PRIORITY, COMPARISONS, joined, parse_expression
+from iotdb_cluster.sql.parse_error import shown
+from iotdb_cluster.sql.parser.expressions import AND_PRIORITY, joined, parse_expression
 from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader
+from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME, is_timestamp
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule, Item, Query
-from iotdb_cluster.types.node_patterns import WILDCARDS
-from iotdb_cluster.types.paths import ROOT, node_of
+from iotdb_cluster.types.node_patterns import ANY_NODES, WILDCARDS
+from iotdb_cluster.types.paths import ROOT, node_of, nodes_of
 from iotdb_cluster.types.schema import DataType
 
 _PATH_OF_INTEGERS = re.compile(r"[0-9]+\.[0-9]+")
@@ -67,7 +70,7 @@ def item(reader: Reader) -> Expression:
     if not is_known:
         problem = f"unknown function {shown(name.text)}, expected one of {', '.join(v2020.FUNCTIONS)}"
         has_gap = reader.peek(-3).start_pos > name.end_pos
-        raise ParseError.at(name, problem + (f"; {quotes_hint(f'{name.text} ({path})')}" if has_gap else ""))
+        raise name.error(problem + (f"; {quotes_hint(f'{name.text} ({path})')}" if has_gap else ""))
     return Call(name.content.lower(), (Path(path),), written=name.content)
 
 
@@ -97,19 +100,12 @@ def required_value(reader: Reader) -> Constant:
 # ---- WHERE
 
 
-def condition(reader: Reader) -> Expression:
-    """Parse a condition."""
-    found = _conjunction(reader)
-    while reader.accept("OR"):
-        found = joined("or", found, _conjunction(reader))
-    return found
-
-
-def _conjunction(reader: Reader) -> Expression:
-    found = _predicate(reader)
-    while reader.accept("AND"):
-        found = joined("and", found, _predicate(reader))
-    return found
+def condition(reader: Reader, word: str = "OR") -> Expression:
+    """Parse terms with OR between them. Each of them consists of predicates with AND between them."""
+    terms: list[Expression] = []
+    while not terms or reader.accept(word):
+        terms.append(condition(reader, "AND") if word == "OR" else _predicate(reader))
+    return terms[0] if len(terms) == 1 else joined(word.lower(), *terms)
 
 
 def _predicate(reader: Reader) -> Expression:
@@ -185,7 +181,7 @@ def fill_rule(reader: Reader) -> FillRule:
             after = reader.duration()
     reader.expect("]")
     if method is FillMethod.LINEAR and data_type in (DataType.TEXT, DataType.BOOLEAN):
-        raise ParseError.at(token, f"{data_type.name} cannot be filled by linear")
+        raise token.error(f"{data_type.name} cannot be filled by linear")
     return FillRule(data_type, method, before, after)
 
 
@@ -195,22 +191,51 @@ def filled_at(query: Query, rules: tuple[FillRule, ...], token: Token) -> Query:
     has_paths = all(isinstance(each, Path) for each in items) and all(
         each.name in v2020.FUNCTIONS for it in query.items if isinstance(each := it.expression, Call)
     )
-    others = (
-        query.grouping,
-        query.levels,
-        query.tags,
-        query.having,
-        query.order,
-        query.fill,
-        query.limit,
-        query.offset,
-    )
-    if any(others) or query.last or query.into or not query.aligned or not has_paths:
-        raise ParseError.at(token, "FILL with types only goes with paths, SLIMIT and GROUP BY DEVICE")
+    others = query.grouping or query.levels or query.tags or query.having or query.order or query.fill
+    if others or query.limit or query.offset or query.last or query.into or not query.aligned or not has_paths:
+        raise token.error("FILL with types only goes with paths, SLIMIT and GROUP BY DEVICE")
     match query.where:
         case Call("=", (Time(), Constant(int(time)))):
             # If a type has two rules, the last one counts.
             fill = Fill(time, tuple({rule.data_type: rule for rule in rules}.values()))
             named = tuple([Item(path, it.alias) for path, it in zip(items, query.items, strict=True)])
             return replace(query, items=named, where=None, fill_at=fill)
-    raise ParseError.at(token, "FILL with types needs the condition WHERE time = ... and no other")
+    raise token.error("FILL with types needs the condition WHERE time = ... and no other")
+
+
+# ---- what strict sessions may not send
+
+
+def check_items(items: Sequence[Item], starts: Sequence[Token]) -> None:
+    """Raise `ParseError` for a list after SELECT that 2020 does not allow. `starts` are the items' first tokens."""
+    if len(items) > MAX_PATHS:
+        raise starts[MAX_PATHS].error(f"the list has more than {MAX_PATHS} items")
+    for item, token in zip(items, starts, strict=True):
+        if type(item.expression) is not type(items[0].expression):
+            raise token.error("plain paths and functions cannot be selected together")
+
+
+def check_query(query: Query, items: Sequence[Token], clauses: Mapping[str, Token]) -> None:
+    """Raise `ParseError` for clauses that do not go together in 2020. The tokens are those where each part begins."""
+    has_functions = isinstance(query.items[0].expression, Call)
+    for item, token in zip(query.items, items, strict=True):
+        if query.by_device and len(nodes_of(paths_in(item.expression)[0])) != 1:
+            raise token.error("with GROUP BY DEVICE, select measurements: a name without dots")
+    if query.grouping and not has_functions:
+        raise items[0].error("GROUP BY needs functions, such as count(...)")
+    if query.fill and not query.grouping:
+        problem = "FILL needs GROUP BY, or WHERE time = ... and a type, as in FILL(double[linear])"
+        raise clauses["FILL"].error(problem)
+    if query.last and (has_functions or query.by_device):
+        raise clauses["LAST"].error("SELECT LAST does not go with functions or GROUP BY")
+    if query.last and query.where and time_span(query.where) is None:
+        raise clauses["WHERE"].error(f"the condition of SELECT LAST {TIME_SPAN_ONLY}")
+    expressions: list[Expression | None] = [query.where, *[item.expression for item in query.items]]
+    check_patterns([*query.prefixes, *paths_in(*expressions)], items[0])
+
+
+def check_patterns(patterns: Sequence[str], token: Token) -> None:
+    """Raise `ParseError` for the wildcard `**`."""
+    for pattern in patterns:
+        if ANY_NODES in nodes_of(pattern):
+            raise token.error(f"{shown(pattern)}: leave out '**'; a path also matches all series below it")
