@@ -1,23 +1,14 @@
-"""An outgoing connection for framed messages, and socket functions for both sides."""
+"""An outgoing connection for framed messages."""
 
 import socket
-import struct
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
 from iotdb_cluster.errors import OutcomeUnknown, Unreachable
+from iotdb_cluster.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, Stream
 from iotdb_cluster.types.disk import Bytes
 from iotdb_cluster.types.identity import address_text
-
-FIRST_READ_BYTES = 16 * 1024
-"""Most messages are smaller, so one `recv` is enough."""
-
-LARGE_READ_BYTES = 4 * 1024 * 1024
-"""Larger messages are received in parts of this size."""
-
-JOIN_BYTES = 64 * 1024
-"""Smaller messages are copied after their length, so that one system call sends both."""
 
 SILENT_MS = 3_000
 """After this time without an answer, ask whether the other side still answers at all."""
@@ -27,54 +18,6 @@ ASKING_MS = 4_000
 
 FRAME_MAX_BYTES = 64 * 1024 * 1024
 """Default limit for answers."""
-
-
-def tune(sock: socket.socket) -> None:
-    """Send small messages immediately, and notice within two minutes if the other machine is gone."""
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for option, value in (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 6)):
-        if hasattr(socket, option):
-            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
-
-
-def set_timeout(sock: socket.socket, option: int, timeout_ms: int) -> None:
-    """Limit each receive (`SO_RCVTIMEO`) or send (`SO_SNDTIMEO`); 0 removes the limit.
-
-    Python's `settimeout` would need another system call for each of them.
-    """
-    seconds, rest_ms = divmod(max(0, timeout_ms), 1000)
-    sock.setsockopt(socket.SOL_SOCKET, option, struct.pack("@ll", seconds, rest_ms * 1000))
-
-
-def shut_down(sock: socket.socket, how: int = socket.SHUT_RDWR) -> bool:
-    """Shut a connection down and wake up blocked threads. False if the connection is closed already."""
-    try:
-        sock.shutdown(how)
-    except OSError:
-        return False
-    return True
-
-
-def send_message(sock: socket.socket, prefix: bytes, message: bytes, ends_at_s: float) -> bool:
-    """Send both with one system call if possible. False if the other side did not read everything in time."""
-    try:
-        if len(message) <= JOIN_BYTES:
-            data = prefix + message
-            sent = sock.send(data)
-            if sent == len(data):
-                return True
-            rest = memoryview(data)[sent:]
-        else:
-            sent = sock.sendmsg([prefix, message])
-            if sent < len(prefix):
-                return False
-            rest = memoryview(message)[sent - len(prefix) :]
-        while rest and time.monotonic() < ends_at_s:
-            rest = rest[sock.send(rest) :]
-    except BlockingIOError:
-        return False
-    return not rest
 
 
 class Channel:
@@ -87,7 +30,7 @@ class Channel:
     answer is missing, with the IP address of the other side. If it returns false, nobody waits any longer.
     """
 
-    __slots__ = ("_bounds_ms", "_frame_max_bytes", "_is_alive", "_socket", "name")
+    __slots__ = ("_frame_max_bytes", "_is_alive", "_stream", "name")
 
     def __init__(
         self,
@@ -100,18 +43,15 @@ class Channel:
         self.name = address_text(address)
         self._is_alive = is_alive
         self._frame_max_bytes = frame_max_bytes
-        self._bounds_ms = {socket.SO_RCVTIMEO: 0, socket.SO_SNDTIMEO: 0}
         try:
             with ExitStack() as on_error:
-                self._socket = on_error.enter_context(
-                    socket.create_connection(address, max(1, connect_timeout_ms) / 1000)
-                )
+                sock = on_error.enter_context(socket.create_connection(address, max(1, connect_timeout_ms) / 1000))
                 # The system accepts connections for a process that is just ending. Then each of these calls may fail.
-                if self._socket.getsockname() == self._socket.getpeername():
+                if sock.getsockname() == sock.getpeername():
                     # The system gave this socket the same port, so it connected to itself.
                     raise Unreachable(f"{self.name} cannot be reached: no process listens there")
-                self._socket.settimeout(None)
-                tune(self._socket)
+                self._stream = Stream(sock)
+                self._stream.tune()
                 on_error.pop_all()
         except OSError as error:
             raise Unreachable(f"{self.name} cannot be reached: {error.strerror or error}") from error
@@ -119,7 +59,7 @@ class Channel:
     @property
     def descriptor(self) -> int:
         """The file descriptor of the socket; -1 once it is closed."""
-        return self._socket.fileno()
+        return self._stream.socket.fileno()
 
     @property
     def is_open(self) -> bool:
@@ -127,14 +67,10 @@ class Channel:
 
     def is_stale(self) -> bool:
         """True if the other side has closed the connection, or has sent data without a call."""
-        if not self.is_open:
-            return True
         try:
-            self._socket.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
-        except BlockingIOError:
-            return False
-        except OSError:
-            return True
+            self._stream.peek(AT_ONCE)
+        except OSError as error:
+            return not isinstance(error, BlockingIOError)
         return True
 
     def send(self, message: bytes, timeout_ms: int) -> None:
@@ -144,24 +80,12 @@ class Channel:
 
     def begin_send(self, message: bytes) -> Bytes:
         """Send what the socket takes without waiting. Return the rest of the frame, also after an error."""
-        prefix = len(message).to_bytes(4, "big")
-        sent = 0
-        with suppress(OSError):  # `end_send` meets it again
-            if len(message) > JOIN_BYTES:
-                sent = self._socket.sendmsg((prefix, message), (), socket.MSG_DONTWAIT)
-                if sent >= 4:
-                    return memoryview(message)[sent - 4 :]
-            else:
-                sent = self._socket.send(prefix + message, socket.MSG_DONTWAIT)
-        return b"" if sent == 4 + len(message) else memoryview(prefix + message)[sent:]
+        return self._stream.begin_send(len(message).to_bytes(4, "big"), message)
 
     def end_send(self, rest: Bytes, timeout_ms: int) -> None:
         """Send the rest of a frame."""
-        ends_at_s = time.monotonic() + timeout_ms / 1000
         try:
-            while rest:
-                self._bound(socket.SO_SNDTIMEO, int((ends_at_s - time.monotonic()) * 1000))
-                rest = rest[self._socket.send(rest) :]
+            self._stream.end_send(rest, time.monotonic() + timeout_ms / 1000)
         except BlockingIOError:
             self.close()
             raise Unreachable(f"{self.name} did not take the whole call within {timeout_ms} ms") from None
@@ -186,7 +110,7 @@ class Channel:
                 return buffer[4:]
             parts = [buffer[4:]]
             while missing > 0:
-                parts.append(self._take(min(missing, LARGE_READ_BYTES), ends_at_s, socket.MSG_WAITALL))
+                parts.append(self._take(min(missing, LARGE_READ_BYTES), ends_at_s, expects_all=True))
                 missing -= len(parts[-1])
         except BlockingIOError:
             raise self._broken(f"gave no answer within {timeout_ms} ms") from None
@@ -196,10 +120,10 @@ class Channel:
 
     def interrupt(self) -> None:
         """Make a blocked send or receive fail immediately. Callable from any thread."""
-        shut_down(self._socket)
+        self._stream.shut_down()
 
     def close(self) -> None:
-        self._socket.close()
+        self._stream.close()
 
     def _first(self, ends_at_s: float) -> bytes:
         """The first bytes of an answer."""
@@ -207,16 +131,15 @@ class Channel:
             with suppress(BlockingIOError):
                 return self._take(FIRST_READ_BYTES, ask_at_s)
             # A name may lead to several machines, so ask the one of this connection.
-            is_alive = self._is_alive(self._socket.getpeername()[0])
+            is_alive = self._is_alive(self._stream.socket.getpeername()[0])
             with suppress(BlockingIOError):  # the answer may have come meanwhile
-                return self._take(FIRST_READ_BYTES, ends_at_s, socket.MSG_DONTWAIT)
+                return self._take(FIRST_READ_BYTES, AT_ONCE)
             if not is_alive:
                 raise self._broken("does not answer any more")
         return self._take(FIRST_READ_BYTES, ends_at_s)
 
-    def _take(self, size: int, ends_at_s: float, flags: int = 0) -> bytes:
-        self._bound(socket.SO_RCVTIMEO, int((ends_at_s - time.monotonic()) * 1000))
-        received = self._socket.recv(size, flags)
+    def _take(self, size: int, ends_at_s: float, *, expects_all: bool = False) -> bytes:
+        received = self._stream.receive(size, ends_at_s, expects_all=expects_all)
         if not received:
             raise self._broken("closed the connection before its answer")
         return received
@@ -224,11 +147,3 @@ class Channel:
     def _broken(self, what: str) -> OutcomeUnknown:
         self.close()
         return OutcomeUnknown(f"{self.name} {what}")
-
-    def _bound(self, option: int, timeout_ms: int) -> None:
-        """Set the kernel's timeout, unless the current one is at most a tenth longer. This saves most system calls."""
-        if timeout_ms <= 0:
-            raise BlockingIOError
-        if not timeout_ms <= self._bounds_ms[option] <= timeout_ms * 1.1 + 1:
-            set_timeout(self._socket, option, timeout_ms)
-            self._bounds_ms[option] = timeout_ms

@@ -3,14 +3,16 @@
 import socket
 import time
 from collections.abc import Callable
+from dataclasses import replace
+from math import inf
 
 import structlog
 
-from iotdb_cluster.rpc.channel import send_message, set_timeout, shut_down, tune
 from iotdb_cluster.rpc.dialects import DialectDispatcher
 from iotdb_cluster.rpc.dispatch import Dispatcher
-from iotdb_cluster.rpc.frames import MessageRefused, Messages, ReceiveBuffer, TransportLimits, open_messages
+from iotdb_cluster.rpc.frames import HEAD_BYTES, MessageRefused, Messages, TransportLimits, open_messages
 from iotdb_cluster.rpc.handshake import Handshake
+from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, Stream
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.wire.limits import Limits
 
@@ -18,7 +20,7 @@ log = structlog.get_logger()
 
 
 LINGER_S = 1.0
-"""How long to read and discard after a refusal. Closing a socket with unread bytes would discard the answer, too."""
+"""How long to read and discard after a refusal."""
 
 LATE_CALL_S = 0.1
 """When the server stops, how long to wait for a call that was sent just after the last answer.
@@ -34,25 +36,10 @@ STOPPING = "702 NO_LEADER: this node stops; the call had no effect"
 class Connection:
     """One accepted connection, which is the caller to handlers. Other threads call only `end` and `has_hung_up`."""
 
-    __slots__ = (
-        "_is_answering",
-        "_limits",
-        "_on_close",
-        "_plain",
-        "_socket",
-        "closing",
-        "dispatcher",
-        "handshake",
-        "id",
-        "is_proven",
-        "name",
-        "peer",
-    )
-
     def __init__(
         self,
         number: int,
-        sock: socket.socket,
+        stream: Stream,
         name: str,
         dispatcher: Dispatcher | DialectDispatcher,
         limits: TransportLimits,
@@ -71,7 +58,7 @@ class Connection:
         self.closing = False
         self.dispatcher = dispatcher
         """Answers the calls. It is replaced once the client's interface is known."""
-        self._socket = sock
+        self._stream = stream
         self._limits = limits
         self._plain = plain
         self._on_close: list[Callable[[Connection], None]] = []
@@ -84,32 +71,31 @@ class Connection:
 
     def has_hung_up(self) -> bool:
         """True if the caller has closed the connection. Its thread does not notice that while it answers a call."""
-        try:
-            return not self._socket.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
-        except OSError as error:
-            return not isinstance(error, BlockingIOError)
+        return self._stream.has_hung_up()
 
     def end(self, *, at_once: bool) -> None:
         """Answer no further calls. `at_once` also interrupts the current answer. Callable from any thread."""
         self.closing = True
         if at_once or not self._is_answering:
-            shut_down(self._socket, socket.SHUT_RDWR if at_once else socket.SHUT_RD)
+            self._stream.shut_down(socket.SHUT_RDWR if at_once else socket.SHUT_RD)
 
-    def serve(self) -> None:
-        """Answer calls until either side ends the connection. Never raises."""
+    def serve(self, refusal: str | None = None) -> None:
+        """Answer calls until either side ends the connection, or only answer the first with `refusal`. Never raises."""
         try:
-            tune(self._socket)
-            set_timeout(self._socket, socket.SO_SNDTIMEO, self._limits.send_timeout_ms)
-            self._serve()
+            self._stream.tune()
+            ends_at_s = inf if refusal is None else time.monotonic() + self._limits.refusal_timeout_ms / 1000
+            first_bytes = self._stream.receive(FIRST_READ_BYTES, ends_at_s)
+            if first_bytes and refusal is not None:
+                self._refuse_first_call(first_bytes, refusal)
+            elif first_bytes:
+                self._serve(open_messages(self._stream, first_bytes, self._limits, self._plain))
         except OSError as error:
             log.debug("connection_lost", peer=self.name, error=str(error))
         finally:
-            self._socket.close()
+            self._stream.close()
             self._run_close_callbacks()
 
-    def _serve(self) -> None:
-        incoming = ReceiveBuffer(self._socket)
-        messages = open_messages(incoming, self._limits, self._plain)
+    def _serve(self, messages: Messages) -> None:
         while not self.closing:
             try:
                 message = messages.read()
@@ -122,18 +108,15 @@ class Connection:
                 if self.closing:
                     # This call arrived while the connection was closing. A socket that is shut down still returns such
                     # data.
-                    self._refuse_as_not_begun(messages, message)
+                    self._refuse(messages, message, STOPPING)
                     return
                 self._is_answering = True
                 answer = self.dispatcher.answer(message, self)
             if answer.message is None:
                 self._is_answering = False
                 continue
-            if not self._send(messages.prefix(answer.message), answer.message):
-                log.info("caller_does_not_read", peer=self.name, timeout_ms=self._limits.send_timeout_ms)
-                return
+            self._send(messages, answer.message, is_last=not answer.go_on)
             if not answer.go_on:
-                self._linger()
                 return
             self._is_answering = False
         if self.closing:
@@ -142,32 +125,36 @@ class Connection:
     def _refuse_late_call(self, messages: Messages) -> None:
         """Refuse a call that followed the last answer."""
         ends_at_s = time.monotonic() + LATE_CALL_S
-        set_timeout(self._socket, socket.SO_RCVTIMEO, int(LATE_CALL_S * 1000))
         try:
-            while (message := messages.read()) is None and time.monotonic() < ends_at_s:
+            while (message := messages.read(ends_at_s)) is None and time.monotonic() < ends_at_s:
                 time.sleep(LATE_CALL_POLL_S)
         except (MessageRefused, BlockingIOError):
             return
         if message is not None:
-            self._refuse_as_not_begun(messages, message)
+            self._refuse(messages, message, STOPPING)
 
-    def _refuse_as_not_begun(self, messages: Messages, message: bytes) -> None:
-        refusal = self.dispatcher.refuse_connection(message, STOPPING, is_all=True)
-        if refusal is not None and self._send(messages.prefix(refusal), refusal):
-            self._linger()
+    def _refuse_first_call(self, first_bytes: bytes, why: str) -> None:
+        """Read just enough to identify the call, and refuse it."""
+        limits = replace(self._limits, frame_max_bytes=HEAD_BYTES, frame_timeout_ms=self._limits.refusal_timeout_ms)
+        messages = open_messages(self._stream, first_bytes, limits, self._plain)
+        try:
+            head = messages.read() or b""
+        except MessageRefused as refusal:
+            head = refusal.head
+        self._refuse(messages, head, why)
 
-    def _send(self, prefix: bytes, message: bytes) -> bool:
-        """False if the caller did not read the answer in time."""
-        return send_message(self._socket, prefix, message, time.monotonic() + self._limits.send_timeout_ms / 1000)
+    def _refuse(self, messages: Messages, call: bytes, why: str) -> None:
+        self._send(messages, self.dispatcher.refuse_connection(call, why), is_last=True)
 
-    def _linger(self) -> None:
-        if not shut_down(self._socket, socket.SHUT_WR):
-            return
-        ends_at_s = time.monotonic() + LINGER_S
-        while (left_ms := int((ends_at_s - time.monotonic()) * 1000)) > 0:
-            set_timeout(self._socket, socket.SO_RCVTIMEO, left_ms)
-            if not self._socket.recv(1 << 20):
-                return
+    def _send(self, messages: Messages, message: bytes, *, is_last: bool) -> None:
+        try:
+            if rest := self._stream.begin_send(messages.prefix(message), message):
+                self._stream.end_send(rest, time.monotonic() + self._limits.send_timeout_ms / 1000)
+        except BlockingIOError:
+            log.info("caller_does_not_read", peer=self.name, timeout_ms=self._limits.send_timeout_ms)
+            raise
+        if is_last:
+            self._stream.linger(time.monotonic() + LINGER_S)
 
     def _run_close_callbacks(self) -> None:
         for callback in self._on_close:

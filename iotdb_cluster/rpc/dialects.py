@@ -52,6 +52,6 @@ class DialectDispatcher:
         """The answer to bytes that are no message; the same in all dialects."""
         return self._first.refuse(refusal)
 
-    def refuse_connection(self, message: bytes, why: str, *, is_all: bool) -> bytes | None:
+    def refuse_connection(self, message: bytes, why: str) -> bytes:
         """The answer to the first call of a connection that is not served; the same in all dialects."""
-        return self._first.refuse_connection(message, why, is_all=is_all)
+        return self._first.refuse_connection(message, why)

@@ -181,11 +181,9 @@ class Dispatcher:
         head = self._codec.header_of(refusal.head)
         return self._exception(head or NOBODY, ApplicationError.PROTOCOL_ERROR, refusal.message, go_on=False)
 
-    def refuse_connection(self, message: bytes, why: str, *, is_all: bool) -> bytes | None:
-        """Refuse the first call of a connection. Return None if more of the message is needed, unless it `is_all`."""
+    def refuse_connection(self, message: bytes, why: str) -> bytes:
+        """The answer to a call on a connection that is not served. The beginning of the call is enough."""
         head = self._codec.header_of(message)
-        if head is None and not is_all:
-            return None
         return self._codec.encode_exception(head or NOBODY, ApplicationError.INTERNAL_ERROR, why)
 
     def _refuse_call(self, message: bytes, error: RequestError | str) -> Answer:

@@ -1,7 +1,6 @@
 """A Thrift server with one thread for accepting connections and one for each connection."""
 
 import errno
-import selectors
 import socket
 import threading
 import time
@@ -14,11 +13,11 @@ import structlog
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Fault, StartRefused
 from iotdb_cluster.metrics import Metrics
-from iotdb_cluster.rpc.channel import shut_down
 from iotdb_cluster.rpc.connection import Connection
 from iotdb_cluster.rpc.dialects import DialectDispatcher
 from iotdb_cluster.rpc.dispatch import Dispatcher, Service
-from iotdb_cluster.rpc.frames import HEAD_BYTES, TransportLimits, is_plain
+from iotdb_cluster.rpc.frames import TransportLimits
+from iotdb_cluster.rpc.stream import Stream
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.wire.codec import Codec
@@ -28,16 +27,11 @@ log = structlog.get_logger()
 BACKLOG = 512
 """Connections that the system queues between two accepts."""
 
-ACCEPTS_PER_TURN = 64
-"""Accept at most this many before looking after refused connections."""
-
 SHORTAGE_PAUSE_S = 0.1
 """Pause when the system has no file descriptors or memory left for another connection."""
 
 SHORTAGE_LOG_S = 60.0
 """Log such a shortage at most once in this time."""
-
-REFUSED_READ_BYTES = 64 * 1024
 
 PORT_WAIT_S = 75.0
 """How long a start waits for a port that an outgoing connection uses."""
@@ -85,11 +79,10 @@ class ThriftServer:
         host, port = self._listener.getsockname()[:2]
         self.address: tuple[str, int] = (host, port)
         """The address with the real port."""
-        self._selector = selectors.DefaultSelector()
-        self._wake_read, self._wake_write = socket.socketpair()
-        self._refusals = Refusals(self._selector, limits, self._limit_answer, takes_plain=takes_plain)
         self._guard = threading.Lock()
         self._connections: dict[Connection, threading.Thread] = {}
+        self._refused: set[Connection] = set()
+        """Those of the connections that are above the limit."""
         self._accepted = 0
         self._next_shortage_log_s = 0.0
         self._closing = False
@@ -108,11 +101,10 @@ class ThriftServer:
         """
         ends_at_s = time.monotonic() + timeout_s
         self._closing = True
-        if self._thread.ident is None:
-            self._listener.close()
-        else:
-            self._wake_write.close()
+        if self._thread.ident is not None:
+            Stream(self._listener).shut_down()  # this ends a waiting `accept`
             self._thread.join(timeout_s)
+        self._listener.close()
         threads = self._end_connections(at_once=False)
         _join(threads, ends_at_s - timeout_s / 4)
         threads = self._end_connections(at_once=True)
@@ -120,82 +112,57 @@ class ThriftServer:
 
     # ---- the listener's thread ----
     def _accept_until_closed(self) -> None:
-        self._selector.register(self._listener, selectors.EVENT_READ, None)
-        self._selector.register(self._wake_read, selectors.EVENT_READ, None)
-        try:
-            while not self._closing:
-                for key, _ in self._selector.select(self._refusals.left_s()):
-                    if isinstance(key.data, Refusal):
-                        self._refusals.readable(key.data)
-                    elif key.fileobj is self._listener:
-                        self._accept()
-                self._refusals.end_overdue()
-        finally:
-            self._close_listener()
-
-    def _close_listener(self) -> None:
-        self._refusals.close()
-        self._selector.close()
-        self._listener.close()
-        self._wake_read.close()
-
-    def _accept(self) -> None:
-        for _ in range(ACCEPTS_PER_TURN):
+        while not self._closing:
             try:
                 sock, peer = self._listener.accept()
-            except BlockingIOError:
-                return
             except OSError as error:
                 if error.errno in _SHORTAGES:
                     self._log_shortage(error)
                     time.sleep(SHORTAGE_PAUSE_S)
-                    return
-                log.debug("connection_lost_before_accept", service=self._service, error=str(error))
-                continue
-            is_full = len(self._connections) >= self._limits.connection_max_count
-            if is_full or not self._serve(sock, peer):
-                self._refusals.add(sock)
+                elif not self._closing:
+                    log.debug("connection_lost_before_accept", service=self._service, error=str(error))
+            else:
+                self._serve(Stream(sock), address_text(peer[:2]))
 
     def _log_shortage(self, error: OSError) -> None:
         if time.monotonic() >= self._next_shortage_log_s:
             self._next_shortage_log_s = time.monotonic() + SHORTAGE_LOG_S
             log.error("cannot_accept", service=self._service, error=str(error), connections=len(self._connections))
 
-    def _serve(self, sock: socket.socket, peer: tuple[str, int]) -> bool:
-        """Start a thread for the connection. False if the system refuses one."""
+    def _serve(self, stream: Stream, peer: str) -> None:
+        """Start a thread for the connection. Above the limit, that thread only refuses the first call."""
         self._accepted += 1
-        sock.setblocking(True)
-        connection = Connection(
-            self._accepted, sock, address_text(peer[:2]), self._dispatcher, self._limits, self._plain
-        )
-        thread = threading.Thread(
-            target=self._run, args=(connection,), name=f"{self.name}-{self._accepted}", daemon=True
-        )
+        connection = Connection(self._accepted, stream, peer, self._dispatcher, self._limits, self._plain)
         with self._guard:
-            self._connections[connection] = thread
+            is_full = len(self._connections) - len(self._refused) >= self._limits.connection_max_count
+            if is_full and len(self._refused) >= self._limits.refusal_max_count:
+                return stream.close()
+            if is_full:
+                self._refused.add(connection)
+            thread = self._connections[connection] = threading.Thread(
+                target=self._run, args=(connection, is_full), name=f"{self.name}-{self._accepted}", daemon=True
+            )
         try:
             thread.start()
         except RuntimeError as error:
             log.error("no_thread_for_connection", service=self._service, error=str(error))
             self._forget(connection)
-            return False
-        return True
-
-    def _limit_answer(self, message: bytes, is_all: bool) -> bytes | None:
-        limit = f"{self._limits.connection_max_count} connections (max_concurrent_client_num)"
-        why = f"702 NO_LEADER: this port has reached its limit of {limit}; try again later"
-        return self._dispatcher.refuse_connection(message, why, is_all=is_all)
+            # Others wait meanwhile, but nobody can be served now anyway.
+            connection.serve("702 NO_LEADER: this node can start no more threads; try again later")
 
     # ---- connections ----
-    def _run(self, connection: Connection) -> None:
+    def _run(self, connection: Connection, is_refused: bool) -> None:
+        limit = f"{self._limits.connection_max_count} connections (max_concurrent_client_num)"
+        refusal = f"702 NO_LEADER: this port has reached its limit of {limit}; try again later"
         try:
-            connection.serve()
+            connection.serve(refusal if is_refused else None)
         finally:
             self._forget(connection)
 
     def _forget(self, connection: Connection) -> None:
         with self._guard:
             self._connections.pop(connection, None)
+            self._refused.discard(connection)
 
     def _end_connections(self, *, at_once: bool) -> list[threading.Thread]:
         with self._guard:
@@ -215,7 +182,6 @@ def _listen(address: tuple[str, int], service: str) -> socket.socket:
         listener = socket.socket(family, kind, protocol)
         try:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            listener.setblocking(False)
             _bind(listener, where, service)
             listener.listen(BACKLOG)
         except OSError:
@@ -280,95 +246,3 @@ def _join(threads: list[threading.Thread], ends_at_s: float) -> bool:
     for thread in threads:
         thread.join(max(0.0, ends_at_s - time.monotonic()))
     return not any(thread.is_alive() for thread in threads)
-
-
-class Refusal:
-    """A connection to be refused, with its first bytes and its deadline."""
-
-    __slots__ = ("ends_at_s", "head", "is_answered", "socket")
-
-    def __init__(self, sock: socket.socket, ends_at_s: float) -> None:
-        self.socket = sock
-        self.ends_at_s = ends_at_s
-        self.head = b""
-        self.is_answered = False
-
-
-class Refusals:
-    """Connections above the limit. Each is refused in answer to its first call.
-
-    The listener's thread serves them all, so their number, time and memory are limited. `answer(head, is_all)` returns
-    None if it needs more bytes than `head` to identify the call.
-    """
-
-    def __init__(
-        self,
-        selector: selectors.BaseSelector,
-        limits: TransportLimits,
-        answer: Callable[[bytes, bool], bytes | None],
-        *,
-        takes_plain: bool,
-    ) -> None:
-        self._selector = selector
-        self._limits = limits
-        self._answer = answer
-        self._takes_plain = takes_plain
-        self._open: list[Refusal] = []
-
-    def __len__(self) -> int:
-        return len(self._open)
-
-    def add(self, sock: socket.socket) -> None:
-        """Refuse a connection. If there are too many, close the oldest without an answer."""
-        if len(self._open) >= self._limits.refusal_max_count:
-            self._end(self._open[0])
-        sock.setblocking(False)
-        refusal = Refusal(sock, time.monotonic() + self._limits.refusal_timeout_ms / 1000)
-        self._selector.register(sock, selectors.EVENT_READ, refusal)
-        self._open.append(refusal)
-
-    def left_s(self) -> float | None:
-        """Seconds until the next deadline; None without connections."""
-        return max(0.0, self._open[0].ends_at_s - time.monotonic()) if self._open else None
-
-    def end_overdue(self) -> None:
-        """Close connections after their deadline. They are sorted by it."""
-        now_s = time.monotonic()
-        while self._open and self._open[0].ends_at_s <= now_s:
-            self._end(self._open[0])
-
-    def readable(self, refusal: Refusal) -> None:
-        """Read what has arrived. Answer once the call is known, then discard the rest."""
-        if refusal not in self._open:
-            return
-        try:
-            received = refusal.socket.recv(REFUSED_READ_BYTES)
-            if received and not refusal.is_answered:
-                self._receive(refusal, received)
-        except BlockingIOError:
-            return
-        except OSError:
-            received = b""
-        if not received:
-            self._end(refusal)
-
-    def close(self) -> None:
-        for refusal in self._open[:]:
-            self._end(refusal)
-
-    def _receive(self, refusal: Refusal, received: bytes) -> None:
-        refusal.head = (refusal.head + received)[: 4 + HEAD_BYTES]
-        has_frames = not (self._takes_plain and is_plain(refusal.head))
-        head = refusal.head[4:] if has_frames else refusal.head
-        message = self._answer(head, len(refusal.head) == 4 + HEAD_BYTES)
-        if message is None:
-            return
-        # The message is short enough for an empty send buffer. If it does not fit, the caller sees a closed connection.
-        refusal.socket.send(len(message).to_bytes(4, "big") + message if has_frames else message)
-        refusal.is_answered = True
-        shut_down(refusal.socket, socket.SHUT_WR)
-
-    def _end(self, refusal: Refusal) -> None:
-        self._open.remove(refusal)
-        self._selector.unregister(refusal.socket)
-        refusal.socket.close()

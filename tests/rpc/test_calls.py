@@ -44,7 +44,7 @@ def test_small_messages_are_sent_at_once_by_both_sides() -> None:
         assert 1 == caller.call(1)
         (connection,) = server._connections
         channel = Channel(server.address, 1_000)
-        for each in (connection._socket, channel._socket):
+        for each in (connection._stream.socket, channel._stream.socket):
             assert each.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
             assert each.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         channel.close()

@@ -144,7 +144,7 @@ def test_a_connection_above_the_cap_is_told_so_in_answer_to_its_first_call(proto
             assert 702 == caught.value.code
             assert third.receive() is None
         assert [1, 2] == [first.call(1), second.call(2)]
-        assert 2 == len(server._connections)
+        assert 2 == len(server._connections.keys() - server._refused)
 
 
 def test_the_first_call_above_the_cap_may_be_large_or_come_in_pieces() -> None:
