@@ -24,6 +24,7 @@ from iotdb_cluster.types.plans import (
     Plan,
     SetStorageGroupPlan,
     TabletPlan,
+    TakeChangesPlan,
 )
 
 
@@ -69,7 +70,7 @@ class HeldSlots:
                     self._check_owner(plan.device)
             case BlockPlan() | CreateSeriesPlan():
                 self.check_storage_group(plan.storage_group)
-            case SetStorageGroupPlan() | DeleteStorageGroupPlan() | ExpirePlan():
+            case SetStorageGroupPlan() | DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan():
                 self.check_storage_group(plan.path)
             case CreateTimeseriesPlan() | ChangePropertiesPlan():
                 self._check_owner(plan.path)

@@ -41,6 +41,7 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     SetTtlPlan,
     TabletPlan,
+    TakeChangesPlan,
 )
 from iotdb_cluster.types.schema import WIDTH_BYTES, Measurement
 from iotdb_cluster.types.values import value
@@ -58,6 +59,8 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.DELETE_STORAGE_GROUP: paths.check_storage_group,
     PlanKind.SET_TTL: paths.check_storage_group,
     PlanKind.EXPIRE: paths.check_storage_group,
+    PlanKind.EXPIRE_DEVICES: paths.check_storage_group,
+    PlanKind.TAKE_CHANGES: paths.check_storage_group,
     PlanKind.BLOCK: paths.check_storage_group,
 }
 
@@ -126,7 +129,7 @@ class Prepared:
 
 
 CLOSE_FILE = bytes((PlanKind.CLOSE_FILE,))
-_DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan)
+_DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan, TakeChangesPlan)
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +216,7 @@ class Planner:
             case DeleteStorageGroupPlan():
                 # Checked when it is applied, because an entry that creates the storage group may not be applied yet.
                 prepared.deletes_storage_group = True
-            case ExpirePlan():
+            case ExpirePlan() | TakeChangesPlan():
                 if not self.holds_storage_group(plan.path):
                     raise StorageGroupUnknown(f"{plan.path} is not a storage group of this data group")
             case SetStorageGroupPlan() | SetTtlPlan():

@@ -1,7 +1,7 @@
 """Physical plans (interface page "Plan"): a type byte, then the fields of that type."""
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.errors import MalformedInput
@@ -25,6 +25,7 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     SetTtlPlan,
     TabletPlan,
+    TakeChangesPlan,
 )
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding, Measurement, Properties
 
@@ -64,8 +65,12 @@ def encode_plan(plan: Plan) -> bytes:
         case SetTtlPlan():
             ttl_ms = _NO_TTL if plan.ttl_ms is None else plan.ttl_ms
             return _kind(PlanKind.SET_TTL) + text(plan.path) + i64(ttl_ms)
-        case ExpirePlan():
-            return _kind(PlanKind.EXPIRE) + text(plan.path) + i64(plan.until)
+        case ExpirePlan(path, until, devices):
+            if not devices:
+                return _kind(PlanKind.EXPIRE) + text(path) + i64(until)
+            return _kind(PlanKind.EXPIRE_DEVICES) + text(path) + i64(until) + encode_path_times(devices)
+        case TakeChangesPlan():
+            return _kind(PlanKind.TAKE_CHANGES) + text(plan.path) + i64(plan.round)
 
 
 def decode_plan(data: bytes) -> Plan:
@@ -277,14 +282,6 @@ def _read_change_properties(reader: PayloadReader) -> ChangePropertiesPlan:
     return ChangePropertiesPlan(reader.text(), _read_props(reader), _read_props(reader))
 
 
-def _read_delete_timeseries(reader: PayloadReader) -> DeleteTimeseriesPlan:
-    return DeleteTimeseriesPlan(reader.text())
-
-
-def _read_delete_storage_group(reader: PayloadReader) -> DeleteStorageGroupPlan:
-    return DeleteStorageGroupPlan(reader.text())
-
-
 def _read_set_ttl(reader: PayloadReader) -> SetTtlPlan:
     path, ttl_ms = reader.text(), reader.i64()
     if ttl_ms < _NO_TTL:
@@ -292,8 +289,13 @@ def _read_set_ttl(reader: PayloadReader) -> SetTtlPlan:
     return SetTtlPlan(path, None if ttl_ms == _NO_TTL else ttl_ms)
 
 
-def _read_expire(reader: PayloadReader) -> ExpirePlan:
-    return ExpirePlan(reader.text(), reader.i64())
+def encode_path_times(pairs: Sequence[tuple[str, int]]) -> bytes:
+    """`i32 n | (str path, i64 time)[n]`."""
+    return i32(len(pairs)) + b"".join(text(path) + i64(time) for path, time in pairs)
+
+
+def read_path_times(reader: PayloadReader) -> tuple[tuple[str, int], ...]:
+    return reader.each(lambda: (reader.text(), reader.i64()), 12)
 
 
 _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
@@ -302,10 +304,12 @@ _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.BATCHINSERT: _read_tablet,
     PlanKind.SET_STORAGE_GROUP: _read_set_storage_group,
     PlanKind.CREATE_TIMESERIES: _read_create_timeseries,
-    PlanKind.DELETE_TIMESERIES: _read_delete_timeseries,
-    PlanKind.DELETE_STORAGE_GROUP: _read_delete_storage_group,
+    PlanKind.DELETE_TIMESERIES: lambda reader: DeleteTimeseriesPlan(reader.text()),
+    PlanKind.DELETE_STORAGE_GROUP: lambda reader: DeleteStorageGroupPlan(reader.text()),
     PlanKind.SET_TTL: _read_set_ttl,
-    PlanKind.EXPIRE: _read_expire,
+    PlanKind.EXPIRE: lambda reader: ExpirePlan(reader.text(), reader.i64()),
+    PlanKind.EXPIRE_DEVICES: lambda reader: ExpirePlan(reader.text(), reader.i64(), read_path_times(reader)),
+    PlanKind.TAKE_CHANGES: lambda reader: TakeChangesPlan(reader.text(), reader.i64()),
     PlanKind.BLOCK: read_block,
     PlanKind.CREATE_SERIES: _read_create_series,
     PlanKind.DELETE_BETWEEN: _read_delete_between,

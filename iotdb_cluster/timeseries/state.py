@@ -7,7 +7,7 @@ from typing import assert_never
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS, DeviceRows, joined, rows_of
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows, counts_of, joined, rows_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import PACKED_TIME, unpacked_column
 from iotdb_cluster.errors import (
@@ -22,6 +22,7 @@ from iotdb_cluster.errors import (
     ValueRefused,
 )
 from iotdb_cluster.timeseries.jobs.move_content import TranslatedMove
+from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import (
     GREATEST_TIME,
     LEAST_TIME,
@@ -44,7 +45,9 @@ from iotdb_cluster.timeseries.schema.shapes import (
     values_without_series,
 )
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block
+from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.paths import (
     Pattern,
     check_device,
@@ -67,6 +70,7 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     SetTtlPlan,
     TabletPlan,
+    TakeChangesPlan,
 )
 from iotdb_cluster.types.schema import Measurement
 
@@ -102,7 +106,7 @@ class Content:
         groups: dict[str, StorageGroup] = {}
         for entry in manifest.storage_groups:
             files = tuple(indexed[file.folder_path] for file in entry.files)
-            groups[entry.path] = StorageGroup(entry.path, files, expired=entry.expired)
+            groups[entry.path] = StorageGroup(entry.path, files, expired=entry.expired, marks=entry.marks)
         schema.next_created = manifest.next_created
         with self.lock:
             self.schema, self.groups = schema, groups
@@ -119,7 +123,8 @@ class Content:
             case TabletPlan():
                 self._insert_tablet(plan)
             case DeletePlan():
-                self._delete(plan)
+                for owner in self._delete(plan):
+                    owner.marks = owner.marks.after_change(Span(plan.first, plan.time, plan.path))
                 self.deletes += 1
             case BlockPlan():
                 self._insert_block(plan)
@@ -149,6 +154,9 @@ class Content:
                 self.drop(plan.path)
             case ExpirePlan():
                 self._expire(plan)
+            case TakeChangesPlan():
+                owner = self._group(plan.path)
+                owner.marks = owner.marks.after_take(plan.round)
             case SetTtlPlan():
                 raise Unsupported("only the meta group can set a time to live")
             case _:
@@ -159,7 +167,7 @@ class Content:
         with self.lock:
             for group in move.storage_groups:
                 files = tuple(indexed[file.folder_path] for file in group.files)
-                self._add_storage_group(StorageGroup(group.path, files, expired=group.expired))
+                self._add_storage_group(StorageGroup(group.path, files, expired=group.expired, marks=group.marks))
                 for each in sorted(group.series, key=lambda each: each.created):
                     device, _ = split_series(each.schema.path)
                     self._add_series(group.path, device, (measurement_of(each.schema),), each.created)
@@ -296,6 +304,11 @@ class Content:
     def _checked(self, block: Block) -> CheckedLayout:
         return self.schema.checked(block.devices, tuple([(each.name, each.data_type) for each in block.columns]))
 
+    def _group(self, path: str) -> StorageGroup:
+        if path not in self.groups:
+            raise StorageGroupUnknown(f"{path} is not a storage group of this data group")
+        return self.groups[path]
+
     def _device(self, path: str | None, measurements: tuple[str | None, ...]) -> Device:
         if path is None:
             raise ValueRefused("the row has no device")
@@ -326,8 +339,10 @@ class Content:
         except ValueError as error:
             raise first_refused(shape, values) from error
         group = self.groups[device.storage_group]
-        if plan.time <= group.expired:
+        if plan.time <= (group.marks.expired_for(device.path) if group.marks.expired else group.expired):
             raise _out_of_ttl(group)
+        if group.marks.changes.round:
+            group.marks = group.marks.after_row(plan.time)
         self.applied_points += len(row)
         with self.lock:
             self.active_bytes += group.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
@@ -354,9 +369,7 @@ class Content:
 
     def _insert_block(self, plan: BlockPlan) -> None:
         """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
-        group = self.groups.get(plan.storage_group)
-        if group is None:
-            raise StorageGroupUnknown(f"{plan.storage_group} is not a storage group of this data group")
+        group = self._group(plan.storage_group)
         for column in plan.block.columns:
             if column.data_type is None:
                 raise ValueRefused(f"{column.name}: texts that the leader did not convert")
@@ -366,7 +379,10 @@ class Content:
 
     def _write(self, group: StorageGroup, rows: DeviceRows, refusals: list[Refusal]) -> None:
         """Write all rows but the refused and the expired ones. Raise `RowsNotWritten` for these."""
-        if group.expired != NOTHING_DELETED and (expired := rows.times <= group.expired).any():
+        marks = group.marks
+        until = np.repeat([*map(marks.expired_for, rows.devices)], counts_of(rows.ends)) if marks.expired else None
+        is_limited = until is not None or group.expired != NOTHING_DELETED
+        if is_limited and (expired := rows.times <= (group.expired if until is None else until)).any():
             refusals.append((_out_of_ttl(group), np.flatnonzero(expired)))
         written = rows
         if refusals:
@@ -375,6 +391,8 @@ class Content:
             written = rows.where(keep)
         if len(written):
             self.applied_points += written.points
+            if marks.changes.round:
+                group.marks = marks.after_rows(written.times)
             with self.lock:
                 self.active_bytes += group.active.add(written, self.next_deletion - 1)
         if refusals:
@@ -382,20 +400,23 @@ class Content:
 
     def _expire(self, plan: ExpirePlan) -> None:
         """Delete all points up to a time. Refuse new points of that age until another plan changes the time."""
-        group = self.groups.get(plan.path)
-        if group is None:
-            raise StorageGroupUnknown(f"{plan.path} is not a storage group of this data group")
+        group = self._group(plan.path)
         until = NOTHING_DELETED if plan.until == LEAST_TIME else plan.until
         if until > group.expired:
             self._delete(DeletePlan(until, plan.path))
             # Files that had expired before were counted then.
             self.removable_bytes -= group.file_bytes_within(LEAST_TIME, group.expired)
-        group.expired = until
+        group.expired, group.marks = until, Marks(group.marks.changes, dict(plan.devices))
+        for rule, time in plan.devices:
+            if time > plan.until:
+                devices = self.schema.matching(Pattern.parse(rule.removesuffix(BELOW)))
+                for path in group.marks.expired_paths(rule, ((each.path, names) for each, names in devices)):
+                    self._delete(DeletePlan(time, path))
 
-    def _delete(self, plan: DeletePlan) -> None:
+    def _delete(self, plan: DeletePlan) -> list[StorageGroup]:
         pattern = Pattern.parse(plan.path)
         with self.lock:
-            self._delete_points(pattern, plan.first, plan.time)
+            return self._delete_points(pattern, plan.first, plan.time)
 
     def _delete_series(self, plan: DeleteTimeseriesPlan) -> None:
         pattern = Pattern.parse(plan.path)
@@ -409,8 +430,8 @@ class Content:
                     self.schema.remove_series(device, measurement)
             self.journal.series_removed(plan.path)
 
-    def _delete_points(self, pattern: Pattern, since: int, until: int) -> None:
-        """Add a deletion if there may be points for it. It is applied when they are read, joined or sealed."""
+    def _delete_points(self, pattern: Pattern, since: int, until: int) -> list[StorageGroup]:
+        """Add a deletion, which is applied when points are read, joined or sealed. Returns the affected groups."""
         groups = [group for path, group in self.groups.items() if pattern.may_match_below(nodes_of(path))]
         for group in groups:
             # All waiting rows share the number of the last deletion before them, so they must not span this one.
@@ -420,13 +441,13 @@ class Content:
         if any(group.has_points(until, since) for group in groups):
             self.deletions.add(Deletion(self.next_deletion, pattern.path, until, since))
             self.next_deletion += 1
+        return groups
 
     # -- schema --------------------------------------------------------------------------------------------------------
 
     def _create_series(self, plan: CreateSeriesPlan) -> None:
         """Create the missing series. Skip those whose path is in use. Raise `PathExists` if none can be created."""
-        if plan.storage_group not in self.groups:
-            raise StorageGroupUnknown(f"{plan.storage_group} is not a storage group of this data group")
+        self._group(plan.storage_group)
         for measurement in plan.measurements:
             check_measurement(measurement.name)
         for device in plan.devices:

@@ -198,6 +198,7 @@ class GroupStore(StoreReads):
                 files=content.groups[path].files,
                 memory=content.groups[path].frozen,
                 expired=content.groups[path].expired,
+                marks=content.groups[path].marks,
             )
             for path in sorted(content.groups)
         )

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from iotdb_cluster.columns.filters import check_filter
 from iotdb_cluster.columns.values import Value
+from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
@@ -43,6 +44,10 @@ class StoreReads:
         """The time up to which points have expired; None if none have."""
         expired = self._content.groups[storage_group].expired
         return None if expired == NOTHING_DELETED else expired
+
+    def marks_of(self, storage_group: str) -> Marks:
+        group = self._content.groups.get(storage_group)
+        return Marks() if group is None else group.marks
 
     def expires(self, storage_group: str, until: int) -> bool:
         """True if an `ExpirePlan` with this time would change something here."""

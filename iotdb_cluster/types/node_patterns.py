@@ -4,12 +4,14 @@
 pattern of the 2020 interface (`paths.Pattern`) also matches everything below.
 """
 
+from collections.abc import Container
 from dataclasses import dataclass
 
 from iotdb_cluster.types.paths import WILDCARD, check_pattern, name_of, nodes_of
 
 ANY_NODES = "**"
 WILDCARDS = frozenset({WILDCARD, ANY_NODES})
+BELOW = f".{ANY_NODES}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +54,17 @@ class NodePattern:
             at += 1
             place += 1
         return at == len(wanted)
+
+
+def rules_for(device: str) -> list[str]:
+    """The paths whose time to live can apply to a device, the most specific one first."""
+    nodes = nodes_of(device)
+    return [device, *(".".join(nodes[:level]) + BELOW for level in range(len(nodes) - 1, 0, -1))]
+
+
+def rule_for(device: str, rules: Container[str]) -> str:
+    """The rule that applies to a device; empty if none does."""
+    return next((rule for rule in rules_for(device) if rule in rules), "")
 
 
 def _is_wild(node: str) -> bool:

@@ -43,6 +43,10 @@ class PlanKind(IntEnum):
     """Data group. `str path | i64 first time | i64 last time`: like DELETE, for a time range, both ends included."""
     CHANGE_PROPERTIES = 74
     """Data group. `str path`, then the properties of a series before and after the change."""
+    EXPIRE_DEVICES = 80
+    """Data group, format 4. Like EXPIRE, then `i32 n | (str device or pattern, i64 time)[n]`."""
+    TAKE_CHANGES = 81
+    """Data group, format 4. `str path | i64 round`: a step of the backlog of a storage group."""
 
 
 @value
@@ -160,11 +164,20 @@ class ExpirePlan:
     """Data group's log: points of the storage group with a time up to `until` have expired.
 
     New points of that age are refused, until another entry changes `until`. The replicas use no clock of their own, so
-    they all expire the same points.
+    they all expire the same points. `devices` has the times of devices and patterns if they differ; none is earlier.
     """
 
     path: str
     until: int
+    devices: tuple[tuple[str, int], ...] = ()
+
+
+@value
+class TakeChangesPlan:
+    """Data group's log: the meta group knows the changes of the storage group that were taken for `round`."""
+
+    path: str
+    round: int
 
 
 Plan = (
@@ -180,4 +193,5 @@ Plan = (
     | DeleteStorageGroupPlan
     | SetTtlPlan
     | ExpirePlan
+    | TakeChangesPlan
 )

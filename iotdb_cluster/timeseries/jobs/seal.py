@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
@@ -96,6 +97,7 @@ class GroupToSeal:
     files: tuple[Indexed, ...]
     memory: MemoryTable
     expired: int
+    marks: Marks
 
 
 @dataclass(slots=True)
@@ -141,7 +143,9 @@ class SealJob(Job):
             deletions = [each for each in task.base.deletions if concerns(each, group.path)]
             old = [found for each in group.files if (found := checked(each, deletions, task.clean)) is not None]
             files = task.files[group.path] = (*old, *(self._write(group) if group.memory else ()))
-            contents.append(StorageGroupContent(group.path, (), tuple(file for file, _ in files), group.expired))
+            contents.append(
+                StorageGroupContent(group.path, (), tuple(file for file, _ in files), group.expired, group.marks)
+            )
         schema, self._next_file = save_changes(self._place, task.base.schema, task.schema_changes, self._next_file)
         manifest = replace(
             task.base,

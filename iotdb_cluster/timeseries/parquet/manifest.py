@@ -9,13 +9,15 @@ import base64
 import json
 import zlib
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
+from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_series, series_changes
 from iotdb_cluster.timeseries.schema.tree import Series
+from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1_names import old_split, respelled
 from iotdb_cluster.types.formats import release_too_old
@@ -69,6 +71,7 @@ class StorageGroupContent:
     series: tuple[Series, ...] = ()
     files: tuple[SealedFile, ...] = ()
     expired: int = NOTHING_DELETED
+    marks: Marks = field(default_factory=Marks)
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,6 +182,8 @@ def _group_json(group: StorageGroupContent, version: int) -> dict[str, Any]:
         found["series"] = list(series_changes(group.path, group.series))
     if group.expired != NOTHING_DELETED:
         found["expired"] = group.expired
+    if group.marks != Marks():
+        found["marks"] = [*group.marks.changes, sorted(group.marks.expired.items())]
     return found
 
 
@@ -208,7 +213,13 @@ def _group(found: dict[str, Any], version: int) -> StorageGroupContent:
     check_storage_group(respelled(path) if version == 1 else path)
     series = _series_of_devices(found["devices"]) if version == 1 else decoded_series(path, found.get("series", ()))
     files = tuple(_file(path, entry) for entry in found["files"])
-    return StorageGroupContent(path, series, files, _number(found.get("expired", NOTHING_DELETED)))
+    marks = _marks(*found["marks"]) if "marks" in found else Marks()
+    return StorageGroupContent(path, series, files, _number(found.get("expired", NOTHING_DELETED)), marks)
+
+
+def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> Marks:
+    spans = [tuple(Span(_number(a), _number(b), _text(path)) for a, b, path in each) for each in (taken, waiting)]
+    return Marks(Backlog(_number(number), *spans), {_text(path): _number(time) for path, time in expired})
 
 
 def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:

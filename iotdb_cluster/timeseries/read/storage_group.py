@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable, Row, SeriesMemory
 from iotdb_cluster.timeseries.parquet.format import FileIndex
@@ -25,6 +26,7 @@ class StorageGroup:
     active: MemoryTable = field(default_factory=MemoryTable)
     expired: int = NOTHING_DELETED
     """Points up to this time have expired: existing ones are deleted, and new ones are refused."""
+    marks: Marks = field(default_factory=Marks)
 
     def has_points(self, until: int, since: int = LEAST_TIME) -> bool:
         """True if there may be points from `since` to `until`."""
