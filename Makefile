@@ -8,7 +8,8 @@
 #   make interop [LONG=1]            official clients of Apache IoTDB and InfluxDB
 #   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
 #   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
-#   make bench, make bench-queries, make bench-moves, make bench-peers (beside InfluxDB, QuestDB and etcd), make clean
+#   make bench, bench-queries, bench-history, bench-moves, bench-peers   rewrite parts of docs/performance.md
+#   make clean
 # .ci/run and .ci/long call these and the other targets: see docs/internals/testing.md.
 
 SHELL := /bin/bash
@@ -30,7 +31,7 @@ FIRST ?= 1
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
 .PHONY: help analysts run test test-slow test-slow-cases test-seeds lint verify fix sim sim-bugs random-sql test-process interop \
-  test-upgrade test-versions test-searches test-shuffled bench bench-queries bench-moves bench-peers clean
+  test-upgrade test-versions test-searches test-shuffled bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -125,16 +126,22 @@ test-shuffled: $(VENV)/.has-test
 	$(PYTEST) -m "not process and not long" --hypothesis-profile=search $(PARALLEL)
 
 bench: $(VENV)/.has-test
-	$(BIN)/python -m bench --page
+	$(BIN)/python -m bench failover --page
 
 bench-queries: $(VENV)/.has-test
-	$(BIN)/python -m bench.queries
+	$(BIN)/python -m bench queries --beside release:2 --page
+
+bench-history: $(VENV)/.has-test
+	$(BIN)/python -m bench sparse series databases --page
+	$(BIN)/python -m bench dense --beside release:2 --page
+	$(BIN)/python -m bench history --beside duckdb --page
 
 bench-moves: $(VENV)/.has-test
-	$(BIN)/python -m bench.moves --page
+	$(BIN)/python -m bench moves --page
 
 bench-peers: $(VENV)/.has-peers
-	$(BIN)/python -m bench.peers --page
+	$(BIN)/python -m bench lines --beside influxdb --beside questdb --page
+	$(BIN)/python -m bench rows --beside release:2 --beside etcd --page
 
 clean:
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

@@ -1,4 +1,4 @@
-"""What figures were measured on."""
+"""The machine on which figures were measured."""
 
 import os
 import platform
@@ -8,26 +8,31 @@ from pathlib import Path
 from time import perf_counter
 from typing import Any
 
+import psutil
+
 from iotdb_cluster.version import VERSION
 
 
-def about(folder: Path) -> dict[str, Any]:
-    """The machine, its disk under `folder`, and the versions."""
+def about(directory: Path) -> dict[str, Any]:
+    """The machine, its disk under `directory`, and the versions."""
     return {
         "version": VERSION,
         "measured_at": datetime.now(UTC).isoformat(timespec="seconds"),
         "cores": os.cpu_count(),
         "machine": platform.machine(),
-        "memory_gb": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 1e9),
-        "system": f"{platform.system()} {platform.release()}",
+        "memory_gb": round(psutil.virtual_memory().total / 1e9),
         "python": platform.python_version(),
-        "python_ms": round(_python_ms(), 1),
-        "fdatasync_us": round(_sync_us(folder / "probe"), 1),
+        "fdatasync_us": round(_sync_us(directory / "probe"), 1),
     }
 
 
+def stolen_percent(before: Any, after: Any) -> float:
+    """The share of the CPU time that other virtual machines took between two calls of `psutil.cpu_times`."""
+    return round(100 * (after.steal - before.steal) / (sum(after) - sum(before)), 1)
+
+
 def _sync_us(path: Path) -> float:
-    """The median time of a small append with fdatasync, on the disk that is measured."""
+    """The median time of a small append with fdatasync."""
     times = []
     with path.open("wb", buffering=0) as file:
         for _ in range(500):
@@ -36,15 +41,3 @@ def _sync_us(path: Path) -> float:
             os.fdatasync(file.fileno())
             times.append(perf_counter() - begin)
     return statistics.median(times) * 1e6
-
-
-def _python_ms() -> float:
-    """How long this Python needs to add a million numbers. That depends on its build as much as on the processor."""
-    times = []
-    for _ in range(9):
-        total = 0
-        begin = perf_counter()
-        for number in range(1_000_000):
-            total += number
-        times.append(perf_counter() - begin)
-    return statistics.median(times) * 1e3

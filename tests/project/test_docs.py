@@ -29,7 +29,7 @@ def test_generated_files_are_current(tmp_path):
 
 
 def test_the_performance_page_shows_the_recorded_figures():
-    assert as_page(PROJECT / "bench") == PAGE.read_text()
+    assert as_page() == PAGE.read_text()
 
 
 @each_page

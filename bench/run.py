@@ -1,0 +1,38 @@
+"""One run of a workload: its systems, its options and its figures."""
+
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from bench.systems.cluster import Cluster
+from bench.systems.system import System
+
+Result = dict[str, Any]
+"""`about` the machine, the `scale` and `seconds` of the run, and its `figures`."""
+
+
+@dataclass(slots=True)
+class Run:
+    """A workload reads its options here, and adds its figures."""
+
+    systems: Sequence[System]
+    scale: float
+    seconds: float
+    only: str
+    figures: dict[str, dict[str, float | None]] = field(default_factory=dict)
+    """By case, whose name includes the unit, and by system. None means that the system refused the request."""
+
+    @property
+    def clusters(self) -> Iterator[Cluster]:
+        """The systems that run this release or an earlier one."""
+        return (system for system in self.systems if isinstance(system, Cluster))
+
+    def scaled(self, count: int, least: int = 1) -> int:
+        return max(least, round(count * self.scale))
+
+    def add(self, case: str, system: System, value: float | None) -> None:
+        """Keep a figure with three significant digits, and show it at once."""
+        value = None if value is None else float(f"{value:.3g}")
+        self.figures.setdefault(case, {})[system.name] = value
+        print(f"{system.name}: {case}: {value}", file=sys.stderr, flush=True)

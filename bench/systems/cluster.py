@@ -1,0 +1,152 @@
+"""A cluster of this release, or a node of an earlier one."""
+
+import os
+import re
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, chdir
+from pathlib import Path
+from unittest.mock import patch
+
+import pyarrow as pa
+from numpy.typing import ArrayLike
+
+from bench.answers import check
+from bench.systems.system import Protocol, System, wait_for
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
+from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.report import Report
+
+TIMEOUT_MS = 600_000
+IDLE_S, IDLE_MS = 5, 150
+"""Nodes that use less CPU time in so many seconds have finished their background work."""
+
+
+class Cluster(System):
+    """Node processes with default settings and up to three copies. Only the limit on a query's time is raised."""
+
+    protocols = frozenset({Protocol.CURRENT, Protocol.V2020, Protocol.LINES})
+    local: LocalCluster
+    session: Session
+    """In the current dialect."""
+    session_2020: Session
+
+    def __init__(self, directory: Path, nodes: int) -> None:
+        super().__init__(directory)
+        self.name = "1 node" if nodes == 1 else f"{nodes} nodes"
+        self._nodes = nodes
+        self._running = ExitStack()
+
+    def start(self, *, with_gateways: bool = False, **settings: object) -> None:
+        settings["query_timeout_ms"] = TIMEOUT_MS
+        self.local = LocalCluster.open(
+            self.directory, node_count=self._nodes, ask=ask_report, settings=settings, with_gateways=with_gateways
+        )
+        self._running.callback(self.local.stop)
+        self._start_nodes()
+        self.local.wait_until_ready()
+        if with_gateways:
+            self.local.wait_for_gateways(give_up=lambda: False)
+        addresses = [(node.ip, node.client_port) for node in self.local.nodes]
+        self.session, self.session_2020 = (
+            self._running.enter_context(Session(addresses, timeout_ms=TIMEOUT_MS, time_zone="UTC", todays_sql=each))
+            for each in (True, False)
+        )
+
+    def _start_nodes(self) -> None:
+        self.local.start()
+
+    def stop(self) -> None:
+        self._running.close()
+
+    def restart(self, *, empty: bool = False, with_gateways: bool = False, **settings: object) -> None:
+        """Start new processes, which have cold caches and a new peak of memory."""
+        self.stop()
+        if empty:
+            shutil.rmtree(self.directory)
+        self.start(with_gateways=with_gateways, **settings)
+
+    def port(self, protocol: Protocol, database: str) -> int:
+        """That of the database's leader, which clients learn from its responses. Collectors know only one gateway."""
+        if protocol is Protocol.LINES:
+            return self.local.nodes[0].http_port
+        return self.leader_of(database).client_port
+
+    def report(self) -> Report:
+        node = self.local.nodes[0]
+        return wait_for(lambda: ask_report((node.ip, node.meta_port)), f"{node.name} responds")
+
+    def leader_of(self, database: str) -> LocalNode:
+        """Create the database, and wait until its header leads it, as it does some seconds after each election."""
+        self.session_2020.set_storage_group(f"root.{database}")
+        header = wait_for(lambda: self.report().storage_groups.get(f"root.{database}"), "the database is known")
+        node = next(node for node in self.local.nodes if node.identifier == header)
+
+        def leads() -> bool:
+            report = ask_report((node.ip, node.meta_port))
+            return report is not None and any(each.header == each.leader == header for each in report.groups)
+
+        wait_for(leads, f"{node.name} leads its group")
+        return node
+
+    def cpu_s(self) -> float:
+        """The CPU time of all nodes so far, by the clocks that `clock_getcpuclockid` gives on Linux."""
+        return sum(time.clock_gettime((~node.pid << 3) | 2) for node in self.local.nodes if node.pid)
+
+    def cpu_ms(self, work: Callable[[], object]) -> float:
+        before = self.cpu_s()
+        work()
+        return 1000 * (self.cpu_s() - before)
+
+    def query_ms(
+        self, sql: str, expected: ArrayLike | Callable[[pa.Table], bool], *, v2020: bool = False
+    ) -> float | None:
+        """The nodes' CPU time for a query, whose answer must be right. None if an earlier release refuses it."""
+        before = self.cpu_s()
+        try:
+            with (self.session_2020 if v2020 else self.session).query(sql) as result:
+                answer = result.to_arrow()
+        except RequestError:
+            if isinstance(self, EarlierRelease):
+                return None
+            raise
+        took_ms = 1000 * (self.cpu_s() - before)
+        if not callable(expected):
+            check(answer, expected, sql)
+        elif not expected(answer):
+            raise AssertionError(f"{sql} was answered with {answer}")
+        return took_ms
+
+    def flush(self) -> None:
+        """Write the points in memory to files, and wait for the compactions that follow."""
+        self.session.execute("FLUSH")
+        wait_for(lambda: self.cpu_ms(lambda: time.sleep(IDLE_S)) < IDLE_MS, "the nodes are idle", 3_600)
+
+    def peak_mb(self) -> float:
+        """The most memory that a node has used since its start."""
+        statuses = "".join(Path(f"/proc/{node.pid}/status").read_text() for node in self.local.nodes)
+        return max(map(int, re.findall(r"VmHWM:\s*(\d+)", statuses))) * 1024 / 1e6
+
+    def data_bytes(self) -> int:
+        """The size of one node's data files and schemas, without its log."""
+        return sum(path.stat().st_size for path in (self.local.nodes[0].folder / "data").rglob("*") if path.is_file())
+
+
+class EarlierRelease(Cluster):
+    """One node of the release that wrote a storage format."""
+
+    def __init__(self, directory: Path, storage_format: int) -> None:
+        from tests.upgrade.releases import COMMITS, Release
+
+        if storage_format < 2 or storage_format not in COMMITS:
+            raise SystemExit(f"release:{storage_format} cannot be measured: choose a format from 2 to {max(COMMITS)}")
+        super().__init__(directory / "cluster", 1)
+        self.name = f"release of format {storage_format}"
+        self._tree = Release.unpacked(storage_format, directory).tree
+
+    def _start_nodes(self) -> None:
+        with chdir(self._tree), patch.dict(os.environ, PYTHONPATH=str(self._tree)):
+            self.local.start()

@@ -1,0 +1,135 @@
+"""The servers of other projects. They listen on the loopback address only, and report nothing to their makers."""
+
+import os
+import shutil
+import socket
+import subprocess
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from urllib.request import urlopen
+
+from bench.systems.system import Protocol, System, wait_for
+from bench.writers import LOOPBACK
+
+QUESTDB = "9.3.4"
+
+
+class IoTDb(System):
+    """An Apache IoTDB that runs already."""
+
+    name = "Apache IoTDB"
+    protocols = frozenset({Protocol.CURRENT})
+
+    def __init__(self, directory: Path, port: int) -> None:
+        super().__init__(directory)
+        self._port = port
+
+    def start(self) -> None:
+        try:
+            socket.create_connection((LOOPBACK, self._port)).close()
+        except OSError as error:
+            raise SystemExit(f"port {self._port}: {error}. Start Apache IoTDB on an empty directory first") from None
+
+    def stop(self) -> None:
+        """Whoever started it stops it."""
+
+
+class _Server(System):
+    """Processes that are started here."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
+        directory.mkdir()
+        self._running = ExitStack()
+
+    def stop(self) -> None:
+        self._running.close()
+
+    def _spawn(self, command: Sequence[str], package: str, settings: Mapping[str, str]) -> None:
+        _require(command[0], package)
+        with (self.directory / "output.txt").open("ab") as output:
+            process = subprocess.Popen(command, stdout=output, stderr=output, env={**os.environ, **settings})
+        self._running.callback(process.wait)
+        self._running.callback(process.kill)
+
+
+class InfluxDb(_Server):
+    name = "InfluxDB"
+    protocols = frozenset({Protocol.LINES})
+
+    def start(self) -> None:
+        self._port, rpc = _free_ports(2)
+        settings = {
+            "INFLUXDB_REPORTING_DISABLED": "true",
+            "INFLUXDB_BIND_ADDRESS": f"{LOOPBACK}:{rpc}",
+            "INFLUXDB_META_DIR": f"{self.directory}/meta",
+            "INFLUXDB_DATA_DIR": f"{self.directory}/data",
+            "INFLUXDB_DATA_WAL_DIR": f"{self.directory}/wal",
+            "INFLUXDB_DATA_QUERY_LOG_ENABLED": "false",
+            "INFLUXDB_MONITOR_STORE_ENABLED": "false",
+            "INFLUXDB_HTTP_BIND_ADDRESS": f"{LOOPBACK}:{self._port}",
+            "INFLUXDB_HTTP_LOG_ENABLED": "false",
+        }
+        self._spawn(["influxd"], "influxdb", settings)
+        wait_for(lambda: _http(self._port, "/query?q=CREATE+DATABASE+bench", b""), "InfluxDB responds")
+
+
+class QuestDb(_Server):
+    name = "QuestDB"
+    protocols = frozenset({Protocol.LINES})
+
+    def start(self) -> None:
+        jar = Path.home() / f".m2/repository/org/questdb/questdb/{QUESTDB}/questdb-{QUESTDB}.jar"
+        if not jar.exists():
+            _require("mvn", "maven")
+            artifact = f"-Dartifact=org.questdb:questdb:{QUESTDB}"
+            subprocess.run(["mvn", "-q", "-B", "dependency:get", "-Dtransitive=false", artifact], check=True)
+        ports = dict(zip(("HTTP", "HTTP_MIN_NET", "LINE_TCP_NET", "PG_NET"), _free_ports(4), strict=True))
+        self._port = ports["HTTP"]
+        settings = {f"QDB_{name}_BIND_TO": f"{LOOPBACK}:{port}" for name, port in ports.items()}
+        opens = ["--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-exports=java.base/jdk.internal.math=ALL-UNNAMED"]
+        command = ["java", *opens, "-cp", str(jar), "io.questdb.ServerMain", "-d", str(self.directory)]
+        self._spawn(command, "default-jre-headless", settings | {"QDB_TELEMETRY_ENABLED": "false"})
+        wait_for(lambda: _http(self._port, "/exec?query=SELECT+1"), "QuestDB responds")
+
+
+class Etcd(_Server):
+    """Three members. Clients write to their leader."""
+
+    name = "etcd"
+    protocols = frozenset({Protocol.ETCD})
+
+    def start(self) -> None:
+        ports = _free_ports(6)
+        urls = [f"http://{LOOPBACK}:{port}" for port in ports]
+        for number, (client, peer) in enumerate(zip(urls[:3], urls[3:], strict=True)):
+            settings = {
+                "ETCD_NAME": f"m{number}",
+                "ETCD_DATA_DIR": f"{self.directory}/m{number}",
+                "ETCD_INITIAL_CLUSTER": ",".join(f"m{at}={url}" for at, url in enumerate(urls[3:])),
+                "ETCD_LISTEN_CLIENT_URLS": client,
+                "ETCD_ADVERTISE_CLIENT_URLS": client,
+                "ETCD_LISTEN_PEER_URLS": peer,
+                "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer,
+            }
+            self._spawn(["etcd"], "etcd-server", settings)
+        (self._port,) = wait_for(
+            lambda: [port for port in ports[:3] if b"\netcd_server_is_leader 1" in _http(port, "/metrics")],
+            "etcd has a leader",
+        )
+
+
+def _require(program: str, package: str) -> None:
+    if shutil.which(program) is None:
+        raise SystemExit(f"{program} is not installed: install the Debian package {package}")
+
+
+def _http(port: int, path: str, body: bytes | None = None) -> bytes:
+    with urlopen(f"http://{LOOPBACK}:{port}{path}", body, timeout=60) as response:
+        return bytes(response.read())
+
+
+def _free_ports(count: int) -> list[int]:
+    with ExitStack() as held:
+        return [held.enter_context(socket.create_server((LOOPBACK, 0))).getsockname()[1] for _ in range(count)]

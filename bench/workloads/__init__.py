@@ -1,0 +1,36 @@
+"""The workloads by name."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from bench.run import Run
+from bench.workloads import cardinality, history, membership, queries, writes
+
+
+class Workload(NamedTuple):
+    """`nodes` has the sizes of our clusters, and `beside` the other systems that can take part."""
+
+    measure: Callable[[Run], None]
+    nodes: tuple[int, ...] = (1,)
+    beside: tuple[str, ...] = ("release",)
+
+    @property
+    def summary(self) -> str:
+        return (self.measure.__doc__ or "").partition("\n")[0]
+
+
+WORKLOADS = {
+    "records": Workload(writes.records, (1, 3), ("release", "iotdb")),
+    "lines": Workload(writes.lines, (1, 3), ("release", "influxdb", "questdb")),
+    "repeated": Workload(writes.repeated, beside=("release", "iotdb")),
+    "rows": Workload(writes.rows, (1, 3), ("release", "etcd")),
+    "dashboard": Workload(queries.dashboard, beside=("release", "iotdb")),
+    "queries": Workload(queries.queries),
+    "dense": Workload(history.dense),
+    "history": Workload(history.history, beside=("release", "duckdb")),
+    "sparse": Workload(cardinality.sparse),
+    "series": Workload(cardinality.series),
+    "databases": Workload(cardinality.databases),
+    "failover": Workload(membership.failover, (3,), ()),
+    "moves": Workload(membership.moves, (3,), ()),
+}
