@@ -114,7 +114,7 @@ class StoppedNodes:
         folder, entries = store_folder(header), replica.unapplied()
         self._say(f"{replica.disk.root}: applying {len(entries)} log entries of data group {header}")
         _link_files(replica.disk.root / folder, self._scratch.root / folder)
-        settings = StoreSettings(precision=self.state.precision)
+        settings = StoreSettings(precision=self.state.precision, format=self.state.format)
         store = GroupStore.open(self._scratch, folder, settings, lambda work: work())
         assert self.state.founding is not None, "a founded cluster has a founding"
         first = self.state.founding.table

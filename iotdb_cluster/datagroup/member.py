@@ -104,7 +104,7 @@ class DataGroupMember(RaftMember):
         )
         self._hooks = hooks
         self.room = DiskRoom(context, self.group)
-        self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up)
+        self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up, hooks.cluster_format)
         self.moves = GroupMoveState(
             self,
             self.slots,

@@ -47,11 +47,18 @@ class Member(snapshots.Member, Protocol):
 class Sealer:
     """Runs one job at a time. Its methods are called in a turn, unless they say otherwise."""
 
-    def __init__(self, member: Member, sender: snapshots.SnapshotSender, is_fence_up: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        member: Member,
+        sender: snapshots.SnapshotSender,
+        is_fence_up: Callable[[], bool],
+        cluster_format: Callable[[], int],
+    ) -> None:
         """`is_fence_up` returns True while writers wait behind a fence. Then the seal that they need comes first."""
         self._member = member
         self._sender = sender
         self._is_fence_up = is_fence_up
+        self._cluster_format = cluster_format
         self._job: Job | None = None
         self._is_requested = False
         self._is_in_step = True
@@ -79,6 +86,7 @@ class Sealer:
             return
         member = self._member
         settings, store = member.context.settings, member.store
+        store.use_format(self._cluster_format())
         log_bytes = member.raft.log.bytes_behind(store.covered.index)
         too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
         # The log also holds the points in memory. They alone must not cause a seal before memory is full.

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.precision import Precision
 
 MIB = 1024 * 1024
@@ -18,6 +19,8 @@ class StoreSettings:
     """The store asks for a seal when its points in memory exceed this."""
     rows_per_row_group: int = 65_536
     """Rows that are read together. A larger value speeds up reads of whole series and slows down short ranges."""
+    statistics_rows: int = 512
+    """A device with so many rows in a row group has statistics there. They take up to 64 bytes for each series."""
     compact_at_tiers: int = 4
     """Merge seals when there are this many with about the same number of cells, or smaller ones after a larger one."""
     many_device_rows: int = 16_384
@@ -36,12 +39,14 @@ class StoreSettings:
     """Greatest number of cells of merged seals. With more, a merge would last so long that memory fills meanwhile."""
     column_cache_bytes: int = 32 * MIB
     """Size of the cache of decoded columns, for single values and for devices that share a row group."""
-    aggregate_cache_bytes: int = 8 * MIB
-    """Size of the cache of partial aggregates of single series. Decoded columns do not displace them."""
+    statistics_cache_bytes: int = 8 * MIB
+    """Size of the cache of statistics that were read from files. Decoded columns do not displace them."""
     opened_files_bytes: int = 16 * MIB
     """Memory of sealed files that stay open for the next reader."""
     precision: Precision = Precision.MS
     """The unit of all times."""
+    format: int = NEWEST_FORMAT
+    """The format of the cluster, which new files have."""
 
     def rows_per_row_group_with(self, columns: int) -> int:
         """The rows that are read together from a file with this many columns. It has none if all points are deleted."""

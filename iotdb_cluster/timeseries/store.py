@@ -55,7 +55,7 @@ class GroupStore(StoreReads):
         """Make an empty store. Use `open` instead."""
         self._place = StoreFolder(disk, folder, settings)
         opened = OpenedFiles(disk, folder, settings.opened_files_bytes, self._place.health)
-        caches = ReadCache(settings.column_cache_bytes), ReadCache(settings.aggregate_cache_bytes)
+        caches = ReadCache(settings.column_cache_bytes), ReadCache(settings.statistics_cache_bytes)
         super().__init__(FileAccess(opened, *caches))
         self.memtable_limit_bytes = settings.memtable_limit_bytes
         """May be changed at any time."""
@@ -175,6 +175,11 @@ class GroupStore(StoreReads):
 
     # -- jobs
 
+    def use_format(self, number: int) -> None:
+        """Write the next files in this format."""
+        if number != self._place.settings.format:
+            self._place = replace(self._place, settings=replace(self._place.settings, format=number))
+
     def begin_seal(self, covered: EntryId, context: bytes) -> SealJob:
         """Begin to write everything applied so far to files. New points go to new memory tables.
 
@@ -184,7 +189,6 @@ class GroupStore(StoreReads):
         assert covered.index >= self._applied.index, f"{covered} is before {self._applied}, which was applied"
         content = self._content
         base = self._manifest
-        clean = content.next_deletion - 1
         with content.lock:
             for group in content.groups.values():
                 group.frozen, group.active = group.active, MemoryTable()
@@ -216,7 +220,6 @@ class GroupStore(StoreReads):
             groups=groups,
             schema_changes=content.journal.take(),
             version=base.next_version,
-            clean=clean,
         )
         owners = {path: content.groups[path] for path in sorted(content.groups)}
         job = SealJob(self._place, task, lambda: self._finish_seal(task, owners), self._end_job)

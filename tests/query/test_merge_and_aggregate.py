@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.runs import SKIPPED_POINTS, Runs
 from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates
-from iotdb_cluster.query.functions.runs import SKIPPED_POINTS, Runs
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.operators.merge import MergeByTime
 from iotdb_cluster.query.result_bytes import packed_rows

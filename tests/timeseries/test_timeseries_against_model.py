@@ -45,7 +45,12 @@ from tests.timeseries.timeseries_model import (
 pytestmark = pytest.mark.slow
 
 SETTINGS = StoreSettings(
-    rows_per_row_group=4, compact_at_tiers=2, compact_at_deletions=2, compacted_max_cells=40, column_cache_bytes=2000
+    rows_per_row_group=4,
+    statistics_rows=2,
+    compact_at_tiers=2,
+    compact_at_deletions=2,
+    compacted_max_cells=40,
+    column_cache_bytes=2000,
 )
 GROUPS = ("root.a", "root.b.c")
 DEVICES = ("root.a.d", "root.a.e", "root.a.d.x", "root.b.c.d")

@@ -288,14 +288,19 @@ def test_a_page_that_is_damaged_while_the_node_runs_is_noticed_when_it_is_read(b
     assert bench.store.damage is not None and path == bench.store.damage.path
 
 
-def test_damage_is_noticed_by_a_query_that_needs_only_the_statistics_of_a_file(bench: Any) -> None:
+@pytest.mark.parametrize("is_inside", [False, True])
+def test_damage_is_noticed_by_a_query_that_needs_only_the_statistics_of_a_file(
+    bench_over: Any, is_inside: bool
+) -> None:
+    bench = bench_over(statistics_rows=2)
     bench.device("root.sg.d", a=I)
     bench.write(tablet("root.sg.d", {"a": (I, [1, 2])}, [1, 2]))
     bench.seal()
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
-    bench.disk.files[path][-1] ^= 4
+    data = bench.disk.files[path]
+    data[data.index(b"iotdb_cluster.statistics") + 40 if is_inside else -1] ^= 4
     with pytest.raises(FileDamaged, match=path):
-        bench.store.open_series("root.sg.d.a").next_piece().partials(["least"], lambda _, values: values.min())
+        bench.store.open_series("root.sg.d.a").next_piece().statistics(["least"])
     assert bench.store.damage is not None and path == bench.store.damage.path
 
 

@@ -22,9 +22,7 @@ from iotdb_cluster.errors import (
     StorageGroupUnknown,
 )
 from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.timeseries.parquet.format import Part
-from iotdb_cluster.timeseries.parquet.reader import AGGREGATE_BYTES, FileReader
-from iotdb_cluster.timeseries.read.pieces import KEPT_ROWS
+from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
@@ -672,27 +670,6 @@ def test_files_without_a_value_of_a_series_are_not_read_for_it(bench: Any, monke
     assert 7 == bench.store.value_at("root.sg.d.alarm", 0)
     assert [(0, 7)] == read_all(bench.store, "root.sg.d.alarm")
     assert 1 == len(read_files)
-
-
-@pytest.mark.parametrize(("room", "reads"), [(4, 0), (3, 4), (0, 4)])
-def test_aggregates_of_large_parts_are_cached_up_to_a_limit(
-    bench_over: Any, monkeypatch: pytest.MonkeyPatch, room: int, reads: int
-) -> None:
-    bench = bench_over(rows_per_row_group=KEPT_ROWS, aggregate_cache_bytes=room * AGGREGATE_BYTES)
-    bench.device("root.sg.d", a=D)
-    bench.write(tablet("root.sg.d", {"a": (D, [0.5] * 4 * KEPT_ROWS)}, list(range(4 * KEPT_ROWS))))
-    bench.seal()
-
-    def sums() -> list[Any]:
-        reader = bench.store.open_series("root.sg.d.a")
-        return [piece.partials(["sum"], lambda _, values: values.sum()) for piece in iter(reader.next_piece, None)]
-
-    assert [{"sum": KEPT_ROWS / 2}] * 4 == sums()
-    read: list[Part] = []
-    column = FileReader.column
-    monkeypatch.setattr(FileReader, "column", lambda self, part, name: read.append(part) or column(self, part, name))
-    assert [{"sum": KEPT_ROWS / 2}] * 4 == sums()
-    assert reads == len(read)
 
 
 def test_threads_that_read_one_opened_file_get_what_is_in_it(bench: Any) -> None:

@@ -80,7 +80,7 @@ class PieceReader(Protocol):
 class SeriesAggregator:
     """Aggregates one series of this node.
 
-    If a whole part of a file lies in one window, its times are not read, and its aggregates may be in the cache.
+    If a whole part of a file lies in one window, its statistics usually answer.
     """
 
     def __init__(

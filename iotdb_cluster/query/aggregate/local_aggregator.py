@@ -8,12 +8,12 @@ import numpy as np
 
 from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.runs import Positions, Runs
 from iotdb_cluster.columns.values import Times, Values
 from iotdb_cluster.query.aggregate.aggregators import Aggregator, SequentialAggregator
 from iotdb_cluster.query.aggregate.local_series import ColumnOfDevices, LocalSeries
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
-from iotdb_cluster.query.functions.runs import Positions, Runs
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.timeseries.read.group_reader import (
     BEGIN,

@@ -8,22 +8,20 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from functools import cache
 from itertools import repeat
-from typing import Any
 
 import numpy as np
 
 from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.runs import PARTIALS, Positions, Runs
 from iotdb_cluster.columns.values import TIME, Times, Values, blank
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.query.functions.runs import Positions, Runs, farthest
+from iotdb_cluster.query.functions.runs import farthest
 from iotdb_cluster.query.functions.windows import Grid, Groups
-from iotdb_cluster.timeseries.read.pieces import KEPT_ROWS, WholePart
+from iotdb_cluster.timeseries.read.pieces import WholePart
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.values import value
 
 NUMERIC = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
-
-_ONE = np.zeros(1, np.int64)
 
 
 class Function(StrEnum):
@@ -67,13 +65,12 @@ _PARTIALS_OF = {
     Function.EXTREME: ("least", "greatest"),
 }
 """The partial aggregates that each function needs. Other functions need only the number of points and their times."""
-_PARTIALS = ("sum", "least", "greatest", "first", "last")
 
 
 def partials_of(functions: frozenset[Function]) -> tuple[str, ...]:
     """The partial aggregates that some functions need, in a fixed order."""
     wanted = {name for function in functions for name in _PARTIALS_OF.get(function, ())}
-    return tuple([name for name in _PARTIALS if name in wanted])
+    return tuple([name for name in PARTIALS if name in wanted])
 
 
 def _type_of(partial: str, data_type: DataType) -> DataType:
@@ -112,13 +109,7 @@ class PartialAggregates:
 
     def add_part(self, at: int, part: WholePart) -> None:
         """Aggregate a part of a file that lies in one window. It reads only what the functions need."""
-        count = np.array([part.count])
-        if self.data_type is DataType.TEXT or part.count < KEPT_ROWS:
-            values = part.values() if self.partials else _ONE
-            found = {name: Runs(_ONE, count).reduced(name, values) for name in self.partials}
-        else:
-            found = {name: np.array([fact]) for name, fact in part.partials(self.partials, _reduced).items()}
-        self.merge(np.array([at]), count, np.array([part.min_time], TIME), np.array([part.max_time], TIME), found)
+        self.merge(np.array([at]), *part.statistics(list(self.partials))[1:])
 
     def merge(self, at: Positions, counts: Positions, first: Times, last: Times, found: Mapping[str, Values]) -> None:
         """Combine with the partial aggregates of other points. `at` are the positions in the arrays of this object."""
@@ -221,8 +212,3 @@ def merged(parts: Sequence[SeriesAggregates]) -> SeriesAggregates:
         theirs = {name: part.partials[name][at] for name in names}
         found.merge(at, part.count[at], part.min_time[at], part.max_time[at], theirs)
     return SeriesAggregates(found)
-
-
-def _reduced(name: str, values: Values) -> Any:
-    """One partial aggregate of all values."""
-    return Runs(_ONE, np.array([len(values)])).reduced(name, values)[0]

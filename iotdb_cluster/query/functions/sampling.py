@@ -3,10 +3,11 @@
 import numpy as np
 
 from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
+from iotdb_cluster.columns.runs import Positions, Runs
 from iotdb_cluster.columns.values import Values
 from iotdb_cluster.query.functions.numbers import is_nan, subtract
 from iotdb_cluster.query.functions.options import ExpressionRefused, choice, integer, option
-from iotdb_cluster.query.functions.runs import Positions, Runs, best_places, farthest
+from iotdb_cluster.query.functions.runs import best_places, farthest
 from iotdb_cluster.query.functions.series_functions import Results, Series, check_overflow
 from iotdb_cluster.query.functions.windows import Grid, Groups, Windows
 from iotdb_cluster.sql.expressions import Call

@@ -7,8 +7,8 @@ import numpy as np
 
 from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import TIME, Times
-from iotdb_cluster.query.functions.runs import Positions
 
 BLOCK_WINDOWS = 65_536
 BLOCK_CELLS = 1_048_576

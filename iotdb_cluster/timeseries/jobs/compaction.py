@@ -15,7 +15,7 @@ from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, Stor
 from iotdb_cluster.timeseries.parquet.merging import Piece, merged, regrouped
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
-from iotdb_cluster.timeseries.parquet.writer import TEMPORARY_SUFFIX, FilePlan, write_sealed
+from iotdb_cluster.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_sealed
 from iotdb_cluster.timeseries.read.storage_group import Indexed
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.paths import Pattern, series_path
@@ -97,16 +97,8 @@ class CompactionJob(Job):
         return list(devices_by_file(found))
 
     def _write(self, signature: Signature, devices: frozenset[str] | None) -> Indexed | None:
-        base = self._task.base
-        plan = FilePlan(
-            folder=self._place.folder,
-            storage_group=self._task.choice.storage_group,
-            name=file_name(self._next_file),
-            version=self._version,
-            clean=base.next_deletion - 1,
-            signature=signature,
-            precision=self._place.settings.precision,
-            origin=self._place.origin(base.covered),
+        plan = self._place.plan(
+            self._task.choice.storage_group, self._next_file, self._version, self._task.base, signature
         )
         self._next_file += 1
 

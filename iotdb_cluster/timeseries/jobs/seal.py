@@ -35,7 +35,6 @@ from iotdb_cluster.timeseries.schema.file import (
 )
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.identity import EntryId
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,10 +46,22 @@ class StoreFolder:
     settings: StoreSettings
     health: FileHealth = field(default_factory=FileHealth)
 
-    def origin(self, covered: EntryId) -> dict[str, object]:
-        """The origin of a file, for its footer."""
-        group = self.folder.rpartition("/")[2]
-        return {"group": group, "covered_term": covered.term, "covered_index": covered.index}
+    def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
+        """A new file of a storage group. It will be written without the points that `base` has deleted."""
+        group, covered = self.folder.rpartition("/")[2], base.covered
+        return FilePlan(
+            folder=self.folder,
+            storage_group=path,
+            name=file_name(number),
+            version=version,
+            clean=base.next_deletion - 1,
+            signature=signature,
+            precision=self.settings.precision,
+            # Files with equal rows must differ by their version, because moves and backups name them by their digest.
+            origin={"group": group, "covered_term": covered.term, "covered_index": covered.index, "version": version},
+            format=self.settings.format,
+            statistics_rows=self.settings.statistics_rows,
+        )
 
 
 class Job:
@@ -111,7 +122,6 @@ class SealTask:
     groups: tuple[GroupToSeal, ...]
     schema_changes: Sequence[Change]
     version: int
-    clean: int
     files: dict[str, tuple[Indexed, ...]] = field(default_factory=dict)
     manifest: Manifest | None = None
 
@@ -137,11 +147,11 @@ class SealJob(Job):
         self._next_file = task.base.next_file
 
     def _work(self) -> None:
-        task = self._task
+        task, clean = self._task, self._task.base.next_deletion - 1
         contents: list[StorageGroupContent] = []
         for group in task.groups:
             deletions = [each for each in task.base.deletions if concerns(each, group.path)]
-            old = [found for each in group.files if (found := checked(each, deletions, task.clean)) is not None]
+            old = [found for each in group.files if (found := checked(each, deletions, clean)) is not None]
             files = task.files[group.path] = (*old, *(self._write(group) if group.memory else ()))
             contents.append(
                 StorageGroupContent(group.path, (), tuple(file for file, _ in files), group.expired, group.marks)
@@ -167,16 +177,7 @@ class SealJob(Job):
             yield from self._write_file(group.path, signature, [select_devices(part, devices) for part in parts])
 
     def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[Indexed]:
-        plan = FilePlan(
-            folder=self._place.folder,
-            storage_group=path,
-            name=file_name(self._next_file),
-            version=self._task.version,
-            clean=self._task.clean,
-            signature=signature,
-            precision=self._place.settings.precision,
-            origin=self._place.origin(self._task.base.covered),
-        )
+        plan = self._place.plan(path, self._next_file, self._task.version, self._task.base, signature)
         self._next_file += 1
         order = MergedOrder(parts)
         row_target = self._place.settings.rows_per_row_group_with(len(signature))

@@ -10,7 +10,7 @@ import json
 import sys
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -33,6 +33,7 @@ COMPRESSION = "lz4"
 
 _KEY = "iotdb_cluster."
 FORMAT_KEY, COLUMNS_KEY, PARTS_KEY, ORIGIN_KEY = (_KEY + name for name in ("format", "columns", "parts", "origin"))
+STATISTICS_KEY = _KEY + "statistics"
 
 _DELTA_TYPES = (DataType.INT32, DataType.INT64)
 
@@ -50,6 +51,8 @@ class Part(NamedTuple):
     max_time: int
     fill: int = 0
     """The position of its fill pattern in `FileIndex.fills`."""
+    number: int = 0
+    """Its position among the parts of the file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +69,7 @@ class Parts:
     def listed(self, low: int, high: int) -> list[Part]:
         """The parts from position `low` up to `high`."""
         columns = (self.row_group, self.first_row, self.rows, self.min_time, self.max_time, self.fill)
-        return [Part(*[column.at(position) for column in columns]) for position in range(low, high)]
+        return [Part._make([*[column.at(at) for column in columns], at]) for at in range(low, high)]
 
 
 class Fill:
@@ -97,6 +100,8 @@ class FileIndex:
     """For each row group: the position of its first part, the end of its parts, and their first and last time."""
     fills: tuple[str, ...]
     """Fill patterns. Each has a `Fill` for each measurement's column."""
+    statistics_rows: int | None = None
+    """Parts with at least so many rows have statistics. None for a file from before format 4."""
     deleted: dict[int, float] = field(default_factory=dict, compare=False)
     """About how many rows are deleted, by the numbers of the deletions. The last seal has counted them."""
 
@@ -231,7 +236,9 @@ def read_index(metadata: Any) -> FileIndex:
         numbers = parts[:, 5]
         if any(len(fill) != len(signature) for fill in fills) or not 0 <= numbers.min() <= numbers.max() < len(fills):
             raise MalformedInput("fill patterns that do not suit the columns or parts")
-        return make_index(placed["devices"], signature, parts, row_groups, fills)
+        statistics = texts.get(STATISTICS_KEY.encode())
+        index = make_index(placed["devices"], signature, parts, row_groups, fills)
+        return index if statistics is None else replace(index, statistics_rows=int(statistics.partition(b" ")[0]))
     except (KeyError, ValueError, TypeError, IndexError) as error:
         raise MalformedInput(f"the footer is not of a sealed file: {error!r}") from error
 

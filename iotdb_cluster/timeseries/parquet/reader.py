@@ -8,18 +8,21 @@ from itertools import takewhile
 from threading import Lock
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.columns.arrow_arrays import column_from_arrow
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.columns.frames import Column, Points
+from iotdb_cluster.columns.frames import Column, Mask, Points
+from iotdb_cluster.columns.runs import Positions, RunStatistics
 from iotdb_cluster.columns.values import NUMBERS, Times
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, StorageFailure, UnknownVersion
-from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill, Part, read_index
+from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, STATISTICS_KEY, FileIndex, Fill, Part, read_index
 from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedFile
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.timeseries.parquet.statistics import read_table, statistics_in
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.schema import DataType
@@ -91,14 +94,12 @@ def load_index(disk: Disk, folder: str, file: SealedFile) -> FileIndex:
     return index
 
 
-_INTEGERS = frozenset({DataType.INT32, DataType.INT64})
+_ENTRY_BYTES = 500
+"""The memory of an entry in a cache, without the contents of its arrays."""
 
 COLUMNS_TOGETHER = 16
 VALUES_TOGETHER = 16_384
 """Columns of few rows are decoded together, because each call costs as much as decoding some thousand values."""
-
-AGGREGATE_BYTES = 300
-"""The memory for one number in a cache, with its key."""
 
 
 class ReadCache:
@@ -148,8 +149,7 @@ class FileAccess:
 
     opened: OpenedFiles
     cache: ReadCache
-    aggregates: ReadCache
-    """Partial aggregates of large parts, by file, part, column and name."""
+    statistics: ReadCache
 
 
 class FileReader:
@@ -174,28 +174,23 @@ class FileReader:
         """True if the series has a value in every row of a part."""
         return self.index.fill_of(part, measurement) == Fill.ALL
 
-    def bounds(self, part: Part, measurement: str) -> tuple[int, int] | None:
-        """The least and the greatest value from the file's statistics; None if these are not exact for this part.
+    def has_statistics(self, rows: "int | Positions") -> "bool | Mask":
+        """True for parts with these numbers of rows if they have statistics."""
+        return rows >= (self.index.statistics_rows or self.file.rows + 1)
 
-        Statistics cover a whole row group. For types other than integers, they ignore NaN or are shortened.
-        """
+    def statistics(self, parts: Positions, measurement: str, names: Sequence[str]) -> RunStatistics:
+        """The statistics of a measurement in the parts at some positions, with the named partial aggregates."""
         position, data_type = self.index.columns[measurement]
-        if data_type not in _INTEGERS or part.rows != self.index.row_groups[part.row_group]:
-            return None
-        with self._parquet() as parquet:
-            statistics = parquet.metadata.row_group(part.row_group).column(position).statistics
-            return (statistics.min, statistics.max) if statistics is not None and statistics.has_min_max else None
-
-    def cached_aggregate(self, part: Part, measurement: str, name: str) -> Any:
-        """A cached partial aggregate of a part, or None."""
-        return self._access.aggregates.get(self._aggregate_key(part, measurement, name))
-
-    def cache_aggregate(self, part: Part, measurement: str, name: str, value: Any) -> None:
-        """Keep a partial aggregate, which is a number, for a while."""
-        self._access.aggregates.put(self._aggregate_key(part, measurement, name), value, AGGREGATE_BYTES)
-
-    def _aggregate_key(self, part: Part, measurement: str, name: str) -> Hashable:
-        return self._path, part.row_group, part.first_row, self.index.columns[measurement][0], name
+        found = self._access.statistics.get((self._path, position))
+        if found is None:
+            described = np.flatnonzero(self.has_statistics(self.index.parts.rows[:]))
+            with self._parquet() as parquet:
+                text = parquet.metadata.metadata.get(STATISTICS_KEY.encode(), b"")
+                found = described, read_table(text, position - len(FIXED_COLUMNS), len(described))
+            self._access.statistics.put(
+                (self._path, position), found, _ENTRY_BYTES + described.nbytes + found[1].nbytes
+            )
+        return statistics_in(found[1], found[0].searchsorted(parts), data_type, names)
 
     def points(self, part: Part, measurement: str) -> Points:
         """The points of a series in a part. The times stay cached, because a query often reads several series."""
@@ -266,7 +261,7 @@ class FileReader:
         try:
             with opened.borrow(self._path) as parquet:
                 yield parquet
-        except (pa.ArrowException, OSError):
+        except (pa.ArrowException, OSError, MalformedInput):
             # Only checksums tell a damaged file from other errors, such as too little memory.
             try:
                 verify_file(opened.disk, f"{opened.folder}/{self._path}", self.file)

@@ -2,7 +2,7 @@
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
@@ -15,6 +15,7 @@ from iotdb_cluster.columns.blocks import DeviceRows, Ends
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import TIME, Times, blank
 from iotdb_cluster.timeseries.parquet.format import (
+    STATISTICS_KEY,
     FileIndex,
     Fill,
     Signature,
@@ -24,7 +25,10 @@ from iotdb_cluster.timeseries.parquet.format import (
     parquet_writer,
 )
 from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedFile
+from iotdb_cluster.timeseries.parquet.statistics import StatisticsWriter
+from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
@@ -45,6 +49,9 @@ class FilePlan:
     signature: Signature
     precision: Precision
     origin: Mapping[str, object]
+    format: int = FORMAT_2
+    """The format of the cluster. The file has nothing of a later one."""
+    statistics_rows: int = StoreSettings().statistics_rows
 
     @property
     def path(self) -> str:
@@ -162,6 +169,7 @@ class _Writer:
         self._parts: list[Times] = []
         self._fills: dict[str, int] = {}
         self._groups: list[int] = []
+        self._statistics = StatisticsWriter(plan.signature, plan.statistics_rows)
 
     def run(self, pieces: Iterable[DeviceRows]) -> tuple[SealedFile, FileIndex] | None:
         try:
@@ -198,6 +206,7 @@ class _Writer:
         columns = [rows.columns.get(key) for key in self._plan.signature]
         self._parts.append(self._parts_of(rows, first, columns))
         self._groups.append(len(rows))
+        self._statistics.add(rows)
         self._parquet.write_table(self._table(rows, columns), row_group_size=len(rows))
         self._drain()
 
@@ -251,6 +260,10 @@ class _Writer:
         plan = self._plan
         parts, fills = np.concatenate(self._parts), tuple(self._fills)
         self._parquet.add_key_value_metadata(footer_texts(plan.signature, self._devices, parts, fills, plan.origin))
+        index = make_index(self._devices, plan.signature, parts, self._groups, fills)
+        if plan.format >= FORMAT_4:
+            self._parquet.add_key_value_metadata({STATISTICS_KEY: self._statistics.text()})
+            index = replace(index, statistics_rows=self._statistics.least_rows)
         self._parquet.close()
         self._drain()
         self._file.sync()
@@ -272,7 +285,7 @@ class _Writer:
             digest=hashlib.md5(content, usedforsecurity=False).digest(),
             block_checks=checks.blocks,
         )
-        return sealed, make_index(self._devices, plan.signature, parts, self._groups, fills)
+        return sealed, index
 
 
 def _repeats(data_type: DataType, rows: DeviceRows, name: str) -> bool:

@@ -3,35 +3,23 @@
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 import numpy as np
 
 from iotdb_cluster.columns.frames import Points, merged_points
-from iotdb_cluster.columns.values import Values
+from iotdb_cluster.columns.runs import Runs, RunStatistics
 from iotdb_cluster.timeseries.parquet.format import Part
 from iotdb_cluster.timeseries.parquet.reader import FileReader
-
-KEPT_ROWS = 4_096
-"""The aggregates of smaller parts are not cached, because computing them again is cheap."""
-
-_BOUNDS = frozenset({"least", "greatest"})
+from iotdb_cluster.types.schema import DataType
 
 
 @dataclass(frozen=True, slots=True)
 class WholePart:
-    """A part of a file in which every row has a value of the series, and all of them count.
-
-    No other source has a time between its first and its last one.
-    """
+    """A part of a file in which the series has points. A reader returns it if all of them count."""
 
     reader: FileReader
     part: Part
     measurement: str
-
-    @property
-    def count(self) -> int:
-        return self.part.rows
 
     @property
     def min_time(self) -> int:
@@ -41,30 +29,19 @@ class WholePart:
     def max_time(self) -> int:
         return self.part.max_time
 
-    def values(self) -> Values:
-        """The values in order of time. Their times are not decoded."""
-        return self.reader.column(self.part, self.measurement).values
-
-    def partials(self, names: Iterable[str], reduce: Callable[[str, Values], Any]) -> dict[str, Any]:
-        """The named partial aggregates: `sum`, `least`, `greatest`, `first` and `last`. `reduce` computes one.
-
-        Files never change, so the aggregates of a large part are cached. The least and the greatest integer are in the
-        file's statistics, so the values need not be read.
-        """
-        found = {name: self.reader.cached_aggregate(self.part, self.measurement, name) for name in names}
-        missing = {name for name, value in found.items() if value is None}
-        made: dict[str, Any] = {}
-        if missing:
-            bounds = self.reader.bounds(self.part, self.measurement) if missing <= _BOUNDS else None
-            if bounds is None:
-                values = self.values()
-                made = {name: reduce(name, values) for name in missing}
-            else:
-                made = dict(zip(("least", "greatest"), bounds, strict=True))
-            if self.part.rows >= KEPT_ROWS:
-                for name, value in made.items():
-                    self.reader.cache_aggregate(self.part, self.measurement, name, value)
-        return {name: made[name] if name in missing else value for name, value in found.items()}
+    def statistics(self, names: Sequence[str]) -> RunStatistics:
+        """The points as one run, with the named partial aggregates. Decode only what index and statistics lack."""
+        reader, part = self.reader, self.part
+        is_text = reader.index.columns[self.measurement][1] is DataType.TEXT
+        is_filled = reader.is_filled(part, self.measurement)
+        if (names or not is_filled) and reader.has_statistics(part.rows) and not (names and is_text):
+            return reader.statistics(np.array([part.number]), self.measurement, names)
+        start, rows, first, last = np.array([[0], [part.rows], [part.min_time], [part.max_time]])
+        runs = Runs(start, rows)
+        if not is_filled:
+            return runs.statistics(reader.times(part, keep=True), reader.column(part, self.measurement), names)
+        values = reader.column(part, self.measurement).values if names else rows
+        return RunStatistics(start, rows, first, last, {name: runs.reduced(name, values) for name in names})
 
     def points(self) -> Points:
         return self.reader.points(self.part, self.measurement)
@@ -96,7 +73,7 @@ def pieces_in_order(segments: Iterable[Segment]) -> Iterator[Points | WholePart]
         whole = waiting[begin].whole
         if end > begin + 1:
             yield from _merged(waiting[begin:end])
-        elif whole is not None and whole.reader.is_filled(whole.part, whole.measurement):
+        elif whole is not None:
             yield whole
         else:
             yield waiting[begin].load()

@@ -1,0 +1,100 @@
+"""Runs of values, such as the points of each window, and one partial aggregate for each run."""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.columns.frames import Column, ranges
+from iotdb_cluster.columns.values import Times, Values
+
+SKIPPED_POINTS = 4_096
+"""Runs are copied before they are reduced if this saves so many points, and three quarters of all."""
+
+PARTIALS = ("sum", "least", "greatest", "first", "last")
+"""The names of the partial aggregates, in the order in which data files have them."""
+
+Positions = NDArray[np.int64]
+
+
+class RunStatistics(NamedTuple):
+    """For each run with points: its position among all runs, count, first and last time, and partial aggregates."""
+
+    runs: Positions
+    counts: Positions
+    first: Times
+    last: Times
+    partials: Mapping[str, Values]
+
+
+class Runs:
+    """Where runs begin and end. All columns that are reduced must have the same length."""
+
+    __slots__ = ("_begins", "_bounds", "_copied", "_ends")
+
+    def __init__(self, begins: Positions, ends: Positions) -> None:
+        self._begins = begins
+        self._ends = ends
+        self._bounds: Positions | None = None
+        """The argument of `reduceat`: begins and ends in turn. So every second result is that of a gap."""
+        self._copied: Positions | None = None
+        """The positions of the values that are copied first, or None. `_bounds` then count in the copy."""
+
+    def statistics(self, times: Times, column: Column, names: Sequence[str]) -> RunStatistics:
+        """The points of a column in each run, with the named partial aggregates. No run may be empty."""
+        runs, filled, values = self, np.arange(len(self._begins)), column.values
+        if column.valid is not None:
+            (rows,) = column.valid.nonzero()
+            begins, ends = rows.searchsorted(self._begins), rows.searchsorted(self._ends)
+            (filled,) = (ends > begins).nonzero()
+            if not len(filled):
+                return RunStatistics(filled, filled, filled, filled, dict.fromkeys(names, values[:0]))
+            runs, times, values = Runs(begins[filled], ends[filled]), times[rows], values[rows] if names else values
+        partials = {name: runs.reduced(name, values) for name in names}
+        return RunStatistics(filled, runs._ends - runs._begins, times[runs._begins], times[runs._ends - 1], partials)
+
+    def reduced(self, name: str, values: Values) -> Values:
+        """One partial aggregate for each run. NaN is the `greatest`, but the `least` only if there is no number."""
+        match name:
+            case "sum":
+                with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid sums
+                    return self._reduce(np.add, values, np.dtype(np.float64))
+            case "least":
+                return self._reduce(np.logical_and if values.dtype == np.bool_ else np.fmin, values, values.dtype)
+            case "greatest":
+                return self._reduce(np.logical_or if values.dtype == np.bool_ else np.maximum, values, values.dtype)
+            case "greatest number":
+                return self._reduce(np.fmax, values, values.dtype)
+            case "first":
+                return values[self._begins]
+        return values[self._ends - 1]
+
+    def _reduce(self, operation: np.ufunc, values: Values, dtype: np.dtype[np.generic]) -> Values:
+        computed_as = dtype if operation is np.add else None
+        if len(self._begins) == 1:
+            reduced = np.empty(1, dtype)
+            reduced[0] = operation.reduce(values[self._begins[0] : self._ends[0]], dtype=computed_as)
+            return reduced
+        if self._bounds is None:
+            self._bounds = self._find_bounds(len(values))
+        if self._copied is not None:
+            values = values[self._copied]
+        elif self._ends[-2] == len(values):
+            # Runs that overlap may end together, and only the last bound can be left out.
+            values = np.append(values, values[-1:])
+        return np.asarray(operation.reduceat(values, self._bounds, dtype=computed_as)[::2], dtype)
+
+    def _find_bounds(self, length: int) -> Positions:
+        """numpy reduces the gaps, too. They are most of a row group if a query asks for one hour of a day."""
+        begins, ends = self._begins, self._ends
+        if length > SKIPPED_POINTS:
+            counts = ends - begins
+            if length - int(counts.sum()) > max(SKIPPED_POINTS, length * 3 // 4):
+                # One more value, because an empty run may begin at the end.
+                self._copied = np.append(ranges(begins, counts), 0)
+                length, ends = len(self._copied), counts.cumsum()
+                begins = ends - counts
+        bounds = np.empty(2 * len(begins), np.int64)
+        bounds[::2], bounds[1::2] = begins, ends
+        return bounds[:-1] if bounds[-1] == length != ends[-2] else bounds
