@@ -16,8 +16,7 @@ from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
 from iotdb_cluster.client.admin import ask_quorum, ask_report
 from iotdb_cluster.client.cluster_status import ask_cluster
-from iotdb_cluster.client.node_changes import Removal
-from iotdb_cluster.client.replica_change import ReplicaChange
+from iotdb_cluster.client.node_changes import Removal, ReplicaChange
 from iotdb_cluster.errors import (
     CommandRefused,
 )

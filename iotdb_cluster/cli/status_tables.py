@@ -2,18 +2,17 @@
 
 from datetime import datetime, timedelta
 
-from rich import box
 from rich.console import Console
 from rich.markup import escape
-from rich.table import Table
+from rich.table import Column, Table
 
-from iotdb_cluster.cli.text import WAY_OUT
+from iotdb_cluster.cli.text import WAY_OUT, number_columns, titled_table
 from iotdb_cluster.client.cluster_status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.types.identity import NodeId, address_text
+from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.report import counted
 
-STORAGE_GROUPS_SHOWN = 2
+DATABASES_SHOWN = 2
 
 
 def show_status(status: ClusterStatus, console: Console, asked: Address) -> None:
@@ -66,7 +65,7 @@ def _show_unready(status: ClusterStatus, console: Console) -> None:
 
 
 def _nodes(status: ClusterStatus) -> Table:
-    table = Table(title="nodes", title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False, collapse_padding=True)
+    table = titled_table("nodes")
     # People copy identifiers and addresses into other commands, so they are never shortened.
     identifiers = [str(node.identifier) for node in status.nodes]
     addresses = [f"{node.ip}:{node.meta_port}:{node.data_port}:{node.client_port or '?'}" for node in status.nodes]
@@ -76,7 +75,7 @@ def _nodes(status: ClusterStatus) -> Table:
     table.add_column("release", no_wrap=True, min_width=len("release"))
     for name in ("table", "slots"):
         table.add_column(name, justify="right", no_wrap=True, min_width=len(name))
-    table.add_column("storage groups", min_width=len("storage"))
+    table.add_column("databases", min_width=len("databases"))
     for node, identifier, address in zip(status.nodes, identifiers, addresses, strict=True):
         table.add_row(
             identifier,
@@ -95,20 +94,16 @@ def _state(node: NodeStatus) -> str:
     part = "" if node.state == "voter" else f", {node.state}"
     if node.alive:
         return f"[green]alive[/]{part}"
-    since = "" if node.silent_s is None else f" since {_clock_time(node.silent_s)}"
-    return f"[red]no response[/]{since}{part}"
-
-
-def _clock_time(seconds_ago: float) -> str:
-    when = datetime.now().astimezone() - timedelta(seconds=seconds_ago)
-    return when.strftime("%H:%M:%S" if seconds_ago < 86_400 else "%Y-%m-%d %H:%M")
+    if node.silent_s is None:
+        return f"[red]no response[/]{part}"
+    since = datetime.now().astimezone() - timedelta(seconds=node.silent_s)
+    return f"[red]no response[/] since {since:{'%H:%M:%S' if node.silent_s < 86_400 else '%Y-%m-%d %H:%M'}}{part}"
 
 
 def _groups(status: ClusterStatus) -> Table:
-    table = Table(title="groups", title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False, collapse_padding=True)
-    for name in ("group", "leader", "term", "commit"):
-        table.add_column(name, justify="left" if name == "group" else "right", no_wrap=True)
-    table.add_column("applied")
+    table = titled_table(
+        "groups", Column("group", no_wrap=True), *number_columns("leader", "term", "commit"), "applied"
+    )
     for group in status.groups:
         leader = "[red]none[/]" if group.leader is None else str(group.leader)
         table.add_row(group.group, leader, str(group.term), str(group.commit), _applied(group))
@@ -117,10 +112,7 @@ def _groups(status: ClusterStatus) -> Table:
 
 def _moves(status: ClusterStatus) -> Table:
     title = f"moves ({counted(status.slots_to_move, 'slot')} still to move)"
-    table = Table(title=title, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False, collapse_padding=True)
-    for name in ("move", "from", "to", "slots", "state"):
-        table.add_column(name, justify="left" if name == "state" else "right", no_wrap=True)
-    table.add_column("copied")
+    table = titled_table(title, *number_columns("move", "from", "to", "slots"), Column("state", no_wrap=True), "copied")
     for move in status.moves:
         copies = [
             f"{each.copied_bytes / MB:.1f} of {each.total_bytes / MB:.1f} MB on {each.node} "
@@ -132,13 +124,12 @@ def _moves(status: ClusterStatus) -> Table:
 
 
 def _applied(group: GroupStatus) -> str:
-    behind: dict[NodeId, int] = {each.node: group.commit - each.applied for each in group.members}
-    if not any(behind.values()):
-        return f"{group.commit} on all {len(behind)}"
+    if all(each.applied == group.commit for each in group.members):
+        return f"{group.commit} on all {len(group.members)}"
     return ", ".join(f"{each.applied} on {each.node}" for each in group.members)
 
 
 def _some(names: tuple[str, ...]) -> str:
-    shown = ", ".join(names[:STORAGE_GROUPS_SHOWN])
-    left = len(names) - STORAGE_GROUPS_SHOWN
+    shown = ", ".join(names[:DATABASES_SHOWN])
+    left = len(names) - DATABASES_SHOWN
     return f"{shown} and {left} more" if left > 0 else shown

@@ -6,6 +6,8 @@ from itertools import takewhile
 from typing import NamedTuple
 
 import pyarrow as pa
+from rich import box
+from rich.table import Column, Table
 
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.types.paths import ROOT, nodes_of
@@ -26,6 +28,16 @@ class Names(NamedTuple):
     prefix: str
     """The common path; empty if there is none."""
     names: list[str]
+
+
+def titled_table(title: str, *columns: str | Column) -> Table:
+    return Table(
+        *columns, title=title, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False, collapse_padding=True
+    )
+
+
+def number_columns(*names: str) -> list[Column]:
+    return [Column(name, justify="right", no_wrap=True) for name in names]
 
 
 def cell_texts(column: pa.ChunkedArray) -> list[str]:

@@ -36,7 +36,7 @@ class NodeStatus:
     table_version: LogIndex | None
     slots: int
     storage_groups: tuple[str, ...]
-    """The storage groups of this node's own data group, sorted."""
+    """The databases of this node's own data group, sorted."""
     state: str = "voter"
     """Its part in the meta group: joining, learner, voter or leaving."""
     silent_s: float | None = None
@@ -48,8 +48,6 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """How far one member of a group is."""
-
     node: NodeId
     role: str
     applied: LogIndex
@@ -103,19 +101,15 @@ class ClusterStatus:
     replica_num: int | None = None
     """How many members each data group should have."""
     timestamp_precision: str | None = None
-    """The unit of the times of points."""
     change: str | None = None
     """The current change of nodes or groups, if any."""
     moves: tuple[MoveStatus, ...] = ()
-    """The moves that have not ended, by number."""
     slots_to_move: int = 0
-    """The number of slots that still have to change their owner."""
     waits_for: dict[str, str] = field(default_factory=dict)
     """Before the cluster is founded: the seed nodes that the asked node has not reached, by address, and why not."""
     quorum_ms: float | None = None
     """How long a majority took to agree. None if it did not, so writes are not possible, or if it was not asked."""
     format: int | None = None
-    """The format that the cluster uses."""
     upgrade_complete: bool = True
     """False while a node reads a newer format than the cluster uses, or cannot read the cluster's."""
     format_conflicts: dict[str, str] = field(default_factory=dict)
@@ -157,10 +151,7 @@ def ask_cluster(ask: Ask, address: Address) -> ClusterStatus:
 
 
 def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
-    """Merge reports of nodes to the state of the cluster.
-
-    The node with the newest meta log decides who is a member.
-    """
+    """The node with the newest meta log decides who is a member."""
     newest = max(reports, key=_age)
     by_identifier = {report.node.identifier: report for report in reports}
     members = newest.members or (newest.node,)
@@ -206,10 +197,8 @@ def _move_status(move: MoveReport, reports: Sequence[Report]) -> MoveStatus:
 
 def _age(report: Report) -> tuple[LogIndex, LogIndex]:
     """The age of a report, by the meta log of its node. Newer reports compare as greater."""
-    return (
-        -1 if report.table_version is None else report.table_version,
-        -1 if report.meta is None else report.meta.last_applied,
-    )
+    version = -1 if report.table_version is None else report.table_version
+    return version, -1 if report.meta is None else report.meta.last_applied
 
 
 def _node_status(node: Node, report: Report | None, newest: Report, silent_ms: int | None) -> NodeStatus:
@@ -243,27 +232,16 @@ def _group_statuses(reports: Sequence[Report]) -> list[GroupStatus]:
         term = max(group.term for _, group in seen)
         current = [group for _, group in seen if group.term == term]
         leader = next((group.leader for group in current if group.leader is not None), None)
-        statuses.append(
-            GroupStatus(
-                group=group_name(header),
-                header=header,
-                leader=leader,
-                term=term,
-                commit=max(group.commit_index for _, group in seen),
-                members=tuple(
-                    MemberStatus(node, group.role, group.last_applied, group.last_index)
-                    for node, group in sorted(seen, key=lambda view: view[0])
-                ),
-            )
-        )
+        commit = max(group.commit_index for _, group in seen)
+        members = [MemberStatus(node, group.role, group.last_applied, group.last_index) for node, group in seen]
+        members.sort(key=lambda member: member.node)
+        statuses.append(GroupStatus(group_name(header), header, leader, term, commit, tuple(members)))
     return statuses
 
 
 def describe_moves(moves: Sequence[MoveReport]) -> str:
     """Describe the progress of moves: copied size, rate, and what is left. Empty if nothing is copied."""
     copying = [move for move in moves if move.total_bytes is not None and move.state in ("copying", "fenced")]
-    if not copying:
-        return ""
     total = sum(move.total_bytes or 0 for move in copying)
     copied = sum(move.copied_bytes for move in copying)
     if not total:

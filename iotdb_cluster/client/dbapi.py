@@ -132,11 +132,8 @@ class Cursor:
         If some fail, the others run all the same. The error names those that failed.
         """
         self._reset()
-        statements: list[str] = []
         with translated():
-            statements = [
-                with_parameters(operation, parameters, RULES[self._session.dialect]) for parameters in seq_of_parameters
-            ]
+            statements = [with_parameters(operation, each, RULES[self._session.dialect]) for each in seq_of_parameters]
             for first in range(0, len(statements), BATCH_STATEMENTS):
                 self._session.execute_batch(statements[first : first + BATCH_STATEMENTS])
         self.rowcount = max(-1, len(statements) * self._rows_of(operation))

@@ -1,18 +1,17 @@
-"""Watches nodes from outside while they start, join a cluster, or leave it."""
+"""Watches a cluster from outside while nodes start, join or leave, or the number of replicas changes."""
 
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from iotdb_cluster.client.admin import MetaClient, ask_report
+from iotdb_cluster.client.admin import AGREE, MetaClient, ask_report
 from iotdb_cluster.client.cluster_status import describe_moves
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.errors import CommandRefused, OutcomeUnknown, RequestError, Unreachable
+from iotdb_cluster.errors import CommandRefused, NoLeader, OutcomeUnknown, RequestError, StatusCode, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import NO_ANSWER_YET, Report, counted
 
-AGREE = -1
 REJECT = -3
 CLUSTER_TOO_SMALL = -9
 ASK_AGAIN = -10
@@ -29,6 +28,9 @@ SILENT_MS = 5_000
 REFUSED_S = 5.0
 """A refusal is final after this time. An election may cause shorter ones."""
 
+PASSING = frozenset({StatusCode.STILL_EXECUTING_STATUS, NoLeader.code, OutcomeUnknown.code, Unreachable.code})
+"""Errors that end by themselves. Asking again is safe, because the same number again changes nothing."""
+
 
 class RemovalResult(IntEnum):
     """The result of a removal, as the exit status of a command: 0 only when the node is gone."""
@@ -39,32 +41,39 @@ class RemovalResult(IntEnum):
     """The node is still leaving by itself, but the time to wait is over."""
 
 
-@dataclass(slots=True)
-class Removal:
+class _Watch:
+    """Passes each new message about the progress to `say`."""
+
+    say: Callable[[str], None]
+    _said = ""
+
+    def _tell(self, what: str) -> None:
+        if what != self._said:
+            self._said = what
+            self.say(what)
+
+
+@dataclass
+class Removal(_Watch):
     """The removal of the node at `target` (ip and meta port). The nodes at `asked` are called one after the other.
 
-    `identifier` chooses between a dead node and a new one with the same address. `say` gets each new message about the
-    progress.
+    `identifier` chooses between a dead node and a new one with the same address.
     """
 
     target: Address
     asked: Sequence[Address]
     say: Callable[[str], None]
     identifier: NodeId | None = None
-    now_s: Callable[[], float] = time.monotonic
-    pause: Callable[[float], None] = time.sleep
-    _said: str = field(default="", init=False)
     _refused_since_s: float | None = field(default=None, init=False)
     _reason: str = field(default="", init=False)
 
     def run(self, timeout_s: float, *, wait: bool) -> RemovalResult:
         """Ask until there is a final answer; with `wait` until the node is gone."""
-        ends_at_s = self.now_s() + timeout_s
-        report = self._report()
+        ends_at_s = time.monotonic() + timeout_s
+        report = _first_report(self.asked, avoided=self.target)
         if report is None:
-            self._tell(
-                f"not removed: no node of a running cluster responds at {', '.join(map(address_text, self.asked))}"
-            )
+            asked = ", ".join(map(address_text, self.asked))
+            self._tell(f"not removed: no node of a running cluster responds at {asked}")
             return RemovalResult.REFUSED
         members = report.members
         at_target = frozenset(node.identifier for node in members if node.meta_address == self.target)
@@ -89,27 +98,27 @@ class Removal:
                 return f"the cluster has no node with this address; it has {', '.join(map(str, members))}"
             if answer == CLUSTER_TOO_SMALL:
                 return "the cluster has no more nodes than it keeps replicas: add one, or lower their number, first"
-            now_s = self.now_s()
+            now_s = time.monotonic()
             if self._refused_since_s is not None and now_s - self._refused_since_s >= REFUSED_S:
                 return self._reason
             if now_s >= ends_at_s:
                 return "timed out"
-            self.pause(POLL_S)
+            time.sleep(POLL_S)
 
     def _ask_each(self, ends_at_s: float) -> int | None:
         """The first answer that is more than "ask again"; None if there is none."""
         for address in self.asked:
-            timeout_ms = min(CALL_TIMEOUT_MS, int(max(1.0, ends_at_s - self.now_s()) * 1000))
+            timeout_ms = min(CALL_TIMEOUT_MS, int(max(1.0, ends_at_s - time.monotonic()) * 1000))
             try:
                 with MetaClient(address, timeout_ms=timeout_ms) as client:
                     answer = client.remove_node(*self.target, self.identifier)
             except (Unreachable, OutcomeUnknown) as error:
-                self._tell(f"{address[0]}:{address[1]}: {error.message}")
+                self._tell(f"{address_text(address)}: {error.message}")
                 continue
             except RequestError as refusal:
-                self._refused_since_s = self.now_s() if self._refused_since_s is None else self._refused_since_s
+                self._refused_since_s = time.monotonic() if self._refused_since_s is None else self._refused_since_s
                 self._reason = refusal.message
-                self._tell(f"{address[0]}:{address[1]}: {refusal.message}")
+                self._tell(f"{address_text(address)}: {refusal.message}")
                 continue
             self._refused_since_s = None
             if answer != ASK_AGAIN:
@@ -117,52 +126,89 @@ class Removal:
             self._tell("the cluster is busy with another change; this one waits")
         return None
 
-    # -- the way out ---------------------------------------------------------------------------------------------------
-
     def _watch(self, known: frozenset[NodeId], ends_at_s: float) -> RemovalResult:
         """Wait until one of the `known` nodes at the address is gone; there may be two, one of them dead."""
-        while self.now_s() < ends_at_s:
-            report = self._report()
+        while time.monotonic() < ends_at_s:
+            report = _first_report(self.asked, avoided=self.target)
             if report is not None:
                 left = known & {node.identifier for node in report.members}
                 if left != known or not known:
                     self._tell("removed")
                     return RemovalResult.GONE
                 leaving = [identifier for identifier in sorted(left) if report.states.get(identifier) == "leaving"]
-                self._tell(_progress(report, leaving[0]) + self._waiting(report, known) if leaving else "leaving")
-            self.pause(POLL_S)
+                self._tell(_progress(report, leaving[0]) + _waits_for(report, known) if leaving else "leaving")
+            time.sleep(POLL_S)
         self._tell("timed out; the removal continues in the background")
         return RemovalResult.LEAVING
 
-    def _waiting(self, report: Report, known: frozenset[NodeId]) -> str:
-        """Other members that do not answer the leader of the meta group."""
-        names = ", ".join(str(node) for node in silent_members(report) if node.identifier not in known)
-        return f"; no response from {names}, for which groups may wait" if names else ""
 
-    def _report(self) -> Report | None:
-        """A report, if possible of another node than the leaving one, which may stop at any moment."""
-        for address in sorted(self.asked, key=lambda each: each == self.target):
-            report = ask_report(address, timeout_ms=REPORT_TIMEOUT_MS)
-            if report is not None and not report.blind:
-                return report
-        return None
+@dataclass
+class ReplicaChange(_Watch):
+    """The change to `count` replicas. The nodes at `asked` are called one after the other."""
 
-    def _tell(self, what: str) -> None:
-        if what != self._said:
-            self._said = what
-            self.say(what)
+    count: int
+    asked: Sequence[Address]
+    say: Callable[[str], None]
+
+    def run(self, timeout_s: float) -> None:
+        """Return when every data group has its members. Raises `CommandRefused`."""
+        ends_at_s = time.monotonic() + timeout_s
+        while not self._is_entered():
+            self._pause(ends_at_s, "nothing was changed, as far as is known")
+        while (left := self._left()) is not None:
+            self._tell(left)
+            self._pause(ends_at_s, "the change continues in the background")
+        self._tell(f"every data group has {counted(self.count, 'replica')}")
+
+    def _is_entered(self) -> bool:
+        """Ask each node in turn. False if the cluster is busy; raises `CommandRefused` if it refuses."""
+        for address in self.asked:
+            try:
+                with MetaClient(address, timeout_ms=CALL_TIMEOUT_MS) as client:
+                    client.set_replicas(self.count)
+            except RequestError as error:
+                if error.code not in PASSING:
+                    raise CommandRefused(error.message) from error
+                self._tell(f"{address_text(address)}: {error.message}")
+            else:
+                return True
+        return False
+
+    def _left(self) -> str | None:
+        """Describe what is left to do. None if every data group has its members."""
+        report = _first_report(self.asked)
+        if report is None:
+            return "no node responds"
+        if report.replica_num != self.count:
+            return "the nodes learn the new number"
+        sizes = [len(members) for members in report.group_members.values()]
+        done = sizes.count(self.count)
+        if done == len(sizes):
+            return None
+        waits = _waits_for(report)
+        return f"{done} of {counted(len(sizes), 'data group')} have {counted(self.count, 'replica')}{waits}"
+
+    def _pause(self, ends_at_s: float, state: str) -> None:
+        if time.monotonic() >= ends_at_s:
+            raise CommandRefused(f"timed out; {state}")
+        time.sleep(POLL_S)
 
 
-def silent_members(report: Report) -> list[Node]:
-    """The members that do not answer the leader of the meta group."""
-    leader = None if report.meta is None else report.meta.leader
-    if leader is not None and leader != report.node.identifier:
-        address = next((node.meta_address for node in report.members if node.identifier == leader), None)
-        found = None if address is None else ask_report(address, timeout_ms=REPORT_TIMEOUT_MS)
-        silent_ms = {} if found is None else found.silent_ms
-    else:
-        silent_ms = report.silent_ms
-    return [node for node in report.members if silent_ms.get(node.identifier, 0) >= SILENT_MS]
+def _first_report(asked: Sequence[Address], avoided: Address | None = None) -> Report | None:
+    """The report of a node that knows its cluster. `avoided` is asked last, because it may stop at any moment."""
+    reports = (ask_report(each, timeout_ms=REPORT_TIMEOUT_MS) for each in sorted(asked, key=lambda at: at == avoided))
+    return next((report for report in reports if report is not None and not report.blind), None)
+
+
+def _waits_for(report: Report, leaving: frozenset[NodeId] = frozenset()) -> str:
+    """Name the other members that do not answer the leader of the meta group. Only that leader knows them."""
+    silent_ms = report.silent_ms
+    for node in report.members:
+        if report.meta is not None and report.meta.leader == node.identifier != report.node.identifier:
+            silent_ms = (ask_report(node.meta_address, timeout_ms=REPORT_TIMEOUT_MS) or report).silent_ms
+    silent = {identifier for identifier, ms in silent_ms.items() if ms >= SILENT_MS} - leaving
+    names = ", ".join(str(node) for node in report.members if node.identifier in silent)
+    return f"; no response from {names}, for which groups may wait" if names else ""
 
 
 def _progress(report: Report, identifier: NodeId) -> str:
@@ -194,7 +240,6 @@ class StartProgress:
 
 
 def start_progress(report: Report | None) -> StartProgress:
-    """The state of a node that was started, by its own report."""
     if report is None:
         return StartProgress("it starts")
     if report.blind:
@@ -211,25 +256,22 @@ def start_progress(report: Report | None) -> StartProgress:
     return StartProgress(f"it serves clients at {report.node.ip}:{report.client_port}", is_up=True, is_settled=True)
 
 
-@dataclass(slots=True)
-class JoinWatch:
+@dataclass
+class JoinWatch(_Watch):
     """Waits until a new node has joined its cluster. `address` is its meta port; its process was started already.
 
-    `check_runs` raises `NodeEnded` when the process has ended. `say` gets each new message about the progress.
+    `check_runs` raises `NodeEnded` when the process has ended.
     """
 
     address: Address
     check_runs: Callable[[], None]
     say: Callable[[str], None]
-    now_s: Callable[[], float] = time.monotonic
-    pause: Callable[[float], None] = time.sleep
-    _said: str = field(default="", init=False)
 
     def wait(self, timeout_s: float) -> Report:
         """Return the report of the node once it and all of its replicas are in; raises `CommandRefused`."""
-        ends_at_s = self.now_s() + timeout_s
-        while self.now_s() < ends_at_s:
-            report = ask_report(self.address, timeout_ms=2_000)
+        ends_at_s = time.monotonic() + timeout_s
+        while time.monotonic() < ends_at_s:
+            report = ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS)
             if report is None:
                 self.check_runs()
             left = describe_join(report)
@@ -237,13 +279,8 @@ class JoinWatch:
                 self._tell(f"node {report.node.identifier} is in: {_share(report)}")
                 return report
             self._tell(left or "")
-            self.pause(POLL_S)
+            time.sleep(POLL_S)
         raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
-
-    def _tell(self, what: str) -> None:
-        if what != self._said:
-            self._said = what
-            self.say(what)
 
 
 def describe_join(report: Report | None) -> str | None:

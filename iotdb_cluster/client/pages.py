@@ -1,6 +1,6 @@
 """Decodes result bytes into numpy columns (interface page CLIENT, "Result bytes"). Only TEXT needs a loop."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -8,18 +8,14 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.frames import merged_times
-from iotdb_cluster.columns.values import NATIVE, PACKED
+from iotdb_cluster.columns.frames import Mask, merged_times
+from iotdb_cluster.columns.values import NATIVE, unpacked_column
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.bits import every_bit
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.values import value
 
-TIME_BYTES = 8
-LENGTH_BYTES = 4
 _SHORT_ROWS = 1_000
-
-Mask = NDArray[np.bool_]
 
 
 @value
@@ -63,14 +59,14 @@ def decode_rows(data: Any, data_types: Sequence[DataType], errors: str = "replac
 
     `errors` says what becomes of bytes that are not UTF-8, as in `bytes.decode`.
     """
-    times = decode_times(data.time)
+    times = _times(data.time)
     if not len(data.valueList) == len(data.bitmapList) == len(data_types):
         raise MalformedInput(f"a page of {len(data.valueList)} columns where there should be {len(data_types)}")
     if _is_matrix(data, data_types, len(times)):
-        values = decode_values(b"".join(data.valueList), data_types[0], len(times) * len(data_types))
+        values = _values(b"".join(data.valueList), data_types[0], len(times) * len(data_types), errors)
         return Page(times, tuple(map(Column, values.reshape(len(data_types), len(times)))))
-    columns = map(_column_for(len(times), errors), data.valueList, data.bitmapList, data_types)
-    return Page(times, tuple(columns))
+    columns = zip(data.valueList, data.bitmapList, data_types, strict=True)
+    return Page(times, tuple(_column(*each, len(times), errors) for each in columns))
 
 
 def decode_series(data: Any, data_types: Sequence[DataType], errors: str = "replace") -> list[Page]:
@@ -79,30 +75,34 @@ def decode_series(data: Any, data_types: Sequence[DataType], errors: str = "repl
         raise MalformedInput(f"a page of {len(data.valueList)} columns where there should be {len(data_types)}")
     pages = []
     for time, values, data_type in zip(data.timeList, data.valueList, data_types, strict=True):
-        times = decode_times(time)
-        pages.append(Page(times, (Column(decode_values(values, data_type, len(times), errors)),)))
+        times = _times(time)
+        pages.append(Page(times, (Column(_values(values, data_type, len(times), errors)),)))
     return pages
 
 
-def decode_times(data: bytes) -> NDArray[np.int64]:
-    """Times in the unit of the cluster; raises `MalformedInput`."""
-    if len(data) % TIME_BYTES:
-        raise MalformedInput(f"{len(data)} bytes of times")
-    return np.frombuffer(data, ">i8").astype(np.int64)
+def _times(data: bytes) -> NDArray[np.int64]:
+    return unpacked_column(data, DataType.INT64, len(data) // 8, "times").astype(np.int64)
 
 
-def decode_values(data: bytes, data_type: DataType, count: int, errors: str = "replace") -> NDArray[Any]:
-    """Exactly `count` values without gaps; raises `MalformedInput` for more or fewer."""
+def _values(data: bytes, data_type: DataType, count: int, errors: str) -> NDArray[Any]:
+    values = unpacked_column(data, data_type, count, "a page")
     if data_type is DataType.TEXT:
-        return _texts(data, count, errors)
-    packed = PACKED[data_type]
-    if len(data) != count * packed.itemsize:
-        raise MalformedInput(f"{len(data)} bytes for {count} values of type {data_type.name}")
-    return np.frombuffer(data, packed).astype(NATIVE[data_type])
+        values[:] = [text.decode("utf-8", errors) for text in values]
+    return values.astype(NATIVE[data_type])
+
+
+def _column(data: bytes, bitmap: bytes, data_type: DataType, count: int, errors: str) -> Column:
+    if len(bitmap) != (count + 7) // 8:
+        raise MalformedInput(f"a bitmap of {len(bitmap)} bytes for {count} rows")
+    if bitmap == every_bit(count):
+        return Column(_values(data, data_type, count, errors))
+    valid = np.unpackbits(np.frombuffer(bitmap, np.uint8), count=count).astype(np.bool_)
+    values = np.zeros(count, NATIVE[data_type])
+    values[valid] = _values(data, data_type, int(np.count_nonzero(valid)), errors)
+    return Column(values, valid)
 
 
 def joined(pages: Sequence[Page], data_types: Sequence[DataType]) -> Page:
-    """The rows of all pages in one page."""
     filled = [page for page in pages if len(page)]
     if not filled:
         return Page(np.empty(0, np.int64), tuple(Column(np.empty(0, NATIVE[kind])) for kind in data_types))
@@ -137,42 +137,9 @@ def _is_matrix(data: Any, data_types: Sequence[DataType], rows: int) -> bool:
     )
 
 
-def _column_for(count: int, errors: str) -> Callable[[bytes, bytes, DataType], Column]:
-    bitmap_bytes = (count + 7) // 8
-    every = every_bit(count)
-
-    def column(values: bytes, bitmap: bytes, data_type: DataType) -> Column:
-        if len(bitmap) != bitmap_bytes:
-            raise MalformedInput(f"a bitmap of {len(bitmap)} bytes for {count} rows")
-        if bitmap == every:
-            return Column(decode_values(values, data_type, count, errors))
-        valid = np.unpackbits(np.frombuffer(bitmap, np.uint8), count=count).astype(np.bool_)
-        present = decode_values(values, data_type, int(np.count_nonzero(valid)), errors)
-        spread = np.zeros(count, present.dtype)
-        spread[valid] = present
-        return Column(spread, valid)
-
-    return column
-
-
 def _below(columns: Sequence[Column]) -> Column:
     valid = None
     if any(column.valid is not None for column in columns):
         masks = [np.ones(len(each.values), np.bool_) if each.valid is None else each.valid for each in columns]
         valid = np.concatenate(masks)
     return Column(np.concatenate([column.values for column in columns]), valid)
-
-
-def _texts(data: bytes, count: int, errors: str) -> NDArray[Any]:
-    """Decode texts one by one, because their lengths differ."""
-    texts = np.empty(count, object)
-    at = 0
-    for number in range(count):
-        begin = at + LENGTH_BYTES
-        at = begin + int.from_bytes(data[at:begin], "big", signed=True)
-        if not begin <= at <= len(data):
-            raise MalformedInput(f"text {number} of {count} ends outside its column of {len(data)} bytes")
-        texts[number] = data[begin:at].decode("utf-8", errors)
-    if at != len(data):
-        raise MalformedInput(f"{len(data) - at} bytes behind the last of {count} texts")
-    return texts

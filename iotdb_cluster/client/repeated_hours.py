@@ -1,20 +1,50 @@
-"""Tells two equal hours apart. When the clocks are set back, local times of an hour come twice."""
+"""Converts local times to UTC. When the clocks are set back, local times of an hour come twice."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.local_time import utc_times
 from iotdb_cluster.types.precision import Precision
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_SECOND = timedelta(seconds=1)
+_MINUTE_S, _DAY_S = 60, 86_400
+_FIRST_DAY, _LAST_DAY = ((datetime(year, 1, 2, tzinfo=UTC) - _EPOCH).days for year in (1, 9999))
+"""Days since 1970 between which a zone has offsets."""
+
+
+def utc_times(
+    local: NDArray[np.int64], zone: tzinfo, precision: Precision = Precision.MS, *, fold: int = 0
+) -> NDArray[np.int64]:
+    """Local times as times since 1970 UTC, by the rule of `sql.times.timestamp_of`.
+
+    When the clocks are set back, some local times come twice; `fold` 1 selects the second one. The offset is looked up
+    once a day, and once a minute on days when the clocks change.
+    """
+    days, place = np.unique(local // precision.per_day, return_inverse=True)
+    begins, ends = (_offsets_s((days + later) * _DAY_S, zone, fold) for later in (0, 1))
+    offsets = begins[place]
+    rows = np.flatnonzero((begins != ends)[place])
+    if len(rows):
+        minutes, at = np.unique(local[rows] // (_MINUTE_S * precision.per_second), return_inverse=True)
+        offsets[rows] = _offsets_s(minutes * _MINUTE_S, zone, fold)[at]
+    found: NDArray[np.int64] = local - offsets * precision.per_second
+    return found
+
+
+def _offsets_s(local_s: NDArray[np.int64], zone: tzinfo, fold: int) -> NDArray[np.int64]:
+    within = np.clip(local_s, _FIRST_DAY * _DAY_S, _LAST_DAY * _DAY_S).tolist()
+    moments = [(_EPOCH + timedelta(seconds=at)).replace(tzinfo=zone, fold=fold) for at in within]
+    return np.array([(moment.utcoffset() or timedelta()) // _SECOND for moment in moments], np.int64)
 
 
 @dataclass(slots=True)
 class RepeatedHours:
-    """Converts rows whose times ascend or descend. They may come in pieces."""
+    """Tells two equal hours apart in rows whose times ascend or descend. The rows may come in pieces."""
 
     are_hourly: bool = True
     """Equal times are two hours. Otherwise, a device may have several rows at the same time."""
@@ -57,15 +87,14 @@ class RepeatedHours:
 
 
 def utc_times_in_order(
-    local: NDArray[np.int64],
-    zone: tzinfo,
-    precision: Precision,
-    devices: pa.ChunkedArray | None = None,
+    local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: pa.ChunkedArray | None = None
 ) -> NDArray[np.int64]:
     """The local times of a whole table as times since 1970 UTC. Equal hours are two hours if the times ascend."""
+    if zone is UTC:
+        return local
     times = utc_times(local, zone, precision)
-    if len(local) and local[0] <= local[-1]:
-        twice = local[utc_times(local, zone, precision, fold=1) > times]
-        are_hourly = len(np.unique(twice % (precision.per_day // 24))) <= 1
-        return RepeatedHours(are_hourly).utc_times(local, zone, precision, devices)
-    return times
+    if not len(local) or local[0] > local[-1]:
+        return times
+    twice = local[utc_times(local, zone, precision, fold=1) > times]
+    are_hourly = len(np.unique(twice % (precision.per_day // 24))) <= 1
+    return RepeatedHours(are_hourly).utc_times(local, zone, precision, devices)

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from datetime import UTC, tzinfo
 from functools import lru_cache
 from importlib import import_module
-from itertools import count
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Self
 
@@ -18,6 +17,7 @@ import pyarrow.compute as pc
 from iotdb_cluster.client.pages import Column, Page, decode_rows, decode_series, joined, side_by_side
 from iotdb_cluster.client.statuses import check, had_no_effect, typed
 from iotdb_cluster.client.tables import TYPE_NAME
+from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.errors import (
     ClusterError,
     CommandRefused,
@@ -25,7 +25,6 @@ from iotdb_cluster.errors import (
     OutcomeUnknown,
     RemoteError,
     RequestError,
-    Unreachable,
 )
 from iotdb_cluster.rpc.caller import SentCall, ThriftClient
 from iotdb_cluster.types.precision import Precision
@@ -38,14 +37,6 @@ if TYPE_CHECKING:
 TIME = "Time"
 """The name of the column of times; the same as in JDBC."""
 
-ARROW_TYPES: dict[DataType, pa.DataType] = {
-    DataType.BOOLEAN: pa.bool_(),
-    DataType.INT32: pa.int32(),
-    DataType.INT64: pa.int64(),
-    DataType.FLOAT: pa.float32(),
-    DataType.DOUBLE: pa.float64(),
-    DataType.TEXT: pa.string(),
-}
 
 _NAMES_TIME = re.compile(r"(?:min|max)_time\(.*\)", re.IGNORECASE | re.DOTALL)
 """An INT64 column with such a name holds times."""
@@ -119,12 +110,10 @@ class Result:
         self.has_time: bool = not answer.ignoreTimeStamp
         self.operation: str = answer.operationType or ""
         distinct = dict(zip(self.columns, self.types, strict=True))
-        place_of = dict(zip(distinct, count(), strict=False))
+        place_of = {label: place for place, label in enumerate(distinct)}
         self._distinct = tuple(distinct.values())
-        self._places = list(map(place_of.__getitem__, self.columns))
+        self._places = [place_of[label] for label in self.columns]
         self._is_aligned = answer.nonAlignQueryDataSet is None
-
-    # -- reading -------------------------------------------------------------------------------------------------------
 
     def pages(self) -> Iterator[Page]:
         """The rows in pages that are never empty. The next page is requested before this one is returned."""
@@ -150,7 +139,11 @@ class Result:
             except RequestError as error:
                 self.close()
                 was_slow = (monotonic() - begun_s) * 1000 >= self._opened.timeout_ms
-                if was_slow or not self._may_run_again or not _may_repeat(error):
+                if (
+                    was_slow
+                    or not self._may_run_again
+                    or not (isinstance(error, OutcomeUnknown) or had_no_effect(error))
+                ):
                     raise
                 self._may_run_again = False
                 self._is_over = False
@@ -210,8 +203,6 @@ class Result:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    # -- inside --------------------------------------------------------------------------------------------------------
-
     @property
     def _time(self) -> pa.DataType:
         """Not needed for plain rows. The first call takes half a second, because pyarrow then imports pandas."""
@@ -234,7 +225,7 @@ class Result:
         return pa.table(arrays, schema=pa.schema(fields))
 
     def _arrow_type(self, label: str, data_type: DataType) -> pa.DataType:
-        return self._time if data_type is DataType.INT64 and _NAMES_TIME.fullmatch(label) else ARROW_TYPES[data_type]
+        return self._time if data_type is DataType.INT64 and _NAMES_TIME.fullmatch(label) else ARROW[data_type]
 
     def _all_pages(self) -> Iterator[Page]:
         errors = "surrogateescape" if self.keeps_bytes else "replace"
@@ -313,7 +304,3 @@ def _arrow(column: Column, kind: pa.DataType) -> pa.Array:
 def _has_large_integers(column: pa.ChunkedArray) -> bool:
     """True for integers that a float may round."""
     return pa.types.is_int64(column.type) and bool(pc.any(pc.greater(pc.abs(column), 2**53)).as_py())
-
-
-def _may_repeat(error: RequestError) -> bool:
-    return isinstance(error, OutcomeUnknown | Unreachable) or had_no_effect(error)

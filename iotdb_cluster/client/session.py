@@ -16,13 +16,12 @@ from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.client.logins import Account, Login, Logins
 from iotdb_cluster.client.mixed_rows import MixedRows, calls_of, rows_of_columns
-from iotdb_cluster.client.repeated_hours import utc_times_in_order
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.row_calls import Refused, RowCalls, TextRow, check_all_written
 from iotdb_cluster.client.sql_calls import SqlCalls
 from iotdb_cluster.client.statuses import check, check_tablet
 from iotdb_cluster.client.tables import Table, arrow_table, is_table, times_of
-from iotdb_cluster.client.values import packed_column, packed_times, text_of, time_of, type_of
+from iotdb_cluster.client.values import packed_column, text_of, time_of, type_of
 from iotdb_cluster.errors import RemoteError, ValueRefused
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.paths import ROOT
@@ -139,7 +138,7 @@ class Session:
     # -- schema --------------------------------------------------------------------------------------------------------
 
     def set_storage_group(self, path: str) -> None:
-        """Create a storage group, unless it exists."""
+        """Create a database, unless it exists."""
         self._call("setStorageGroup", lambda session_id: (session_id, path))
 
     def create_timeseries(
@@ -268,8 +267,8 @@ class Session:
             raise ValueRefused(f"{len(measurements)} measurements, {len(kinds)} types and {len(columns)} columns")
         # Arrow converts everything but integers in another byte order.
         if not isinstance(times, np.ndarray) or times.dtype.kind not in "iu":
-            times = times_of("times", times, self._zone, self.precision, utc_times_in_order)
-        timestamps = packed_times(times)
+            times = times_of("times", times, self._zone, self.precision)
+        timestamps = packed_column("times", DataType.INT64, times)
         size = len(timestamps) // 8
         for name, column in zip(measurements, columns, strict=True):
             if len(column) != size:  # type: ignore[arg-type]
@@ -346,7 +345,7 @@ class Session:
     def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
         """Run a query. Its rows arrive in pages of `fetch_size`. Raises `StatusError`."""
         repeatable = _MAY_WRITE.search(sql) is None
-        ask = partial(self._sql.query, sql, fetch_size, repeatable=repeatable)
+        ask = partial(self._sql.start, sql, fetch_size, is_query=True, repeatable=repeatable)
         return Result(sql, fetch_size, ask, self._zone, repeatable=repeatable)
 
     def execute(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result | None:
@@ -358,7 +357,7 @@ class Session:
         words = first_words(sql)
         if words[0] in READING:
             return self.query(sql, fetch_size=fetch_size)
-        started = self._sql.execute(sql, fetch_size)
+        started = self._sql.start(sql, fetch_size, is_query=False, repeatable=False)
         if started.answer.columns is None:
             if words == ("SET", "TIME_ZONE"):
                 self._account.time_zone = self.get_time_zone()

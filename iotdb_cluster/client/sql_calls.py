@@ -1,6 +1,6 @@
 """Sends the SQL statements of a session to a node."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from iotdb_cluster.client.failover import Address
@@ -23,15 +23,7 @@ class SqlCalls:
         self._logins = logins
         self._timeout_ms = timeout_ms
         self._only_mirrored: set[Address] = set()
-        """Servers that only have the calls of the original."""
-
-    def query(self, sql: str, fetch_size: int, *, repeatable: bool) -> QueryHandle:
-        """Start a query. If a node fails, a `repeatable` one is repeated on the next node."""
-        return self._start(self._query, sql, fetch_size, repeatable=repeatable)
-
-    def execute(self, sql: str, fetch_size: int) -> QueryHandle:
-        """Run any statement. It is only repeated if it certainly had no effect."""
-        return self._start(_execute, sql, fetch_size, repeatable=False)
+        """Servers that only have the calls of IoTDB 0.10."""
 
     def batch(self, statements: Sequence[str]) -> None:
         """Run all statements in order, even if some fail. Raises `RowsRefused` with those that failed."""
@@ -48,16 +40,14 @@ class SqlCalls:
         if error is not None:
             raise RowsRefused(_batch_errors(answer.result, error), len(statements))
 
-    def _start(
-        self, ask: Callable[[Login, Any, int], structs.QueryAnswer], sql: str, fetch_size: int, *, repeatable: bool
-    ) -> QueryHandle:
-        """Send a statement by `ask`, which returns the first answer."""
+    def start(self, sql: str, fetch_size: int, *, is_query: bool, repeatable: bool) -> QueryHandle:
+        """Send a statement. Unless it is `repeatable`, it is only repeated if it certainly had no effect."""
 
         def attempt(login: Login, timeout_ms: int) -> QueryHandle:
             request = structs.TSExecuteStatementReq(
                 sessionId=login.session_id, statement=sql, statementId=STATEMENT_ID, fetchSize=max(1, fetch_size)
             )
-            found = ask(login, request, timeout_ms)
+            found = self._ask(login, request, timeout_ms, is_query=is_query)
             check(found.answer.status)
             return QueryHandle(
                 login.client,
@@ -71,23 +61,16 @@ class SqlCalls:
 
         return self._logins.failover_for().run(attempt, repeatable=repeatable, patient=True)
 
-    def _query(self, login: Login, request: Any, timeout_ms: int) -> structs.QueryAnswer:
-        if login.address not in self._only_mirrored:
+    def _ask(self, login: Login, request: Any, timeout_ms: int, *, is_query: bool) -> Any:
+        if is_query and login.address not in self._only_mirrored:
             try:
-                found: structs.QueryAnswer = login.client.call("query", (request,), timeout_ms)
+                return login.client.call("query", (request,), timeout_ms)
             except RemoteError as error:
                 if error.type != ApplicationError.UNKNOWN_METHOD:
                     raise
                 self._only_mirrored.add(login.address)
-            else:
-                return found
-        return structs.QueryAnswer(
-            answer=login.client.call("executeQueryStatement", (request,), timeout_ms), isAll=False
-        )
-
-
-def _execute(login: Login, request: Any, timeout_ms: int) -> structs.QueryAnswer:
-    return structs.QueryAnswer(answer=login.client.call("executeStatement", (request,), timeout_ms), isAll=False)
+        answer = login.client.call("executeQueryStatement" if is_query else "executeStatement", (request,), timeout_ms)
+        return structs.QueryAnswer(answer=answer, isAll=False)
 
 
 def _batch_errors(results: Sequence[int], error: RequestError) -> dict[int, RequestError]:

@@ -3,6 +3,7 @@
 from typing import Any
 
 from iotdb_cluster.errors import (
+    ChangeRunning,
     DiskNearlyFull,
     NoLeader,
     NotReady,
@@ -15,21 +16,16 @@ from iotdb_cluster.errors import (
 )
 
 _KINDS: dict[int, type[RequestError]] = {
-    StatusCode.DISK_SPACE_INSUFFICIENT_ERROR: DiskNearlyFull,
-    StatusCode.PARTITION_NOT_READY: NotReady,
-    StatusCode.TIME_OUT: OutcomeUnknown,
-    StatusCode.NO_LEADER: NoLeader,
-    StatusCode.NODE_READ_ONLY: ReadOnly,
+    kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
 }
 
-_NO_EFFECT = frozenset(
-    {
-        StatusCode.PARTITION_NOT_READY,
-        StatusCode.NO_LEADER,
-        StatusCode.NODE_READ_ONLY,
-        StatusCode.NOT_LOGIN_ERROR,
-    }
-)
+_NO_EFFECT = frozenset({NotReady.code, NoLeader.code, ReadOnly.code, StatusCode.NOT_LOGIN_ERROR})
+_TRANSIENT = _NO_EFFECT | {
+    OutcomeUnknown.code,
+    DiskNearlyFull.code,
+    ChangeRunning.code,
+    StatusCode.INTERNAL_SERVER_ERROR,
+}
 
 
 def error_of(number: int, message: str) -> RequestError | None:
@@ -46,9 +42,7 @@ def error_of_status(status: Any) -> RequestError | None:
 
 
 def check(status: Any) -> None:
-    """Raise the error that a `TSStatus` stands for."""
-    error = error_of_status(status)
-    if error is not None:
+    if error := error_of_status(status):
         raise error
 
 
@@ -56,8 +50,7 @@ def check_tablet(answer: Any) -> None:
     """Raise the error of a tablet. The code of a refused row says more than that of the whole answer, which is 500."""
     status = answer.status.statusType
     refused = (code for code in answer.result or () if code != StatusCode.SUCCESS_STATUS)
-    error = error_of(next(refused, status.code), status.message)
-    if error is not None:
+    if error := error_of(next(refused, status.code), status.message):
         raise error
 
 
@@ -70,14 +63,6 @@ def typed(error: RemoteError) -> RequestError:
 def had_no_effect(error: RequestError) -> bool:
     """True if the call certainly had no effect, so it may be repeated."""
     return error.code in _NO_EFFECT
-
-
-_TRANSIENT = _NO_EFFECT | {
-    StatusCode.TIME_OUT,
-    StatusCode.DISK_SPACE_INSUFFICIENT_ERROR,
-    StatusCode.STILL_EXECUTING_STATUS,
-    StatusCode.INTERNAL_SERVER_ERROR,
-}
 
 
 def is_transient(error: RequestError) -> bool:

@@ -1,7 +1,7 @@
 """Converts tables of any library to Arrow, and finds their times and measurements."""
 
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import tzinfo
 from typing import TYPE_CHECKING, Protocol, TypeAlias
@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import ArrayLike, NDArray
 
-from iotdb_cluster.client.local_time import utc_times
+from iotdb_cluster.client.repeated_hours import utc_times_in_order
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.paths import stored_node
 from iotdb_cluster.types.precision import Precision
@@ -43,7 +43,10 @@ def columns_of(arrow: pa.Table, time: str | None, *others: str) -> tuple[str, di
     Raises `ValueRefused` for columns that can't be written.
     """
     given = [name for name in arrow.column_names if name not in others]
-    times = time_column(given, time)
+    wanted = TIME_NAMES if time is None else (time,)
+    times = next((name for name in wanted if name in given), None)
+    if times is None:
+        raise ValueRefused(f"no column {' or '.join(wanted)} among {', '.join(given)}")
     names = [name for name in given if name != times]
     if not names or len(set(map(stored_node, arrow.column_names))) < len(arrow.column_names):
         raise ValueRefused(f"columns must differ, and there must be one measurement at least: {', '.join(names)}")
@@ -95,16 +98,9 @@ def is_bytes(kind: pa.DataType) -> bool:
 
 
 def times_of(
-    name: str,
-    given: pa.ChunkedArray | ArrayLike,
-    zone: tzinfo,
-    precision: Precision,
-    to_utc: Callable[[NDArray[np.int64], tzinfo, Precision], NDArray[np.int64]] = utc_times,
+    name: str, given: ArrayLike, zone: tzinfo, precision: Precision, devices: pa.ChunkedArray | None = None
 ) -> NDArray[np.int64]:
-    """Timestamps, dates or integers in the unit of the cluster; raises `ValueRefused`.
-
-    `to_utc` converts times without a zone, which are in `zone`.
-    """
+    """Timestamps, dates or integers in the unit of the cluster. Raises `ValueRefused`."""
     with _refuse_errors(name):
         column = given if isinstance(given, pa.ChunkedArray) else pa.chunked_array([pa.array(given, from_pandas=True)])
         _check_complete(name, column)
@@ -115,7 +111,7 @@ def times_of(
         elif not pa.types.is_integer(kind) and len(column):
             raise ValueRefused(f"{name}: times are timestamps or integers ({precision}), not {kind}")
         times: NDArray[np.int64] = column.cast(pa.int64()).to_numpy()
-    return to_utc(times, zone, precision) if is_local(kind) else times
+    return utc_times_in_order(times, zone, precision, devices) if is_local(kind) else times
 
 
 @contextmanager
@@ -175,12 +171,3 @@ def _only_counts(index: "Index") -> bool:
     """True for an index such as 0, 1, 2, the default of pandas. As times, they would all be on 1 January 1970."""
     is_unnamed = index.name is None and index.dtype.kind in "iu" and len(index) > 0
     return is_unnamed and 0 <= index.min() <= index.max() < DAY_MS
-
-
-def time_column(names: Sequence[str], time: str | None) -> str:
-    """The column with the times; raises `ValueRefused` if there is none."""
-    wanted = TIME_NAMES if time is None else (time,)
-    for name in wanted:
-        if name in names:
-            return name
-    raise ValueRefused(f"no column {' or '.join(wanted)} among {', '.join(names)}")

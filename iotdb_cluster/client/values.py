@@ -1,21 +1,19 @@
 """Encodes Python values for the client port: as texts for rows, packed for tablets (interface page CLIENT)."""
 
 import math
-import struct
 from collections.abc import Sequence
 from datetime import datetime, tzinfo
 from typing import Any
 
 import numpy as np
-from numpy.typing import ArrayLike
+from numpy.typing import ArrayLike, NDArray
 
 from iotdb_cluster.columns.values import PACKED
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.payloads.reader import blob
 from iotdb_cluster.types.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
-
-_LENGTH = struct.Struct(">i")
 
 
 def type_of(data_type: DataType | str) -> DataType:
@@ -64,11 +62,6 @@ def time_of(time: object, zone: tzinfo, precision: Precision = Precision.MS) -> 
     return int(time)
 
 
-def packed_times(times: ArrayLike) -> bytes:
-    """Times in the unit of the cluster as a tablet's `timestamps`."""
-    return _integers(np.asarray(times), "times", PACKED[DataType.INT64]).tobytes()
-
-
 def packed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[str]) -> bytes:
     """The values of one series as bytes of a tablet; raises `ValueRefused` if the type cannot hold a value."""
     if data_type is DataType.TEXT:
@@ -96,12 +89,8 @@ def _text_of_float(value: float) -> str:
     return (mantissa if "." in mantissa else f"{mantissa}.0") + letter + exponent
 
 
-def _integers(
-    array: np.ndarray[Any, np.dtype[Any]], name: str, packed: np.dtype[Any]
-) -> np.ndarray[Any, np.dtype[Any]]:
+def _integers(array: NDArray[Any], name: str, packed: np.dtype[Any]) -> NDArray[Any]:
     """Convert integers to a packed type; raises `ValueRefused` instead of wrapping around."""
-    if array.ndim != 1:
-        raise ValueRefused(f"{name}: a column has one dimension, not {array.ndim}")
     if array.dtype.kind not in "iu" and len(array):
         raise ValueRefused(f"{name}: {array.dtype} values where integers are needed")
     bounds = np.iinfo(packed)
@@ -113,5 +102,4 @@ def _integers(
 def _text(name: str, value: object) -> bytes:
     if not isinstance(value, str | bytes):
         raise ValueRefused(f"{name}: {value!r} is a {type(value).__name__}, and the series is TEXT")
-    data = value.encode() if isinstance(value, str) else value
-    return _LENGTH.pack(len(data)) + data
+    return blob(value.encode() if isinstance(value, str) else value)

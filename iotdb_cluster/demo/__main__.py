@@ -49,11 +49,7 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
     folder = (parent / f"demo-{begun:%Y%m%d-%H%M%S}").resolve()
     try:
         cluster = LocalCluster.open(
-            folder / "cluster",
-            node_count=NODE_COUNT,
-            ask=ask_report,
-            detached=keep,
-            with_gateways=keep,
+            folder / "cluster", node_count=NODE_COUNT, ask=ask_report, detached=keep, with_gateways=keep
         )
     except ClusterError as error:
         console.print(f"[bold red]{error}[/]")

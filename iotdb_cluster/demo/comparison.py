@@ -1,65 +1,100 @@
-"""Reads every series from every node, and compares every point with the files."""
+"""Reads every series from every node, compares every point with the files, and prints the results."""
 
-from collections.abc import Callable
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from importlib.util import find_spec
+from itertools import product
+from pathlib import Path
 
 import numpy as np
+from rich.console import Console
+from rich.table import Column, Table
 
-from iotdb_cluster.demo.stations import Points, Site
-
-Read = Callable[[int, str], Points]
-"""Reads a series from the data port of the node with this number."""
+from iotdb_cluster.cli.local.cluster import LocalNode
+from iotdb_cluster.cli.text import number_columns, titled_table
+from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.demo.stations import Site
 
 READERS = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The result for one site on one node: how many points were found, are missing, too many, or differ."""
+    """The result for one site on one node. `fault` is empty if all points are equal."""
 
     site: Site
-    node: int
+    node: str
     points: int
-    missing: int
-    extra: int
-    different: int
+    fault: str
     temperature: Points
-    """The series as this node returned it."""
-
-    @property
-    def is_equal(self) -> bool:
-        return self.missing == self.extra == self.different == 0 and self.points == self.site.station.point_count
 
 
-def compare_all(sites: list[Site], node_count: int, read: Read) -> list[Comparison]:
-    """Compare every site on every node; the results are in this order."""
-    pairs = [(site, node) for site in sites for node in range(node_count)]
-    with ThreadPoolExecutor(max_workers=READERS) as pool:
-        return list(pool.map(lambda pair: _compare(pair[0], pair[1], read), pairs))
-
-
-def _compare(site: Site, node: int, read: Read) -> Comparison:
-    points = missing = extra = different = 0
-    temperature = None
-    for measurement, expected in sorted(site.station.points.items()):
-        found = read(node, f"{site.device}.{measurement}")
-        if measurement == "temperature":
-            temperature = found
-        points += len(found.times)
-        if not expected.equals(found):
-            missing += len(np.setdiff1d(expected.times, found.times))
-            extra += len(found.times) - len(np.intersect1d(expected.times, found.times))
-            different += _different(expected, found)
-    if temperature is None:
-        raise ValueError(f"{site.station.name} has no temperature")
-    return Comparison(site, node, points, missing, extra, different, temperature)
-
-
-def _different(expected: Points, found: Points) -> int:
-    """The number of common times whose values differ in any bit; all of them if the types differ."""
+def differences(expected: Points, found: Points) -> tuple[int, int, int]:
+    """How many points are missing, are too many, and differ in their type or in any bit."""
     _, left, right = np.intersect1d(expected.times, found.times, return_indices=True)
-    if expected.values.dtype != found.values.dtype:
-        return len(left)
-    bits = f"u{expected.values.dtype.itemsize}"
-    return int(np.count_nonzero(expected.values[left].view(bits) != found.values[right].view(bits)))
+    different = len(left)
+    if expected.values.dtype == found.values.dtype:
+        bits = f"u{expected.values.dtype.itemsize}"
+        different = int(np.count_nonzero(expected.values[left].view(bits) != found.values[right].view(bits)))
+    return len(expected) - len(left), len(found) - len(left), different
+
+
+def compare_all(sites: Sequence[Site], nodes: Sequence[LocalNode]) -> list[Comparison]:
+    with ThreadPoolExecutor(max_workers=READERS) as pool:
+        return list(pool.map(lambda pair: _compare(*pair), product(sites, nodes)))
+
+
+def _compare(site: Site, node: LocalNode) -> Comparison:
+    expected = site.station.points
+    with SeriesReader((node.ip, node.meta_port)) as reader:
+        found = {name: reader.read(f"{site.device}.{name}") for name in expected}
+    missing, extra, different = np.sum([differences(expected[name], found[name]) for name in expected], axis=0)
+    fault = f"{missing} missing, {extra} extra, {different} different" if missing or extra or different else ""
+    return Comparison(site, node.name, sum(map(len, found.values())), fault, found["temperature"])
+
+
+def tell_temperatures(comparisons: Sequence[Comparison], plot: Path, console: Console) -> None:
+    """Draw the temperatures into a file, if matplotlib is installed."""
+    if find_spec("matplotlib") is None:
+        console.print("no picture is drawn; 'pip install matplotlib' enables it")
+        return
+    from iotdb_cluster.demo.plot import draw_temperatures
+
+    draw_temperatures({each.site.station.name: each.temperature for each in comparisons}, plot)
+    console.print(f"temperatures, as read back: {plot}")
+
+
+def comparison_table(comparisons: Sequence[Comparison]) -> Table:
+    """A row for each site: its temperatures, and the result for each node."""
+    table = titled_table(
+        "temperature in °C, and every point of 12 series compared with the files",
+        *(Column(name, no_wrap=True) for name in ("site", "station")),
+        *number_columns("points", "min", "mean", "max"),
+        *(Column(node, justify="center") for node in dict.fromkeys(each.node for each in comparisons)),
+    )
+    for database in dict.fromkeys(each.site.database for each in comparisons):
+        of_site = [each for each in comparisons if each.site.database == database]
+        values = of_site[0].temperature.values.astype(float)
+        figures = (values.min(), values.mean(), values.max()) if len(values) else (float("nan"),) * 3
+        table.add_row(
+            database,
+            of_site[0].site.station.name,
+            f"{of_site[0].points:,}",
+            *(f"{figure:.1f}" for figure in figures),
+            *(f"[red]{each.fault}[/]" if each.fault else "[green]equal[/]" for each in of_site),
+        )
+    return table
+
+
+def tell_verdict(comparisons: Sequence[Comparison], console: Console) -> bool:
+    """Print whether all points are equal; True if they are."""
+    points = sum(each.points for each in comparisons)
+    count = len({each.node for each in comparisons})
+    bad = [each for each in comparisons if each.fault]
+    if bad:
+        console.print(f"[bold red]{len(bad)} of {len(comparisons)} comparisons found a difference[/]")
+    else:
+        console.print(f"[bold green]{points:,} points read from {count} nodes, all equal[/]")
+    return not bad

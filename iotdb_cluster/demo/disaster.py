@@ -9,11 +9,9 @@ from pathlib import Path
 from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
-from iotdb_cluster.demo.comparison import compare_all
-from iotdb_cluster.demo.connections import TabletWriter, create_storage_groups, reader_of
-from iotdb_cluster.demo.loader import Loader
-from iotdb_cluster.demo.stations import STATIONS, Site, load_station, sites_of
-from iotdb_cluster.demo.verdict import tell_temperatures, tell_verdict
+from iotdb_cluster.demo.comparison import compare_all, tell_temperatures, tell_verdict
+from iotdb_cluster.demo.stations import Site, load_sites
+from iotdb_cluster.demo.writers import Loader, create_databases
 from iotdb_cluster.errors import CommandRefused
 
 SITES_OF_EACH_HALF = 3
@@ -21,9 +19,9 @@ SITES_OF_EACH_HALF = 3
 
 def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
     """Run the scene on a cluster that is not started yet; True if a new cluster has every point at the end."""
-    sites = sites_of([load_station(data / f"{name}.csv") for name in STATIONS])[: 2 * SITES_OF_EACH_HALF]
+    sites = load_sites(data)[: 2 * SITES_OF_EACH_HALF]
     survivor, *burnt = cluster.nodes
-    dropped = sites[0].storage_group
+    dropped = sites[0].database
 
     def tell(text: str) -> None:
         console.print(f"\n[bold]{text}[/]")
@@ -35,8 +33,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
             "-m",
             "iotdb_cluster.cli.main",
             *words,
-            "--node",
-            f"{survivor.ip}:{survivor.client_port}",
+            f"--node={survivor.ip}:{survivor.client_port}",
         ]
         status = subprocess.run(command, cwd=cluster.folder, stdin=subprocess.DEVNULL, check=False).returncode
         if bool(status) != fails:
@@ -48,12 +45,12 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
     run("backup", "nightly")
 
     tell("Somebody drops the wrong database.")
-    run("sql", "-e", f"DELETE STORAGE GROUP {dropped}")
+    run("sql", "-e", f"DELETE DATABASE {dropped}")
     run("restore", "nightly", "--database", dropped)
 
     tell(f"{SITES_OF_EACH_HALF} more sites arrive, which no backup has. Then two machines burn down.")
     _load(cluster, sites[SITES_OF_EACH_HALF:])
-    if not tell_verdict(compare_all(sites, len(cluster.nodes), reader_of(cluster.nodes)), console):
+    if not tell_verdict(compare_all(sites, cluster.nodes), console):
         return False
     for node in burnt:
         _destroy(cluster, node)
@@ -67,7 +64,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
     _destroy(cluster, survivor)
     _start(cluster)
     run("restore", "rescued")
-    comparisons = compare_all(sites, len(cluster.nodes), reader_of(cluster.nodes))
+    comparisons = compare_all(sites, cluster.nodes)
     tell_temperatures(comparisons, plot, console)
     return tell_verdict(comparisons, console)
 
@@ -78,8 +75,8 @@ def _start(cluster: LocalCluster) -> None:
 
 
 def _load(cluster: LocalCluster, sites: list[Site]) -> None:
-    create_storage_groups(cluster.nodes, [site.storage_group for site in sites])
-    loader = Loader(sites, lambda: TabletWriter(cluster.nodes))
+    create_databases(cluster.nodes, sites)
+    loader = Loader(sites, cluster.nodes)
     loader.start()
     loader.join()
 

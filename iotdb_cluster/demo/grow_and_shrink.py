@@ -7,23 +7,21 @@ writer for each site sends one small write after another.
 
 import signal
 import time
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+import numpy as np
 from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import STOP_TIMEOUT_S, LocalCluster, LocalNode, last_output
-from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.node_changes import JoinWatch, Removal, RemovalResult
-from iotdb_cluster.demo.comparison import compare_all
-from iotdb_cluster.demo.connections import TabletWriter, create_storage_groups, reader_of
-from iotdb_cluster.demo.loader import Loader
-from iotdb_cluster.demo.slot_watch import SlotWatch
-from iotdb_cluster.demo.stations import SITE_COUNT, STATIONS, load_station, sites_of
-from iotdb_cluster.demo.steady_writers import SteadyWriters
-from iotdb_cluster.demo.time_line import TimeLine
-from iotdb_cluster.demo.verdict import comparison_table, tell_temperatures, tell_verdict
+from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.demo.comparison import compare_all, comparison_table, differences, tell_temperatures, tell_verdict
+from iotdb_cluster.demo.stations import SITE_COUNT, load_sites
+from iotdb_cluster.demo.time_line import TimeLine, first_report
+from iotdb_cluster.demo.writers import Loader, SteadyWriters, create_databases
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.types.report import Report
 
 FIRST_SITES = 8
 LEAST_MOVES = 8
@@ -39,39 +37,31 @@ POLL_S = 0.05
 
 def grow_and_shrink(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
     """Run the scene on a cluster that is not started yet; True if nothing is missing, doubled or different."""
-    sites = sites_of([load_station(data / f"{name}.csv") for name in STATIONS])
-    early, late = (
-        Loader(part, lambda: TabletWriter(cluster.nodes), pause_s)
-        for part, pause_s in ((sites[:FIRST_SITES], 0.0), (sites[FIRST_SITES:], PAUSE_S))
-    )
-    line = TimeLine(console)
-    writers = SteadyWriters(sites, lambda: tuple(cluster.nodes))
-    watch = SlotWatch(lambda: tuple(cluster.nodes), lambda: early.begun | late.begun)
-
+    sites = load_sites(data)
+    early, late = Loader(sites[:FIRST_SITES], cluster.nodes), Loader(sites[FIRST_SITES:], cluster.nodes, PAUSE_S)
+    line = TimeLine(console, [early, late])
     with line.step(f"{len(cluster.nodes)} nodes are started"):
         cluster.start()
         cluster.wait_until_ready()
-    create_storage_groups(cluster.nodes, [site.storage_group for site in sites])
-    writers.start()
-    watch.start()
-    with line.step(f"{FIRST_SITES} of {len(sites)} sites are loaded"):
-        early.start()
-        early.join()
-    _grow(cluster, line, late)
-    _shrink(cluster, line)
-    _restart(cluster, line)
-    watch.stop()
+    create_databases(cluster.nodes, sites)
+    writers = SteadyWriters(sites, cluster.nodes)
+    with line.watching(cluster.nodes):
+        with line.step(f"{FIRST_SITES} of {len(sites)} sites are loaded"):
+            early.start()
+            early.join()
+        _grow(cluster, line, late)
+        _shrink(cluster, line)
+        _restart(cluster, line)
     writers.stop()
 
-    nodes = list(cluster.nodes)
     with line.step("every point is compared"):
-        comparisons = compare_all(sites, len(nodes), reader_of(nodes))
-        faults = writers.faults(len(nodes), reader_of(nodes))
-    console.print(comparison_table(sites, comparisons, [node.name for node in nodes]))
+        comparisons = compare_all(sites, cluster.nodes)
+        faults = [fault for node in cluster.nodes for fault in wrong_beats(node, writers.written)]
+    console.print(comparison_table(comparisons))
     tell_temperatures(comparisons, plot, console)
-    console.print(line.table(watch, (early.report, late.report, writers.report)))
+    console.print(line.table(writers))
     return (
-        _tell_moves(watch, console) & _tell_small_writes(writers, faults, console) & tell_verdict(comparisons, console)
+        _tell_moves(line, console) & _tell_small_writes(writers, faults, console) & tell_verdict(comparisons, console)
     )
 
 
@@ -79,11 +69,10 @@ def _grow(cluster: LocalCluster, line: TimeLine, loader: Loader) -> None:
     """Add two nodes while sites are loaded; raises `CommandRefused` if the load ends before they are in."""
     with line.step(f"meanwhile the other {SITE_COUNT - FIRST_SITES} are loaded"):
         loader.start()
-        for _ in loader.wait_for(0.02):
-            pass
+        loader.wait_for(0.02)
         for _ in range(2):
             _add(cluster, line)
-        if loader.done == loader.total:
+        if len(loader.acknowledged) == loader.total:
             raise CommandRefused("the sites were loaded before the nodes were in, so this run would prove too little")
         loader.pause_s = 0.0
         loader.join()
@@ -104,7 +93,11 @@ def _check_runs(node: LocalNode) -> None:
 
 def _shrink(cluster: LocalCluster, line: TimeLine) -> None:
     """Remove the leader of the meta group; then kill another node and remove it."""
-    leader = _meta_leader(cluster)
+    report = first_report(cluster.nodes)
+    identifier = report.meta.leader if report and report.meta else None
+    leader = next((node for node in cluster.nodes if node.identifier == identifier), None)
+    if leader is None:
+        raise CommandRefused("nobody says who leads the meta group")
     with line.step(f"{leader.name}, the meta leader, is removed"):
         _remove(cluster, leader, line)
         if leader.process is None or leader.process.wait(STOP_TIMEOUT_S) != 0:
@@ -129,7 +122,6 @@ def _remove(cluster: LocalCluster, node: LocalNode, line: TimeLine) -> None:
 
 
 def _restart(cluster: LocalCluster, line: TimeLine) -> None:
-    """Restart one node after the other."""
     for node in cluster.nodes:
         with line.step(f"{node.name} is restarted"):
             if node.process is not None:
@@ -139,21 +131,13 @@ def _restart(cluster: LocalCluster, line: TimeLine) -> None:
             cluster.wait_until_ready()
 
 
-def _meta_leader(cluster: LocalCluster) -> LocalNode:
-    report = _report(cluster)
-    leader = None if report is None or report.meta is None else report.meta.leader
-    found = next((node for node in cluster.nodes if node.identifier == leader), None)
-    if found is None:
-        raise CommandRefused("nobody says who leads the meta group")
-    return found
-
-
 def _wait_until_spread(cluster: LocalCluster, timeout_s: float) -> None:
     """Wait until all nodes own the same number of slots and nothing changes; raises `CommandRefused`."""
     ends_at = time.monotonic() + timeout_s
     while True:
-        report = _report(cluster)
-        if report is not None and report.change is None and _is_spread(report, len(cluster.nodes)):
+        report = first_report(cluster.nodes)
+        counts = sorted(report.slots.values()) if report and report.change is None else []
+        if report and len(counts) == len(report.members) == len(cluster.nodes) and counts[-1] - counts[0] <= 1:
             break
         if time.monotonic() > ends_at:
             slots = "unknown" if report is None else report.slots
@@ -162,19 +146,17 @@ def _wait_until_spread(cluster: LocalCluster, timeout_s: float) -> None:
     cluster.wait_until_ready()
 
 
-def _is_spread(report: Report, node_count: int) -> bool:
-    counts = sorted(report.slots.values())
-    return len(counts) == len(report.members) == node_count and counts[-1] - counts[0] <= 1
+def wrong_beats(node: LocalNode, written: Mapping[str, int]) -> Iterator[str]:
+    """The series of the steady writers that a node does not have as they were written."""
+    with SeriesReader((node.ip, node.meta_port)) as reader:
+        for database, count in written.items():
+            numbers = np.arange(1, count + 1)
+            if any(differences(Points(numbers, numbers), reader.read(f"{database}.beat.number"))):
+                yield f"{database}.beat.number on {node.name}"
 
 
-def _report(cluster: LocalCluster) -> Report | None:
-    reports = (ask_report((node.ip, node.meta_port)) for node in cluster.nodes)
-    return next((report for report in reports if report is not None), None)
-
-
-def _tell_moves(watch: SlotWatch, console: Console) -> bool:
-    slots = sum(count for _, count in watch.moved)
-    with_data = len(watch.moved_with_data)
+def _tell_moves(line: TimeLine, console: Console) -> bool:
+    slots, with_data = line.moved()
     colour = "green" if with_data >= LEAST_MOVES else "red"
     console.print(
         f"[bold {colour}]{slots:,} slots moved; {with_data} times one that held data[/] (at least {LEAST_MOVES} wanted)"
@@ -186,5 +168,7 @@ def _tell_small_writes(writers: SteadyWriters, faults: list[str], console: Conso
     for fault in faults:
         console.print(f"[bold red]{fault} is not what was written[/]")
     if not faults:
-        console.print(f"[bold green]{writers.count:,} small writes meanwhile, each of them on every node[/]")
+        console.print(
+            f"[bold green]{len(writers.acknowledged):,} small writes meanwhile, each of them on every node[/]"
+        )
     return not faults

@@ -3,14 +3,11 @@
 from datetime import UTC, datetime
 from pathlib import Path
 
-import matplotlib
-
-matplotlib.use("Agg")
-import matplotlib.pyplot as plt
 import numpy as np
 from matplotlib import dates
+from matplotlib.figure import Figure
 
-from iotdb_cluster.demo.stations import Points
+from iotdb_cluster.columns.frames import Points
 
 HOURS_SMOOTHED = 24
 
@@ -20,7 +17,8 @@ def draw_temperatures(curves: dict[str, Points], path: Path) -> None:
 
     The months of a typical year come from different years, so the horizontal axis is the day of the year.
     """
-    figure, axes = plt.subplots(figsize=(11, 5.5), layout="constrained")
+    figure = Figure(figsize=(11, 5.5), layout="constrained")
+    axes = figure.subplots()
     for name, points in curves.items():
         days, values = _by_day_of_year(points)
         (line,) = axes.plot(days, values, linewidth=0.4, alpha=0.35)
@@ -36,18 +34,11 @@ def draw_temperatures(curves: dict[str, Points], path: Path) -> None:
     axes.legend(loc="upper left")
     path.parent.mkdir(parents=True, exist_ok=True)
     figure.savefig(path, dpi=120)
-    plt.close(figure)
 
 
 def _by_day_of_year(points: Points) -> tuple[np.ndarray, np.ndarray]:
-    moments = [datetime.fromtimestamp(int(at) / 1000, tz=UTC).replace(year=2001) for at in points.times
-               if not _is_leap_day(int(at))]  # fmt: skip
-    kept = np.array([not _is_leap_day(int(at)) for at in points.times])
-    days = np.array([dates.date2num(moment) for moment in moments])
+    moments = [datetime.fromtimestamp(at / 1000, UTC) for at in points.times.tolist()]
+    kept = [row for row, moment in enumerate(moments) if (moment.month, moment.day) != (2, 29)]
+    days = dates.date2num([moments[row].replace(year=2001) for row in kept])
     order = np.argsort(days, kind="stable")
     return days[order], np.asarray(points.values, dtype=np.float64)[kept][order]
-
-
-def _is_leap_day(at_ms: int) -> bool:
-    moment = datetime.fromtimestamp(at_ms / 1000, tz=UTC)
-    return (moment.month, moment.day) == (2, 29)

@@ -5,14 +5,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
+from rich.console import Console
+from rich.table import Table
 
+from iotdb_cluster.cli.local.cluster import LocalNode
+from iotdb_cluster.cli.shell.chart import draw_in_terminal
+from iotdb_cluster.cli.text import titled_table
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.demo.stations import Points, Site
+from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.demo.stations import STATIONS, Site
+from iotdb_cluster.demo.writers import connect
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 DAYS = 14
 WARM = 25
+CHART_HEIGHT = 12
 RELATIVE_TOLERANCE = 1e-6
 """The cluster adds FLOAT values in another order."""
 
@@ -26,8 +34,8 @@ class Question:
     text: str
     site: Site
     sql: str
-    answer: tuple[Row, ...]
-    expected: tuple[Row, ...]
+    answer: Sequence[Row]
+    expected: Sequence[Row]
     has_time: bool
 
     @property
@@ -35,68 +43,75 @@ class Question:
         """True if all rows are equal, except for rounding."""
         return len(self.answer) == len(self.expected) and all(map(_same, self.answer, self.expected))
 
+    @property
+    def verdict(self) -> str:
+        return "[green]equal[/]" if self.is_right else "[red]different[/]"
+
+
+def ask_in_sql(nodes: Sequence[LocalNode], sites: Sequence[Site], console: Console) -> bool:
+    """Ask about one site of each station, and print tables and charts; True if every answer is right."""
+    with connect(nodes) as session:
+        asked = [question for site in sites[: len(STATIONS)] for question in ask_site(session, site)]
+    series = [each for each in asked if len(each.answer) != 1]
+    console.print(_answers([each for each in asked if len(each.answer) == 1]))
+    console.print(_days(series))
+    for each in series:
+        days, means = np.array([row for row in each.answer if None not in row]).T
+        console.print(f"{each.site.device}, daily mean (iotdb-cluster sql draws any query by \\plot):", style="dim")
+        console.print(
+            draw_in_terminal([("°C", days.astype("datetime64[ms]"), means)], min(console.width, 100), CHART_HEIGHT)
+        )
+    wrong = [each for each in asked if not each.is_right]
+    for each in wrong:
+        console.print(f"[bold red]{each.sql}[/]: {each.answer} where the files say {each.expected}")
+    if not wrong:
+        console.print(f"[bold green]{len(asked)} SQL queries, every result equal to that computed from the files[/]")
+    return not wrong
+
 
 def ask_site(session: Session, site: Site) -> list[Question]:
     """Ask for the warmest hour, the hours above 25 degrees, daily means around that hour, and a filled gap."""
-    temperature = site.station.points["temperature"]
+
+    def ask(text: str, select: str, rest: str, expected: Sequence[Row]) -> Question:
+        sql = f"SELECT {select} FROM {site.device} {rest}"
+        with session.query(sql) as result:
+            return Question(text, site, sql, list(result), expected, result.has_time)
+
+    temperature, wind = site.station.points["temperature"], site.station.points["wind_speed"]
     values = temperature.values.astype(np.float64)
-    select = f"SELECT temperature FROM {site.device}"
-    (top,) = _first(session, f"SELECT max_value(temperature) FROM {site.device}")
-    warmest = np.flatnonzero(values == values.max())
+    ((top,),) = session.query(f"SELECT max_value(temperature) FROM {site.device}")
+    warmest = int(temperature.times[values.argmax()]), float(values.max())
+
+    first = warmest[0] // DAY_MS * DAY_MS - DAYS // 2 * DAY_MS
+    days = range(first, first + DAYS * DAY_MS, DAY_MS)
+    of_day = {day: values[(temperature.times >= day) & (temperature.times < day + DAY_MS)] for day in days}
+    means = [(day, float(inside.mean()) if len(inside) else None) for day, inside in of_day.items()]
+
+    # A third into the first hour in which the wind changes.
+    at = np.flatnonzero((np.diff(wind.times) == HOUR_MS) & (np.diff(wind.values) != 0))[0]
+    gap = int(wind.times[at]) + HOUR_MS // 3
+    filled = gap, float(np.interp(gap, wind.times, wind.values))
     return [
-        _ask(
-            session, "the warmest hour", site, f"{select} WHERE temperature >= {top} LIMIT 1",
-            [(int(temperature.times[warmest[0]]), float(values[warmest[0]]))],
+        ask("the warmest hour", "temperature", f"WHERE temperature >= {top} LIMIT 1", [warmest]),
+        ask(
+            f"hours above {WARM} °C",
+            "count(temperature)",
+            f"WHERE temperature > {WARM}",
+            [(int((values > WARM).sum()),)],
         ),
-        _ask(
-            session, f"hours above {WARM} °C", site,
-            f"SELECT count(temperature) FROM {site.device} WHERE temperature > {WARM}",
-            [(int(np.count_nonzero(values > WARM)),)],
+        ask(
+            f"the daily mean of {DAYS} days around it",
+            "avg(temperature)",
+            f"GROUP BY([{first}, {days.stop}), 1d)",
+            means,
         ),
-        daily_means(session, site, int(temperature.times[warmest[0]])),
-        filled_gap(session, site),
-    ]  # fmt: skip
-
-
-def daily_means(session: Session, site: Site, around_ms: int) -> Question:
-    """Ask for the means of fourteen days (UTC) around a time; None for a day without a value."""
-    points = site.station.points["temperature"]
-    first = around_ms // DAY_MS * DAY_MS - DAYS // 2 * DAY_MS
-    last = first + DAYS * DAY_MS - 1
-    expected: list[Row] = []
-    for day in range(first, last, DAY_MS):
-        inside = points.values[(points.times >= day) & (points.times < day + DAY_MS)].astype(np.float64)
-        expected.append((day, float(inside.mean()) if len(inside) else None))
-    sql = f"SELECT avg(temperature) FROM {site.device} GROUP BY([{first}, {last}], 1d)"
-    return _ask(session, f"the daily mean of {DAYS} days around it", site, sql, expected)
-
-
-def filled_gap(session: Session, site: Site) -> Question:
-    """Ask for the wind between two hours: the linear FILL."""
-    points = site.station.points["wind_speed"]
-    at = _between(points)
-    low, high = points.times[at], points.times[at + 1]
-    time = int(low + (high - low) // 3)
-    share = (time - low) / (high - low)
-    value = float(points.values[at]) + share * (float(points.values[at + 1]) - float(points.values[at]))
-    sql = f"SELECT wind_speed FROM {site.device} WHERE time = {time} FILL(float[linear, 1h, 1h])"
-    return _ask(session, "the wind between two hours, its gap filled", site, sql, [(time, value)])
-
-
-def _between(points: Points) -> int:
-    """The position of the first hour after which the wind changes."""
-    steps = np.flatnonzero((np.diff(points.times) == HOUR_MS) & (np.diff(points.values.astype(np.float64)) != 0))
-    return int(steps[0])
-
-
-def _ask(session: Session, text: str, site: Site, sql: str, expected: Sequence[Row]) -> Question:
-    with session.query(sql) as result:
-        return Question(text, site, sql, tuple(result), tuple(expected), result.has_time)
-
-
-def _first(session: Session, sql: str) -> Row:
-    with session.query(sql) as result:
-        return next(iter(result))
+        ask(
+            "the wind between two hours, its gap filled",
+            "wind_speed",
+            f"WHERE time = {gap} FILL(float[linear, 1h, 1h])",
+            [filled],
+        ),
+    ]
 
 
 def _same(left: Row, right: Row) -> bool:
@@ -105,3 +120,26 @@ def _same(left: Row, right: Row) -> bool:
         or (None not in (one, other) and math.isclose(float(one or 0), float(other or 0), rel_tol=RELATIVE_TOLERANCE))
         for one, other in zip(left, right, strict=True)
     )
+
+
+def _answers(asked: list[Question]) -> Table:
+    table = titled_table("asked in SQL", "site", "question", "answer", "as in the files")
+    for each in asked:
+        (row,) = each.answer
+        value = f"{row[-1]:.1f}" if isinstance(row[-1], float) else str(row[-1])
+        when = f" at {time_text(int(row[0] or 0))[:19]}Z" if each.has_time else ""
+        table.add_row(each.site.device, each.text, value + when, each.verdict)
+    return table
+
+
+def _days(series: list[Question]) -> Table:
+    title = f"{series[0].text}, in °C: SELECT avg(temperature) ... GROUP BY([...], 1d)"
+    table = titled_table(title)
+    for each in series:
+        table.add_column("day")
+        table.add_column(each.site.station.name, justify="right")
+    for rows in zip(*(each.answer for each in series), strict=True):
+        cells = ((time_text(int(day or 0))[:10], "-" if mean is None else f"{mean:.2f}") for day, mean in rows)
+        table.add_row(*(cell for pair in cells for cell in pair))
+    table.add_row(*(cell for each in series for cell in ("as in the files", each.verdict)))
+    return table

@@ -9,7 +9,7 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.repeated_hours import RepeatedHours
-from iotdb_cluster.client.result import ARROW_TYPES
+from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.files.binary_columns import from_digits
 from iotdb_cluster.files.cells.times import TimeReader, Times, as_texts, not_a_time
@@ -194,9 +194,9 @@ class Reader:
         if stored is DataType.INT32 and (reading.type_name == "DATE" or pa.types.is_date(cells.type)):
             cells = pc.replace_substring_regex(cast_each(cells, pa.string())[0], r"^(\d{4})-(\d\d)-(\d\d)$", r"\1\2\3")
         if cells.type != pa.string():
-            return cast_each(cells, ARROW_TYPES[stored])
+            return cast_each(cells, ARROW[stored])
         if stored is not DataType.TEXT:
-            return values_of(cells, ARROW_TYPES[stored], reading, no_value)
+            return values_of(cells, ARROW[stored], reading, no_value)
         if reading.type_name == "BLOB":
             return from_digits(cells)
         cells = unquoted(cells) if self.layout.form == TOOL else unguarded(cells) if self.layout.guard else cells

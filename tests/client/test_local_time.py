@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.client import local_time
 from iotdb_cluster.client.dbapi import connect
-from iotdb_cluster.client.local_time import local_time_zone, utc_times
-from iotdb_cluster.client.repeated_hours import utc_times_in_order
+from iotdb_cluster.client.local_time import local_time_zone
+from iotdb_cluster.client.repeated_hours import utc_times, utc_times_in_order
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.sql.times import timestamp_of
 from iotdb_cluster.types.precision import Precision

@@ -23,13 +23,14 @@ ME, OTHER, LEAVER = NodeId(1), NodeId(2), NodeId(3)
 class Clock:
     """Time that passes only in pauses."""
 
-    def __init__(self):
+    def __init__(self, monkeypatch):
         self.now = 0.0
+        monkeypatch.setattr(node_changes, "time", self)
 
-    def now_s(self):
+    def monotonic(self):
         return self.now
 
-    def pause(self, seconds):
+    def sleep(self, seconds):
         self.now += seconds
 
 
@@ -58,7 +59,7 @@ def play(monkeypatch):
     def run(answers, reports=(), *, wait=True, timeout_s=60.0, **more):
         calls, reports = iter(answers), iter(reports)
         last = report([1, 2, 3])
-        clock, said = Clock(), []
+        _, said = Clock(monkeypatch), []
 
         class Client:
             def __init__(self, address, *, timeout_ms):
@@ -83,7 +84,7 @@ def play(monkeypatch):
 
         monkeypatch.setattr(node_changes, "MetaClient", Client)
         monkeypatch.setattr(node_changes, "ask_report", ask)
-        asked = Removal(TARGET, SEEDS, said.append, now_s=clock.now_s, pause=clock.pause, **more)
+        asked = Removal(TARGET, SEEDS, said.append, **more)
         return asked.run(timeout_s, wait=wait), said
 
     return run
@@ -233,8 +234,8 @@ def test_what_is_left_for_a_joining_node(seen, words):
 def test_an_arrival_is_told_stage_by_stage(monkeypatch):
     reports = iter([seen for seen, _ in STAGES for _ in range(3)])
     monkeypatch.setattr(node_changes, "ask_report", lambda address, *, timeout_ms: next(reports))
-    clock, said = Clock(), []
-    arrived = JoinWatch(("a", 1), lambda: None, said.append, now_s=clock.now_s, pause=clock.pause).wait(60.0)
+    _, said = Clock(monkeypatch), []
+    arrived = JoinWatch(("a", 1), lambda: None, said.append).wait(60.0)
     assert ME == arrived.node.identifier
     assert len(STAGES) == len(said)
     assert "node 1 is in: 0 slots, a replica of 2 data groups" == said[-1]
@@ -242,13 +243,13 @@ def test_an_arrival_is_told_stage_by_stage(monkeypatch):
 
 def test_a_new_node_that_ends_is_quoted_at_once(monkeypatch):
     monkeypatch.setattr(node_changes, "ask_report", lambda address, *, timeout_ms: None)
-    clock = Clock()
+    clock = Clock(monkeypatch)
 
     def ended():
         raise NodeEnded("replica_num is 2 there and 3 here", 2)
 
     with pytest.raises(CommandRefused, match="the node has exited: replica_num is 2 there and 3 here") as caught:
-        JoinWatch(("a", 1), ended, print, now_s=clock.now_s, pause=clock.pause).wait(60.0)
+        JoinWatch(("a", 1), ended, print).wait(60.0)
     assert (0, 2) == (clock.now, caught.value.status)
 
 

@@ -49,10 +49,10 @@ def test_bytes_that_do_not_add_up_are_refused(values: bytes, bitmap: bytes, data
 def test_numbers_of_columns_and_sizes_of_times_are_looked_at() -> None:
     with pytest.raises(MalformedInput, match="1 columns where there should be 2"):
         decode_rows(data_set([b""], [b""]), [DataType.INT32] * 2)
-    with pytest.raises(MalformedInput, match="9 bytes of times"):
+    with pytest.raises(MalformedInput, match="times: 9 bytes"):
         decode_rows(data_set([b""], [b""], b"\0" * 9), [DataType.INT32])
     apart = STRUCTS["TSQueryNonAlignDataSet"].make(timeList=[TIMES], valueList=[b""])
-    with pytest.raises(MalformedInput, match="0 bytes for 2 values"):
+    with pytest.raises(MalformedInput, match="0 bytes for 2 INT32 values"):
         decode_series(apart, [DataType.INT32])
 
 
@@ -60,5 +60,5 @@ def test_columns_of_one_type_keep_their_values_apart() -> None:
     columns = [struct.pack(">2i", 1, 2), struct.pack(">2i", 3, 4), struct.pack(">2i", 5, 6)]
     page = decode_rows(data_set(columns, [b"\xc0"] * 3), [DataType.INT32] * 3)
     assert [[1, 2], [3, 4], [5, 6]] == [column.to_list() for column in page.columns]
-    with pytest.raises(MalformedInput, match="4 bytes for 2 values"):
+    with pytest.raises(MalformedInput, match="4 bytes for 2 INT32 values"):
         decode_rows(data_set([bytes(4), bytes(12)], [b"\xc0"] * 2), [DataType.INT32] * 2)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.client import replica_change
-from iotdb_cluster.client.replica_change import ReplicaChange
+from iotdb_cluster.client import node_changes
+from iotdb_cluster.client.node_changes import ReplicaChange
 from iotdb_cluster.errors import CommandRefused, RemoteError, Unreachable
 from tests.client.test_node_changes import Clock, report
 
@@ -16,7 +16,8 @@ def play(monkeypatch):
     """Changes the number to 3 with nodes that answer as they are told; returns what was said."""
 
     def run(answers, reports=(), timeout_s=60.0):
-        calls, reports, clock, said = iter(answers), iter(reports), Clock(), []
+        calls, reports, said = iter(answers), iter(reports), []
+        Clock(monkeypatch)
 
         class Client:
             def __init__(self, address, *, timeout_ms):
@@ -34,9 +35,9 @@ def play(monkeypatch):
                 if answer is not None:
                     raise answer
 
-        monkeypatch.setattr(replica_change, "MetaClient", Client)
-        monkeypatch.setattr(replica_change, "ask_report", lambda address, *, timeout_ms: next(reports))
-        ReplicaChange(3, [("a", 1), ("b", 1)], said.append, now_s=clock.now_s, pause=clock.pause).run(timeout_s)
+        monkeypatch.setattr(node_changes, "MetaClient", Client)
+        monkeypatch.setattr(node_changes, "ask_report", lambda address, *, timeout_ms: next(reports))
+        ReplicaChange(3, [("a", 1), ("b", 1)], said.append).run(timeout_s)
         return said
 
     return run

@@ -1,4 +1,4 @@
-"""Reading a series: type, group and member are found, batches put together, and the reader ended."""
+"""Reading a series: type and group are found, batches put together, and the reader ended."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -9,16 +9,14 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.client.admin import MetaClient, ask_report
-from iotdb_cluster.client.series import Series, SeriesReader, time_between
+from iotdb_cluster.client.series import SeriesReader
 from iotdb_cluster.errors import NotReady, PathNotFound, RemoteError, StorageGroupUnknown, UnknownGroup
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.payloads.batches import encode_batch
-from iotdb_cluster.payloads.filters import decode_filter
 from iotdb_cluster.payloads.schemas import encode_schemas
 from iotdb_cluster.payloads.tables import TableLayout, encode_table
 from iotdb_cluster.rpc.dispatch import Access, Method
 from iotdb_cluster.rpc.listener import ThriftServer
-from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import GroupReport, Report
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
@@ -29,7 +27,7 @@ GROUP = "root.a"
 PATH = "root.a.d.s"
 
 
-def read_series(meta: Any, path: str, **options: Any) -> Series:
+def read_series(meta: Any, path: str, **options: Any) -> Any:
     with SeriesReader(meta) as reader:
         return reader.read(path, **options)
 
@@ -146,8 +144,8 @@ class QueryContext:
     datas: list[ThriftServer]
 
     @property
-    def meta(self) -> list[tuple[str, int]]:
-        return [server.address for server in self.metas]
+    def meta(self) -> tuple[str, int]:
+        return self.metas[0].address
 
 
 @pytest.fixture
@@ -179,10 +177,9 @@ def test_a_series_of_each_type_is_read_batch_by_batch(
 ) -> None:
     running.cluster.data[PATH] = (data_type, [1, 2, 5], values)
     series = read_series(running.meta, PATH)
-    assert (data_type, [1, 2, 5]) == (series.data_type, series.times.tolist())
+    assert [1, 2, 5] == series.times.tolist()
     assert dtype == series.values.dtype
-    expected = [value.decode() if isinstance(value, bytes) else value for value in values]
-    assert expected == series.values.tolist()
+    assert values == series.values.tolist()
     assert {} == running.cluster.open
 
 
@@ -195,28 +192,7 @@ def test_a_series_that_does_not_exist_is_said_not_to_or_is_empty_when_its_type_i
         assert (0, object) == (len(empty), empty.values.dtype)
 
 
-def test_conditions_are_sent_with_the_query(running: QueryContext) -> None:
-    running.cluster.data[PATH] = (DataType.INT32, [1], [1])
-    above = Compare(CompareOp.GT, FilterKind.VALUE, Scalar(ValueClass.INTEGER, 5))
-    with SeriesReader(running.meta) as reader:
-        reader.read(PATH)
-        reader.read(PATH, start=1, end=9)
-        reader.read(PATH, end=9, where=above)
-    sent = [r.filterBytes and decode_filter(r.filterBytes) for r in running.cluster.requests]
-    first, second = time_between(1, 9), time_between(None, 9)
-    assert second is not None
-    assert [None, first, And(second, above)] == sent
-    assert [False, False, True] == [r.withValueFilter for r in running.cluster.requests]
-
-
-def test_a_member_that_is_gone_hands_over_to_the_next(running: QueryContext) -> None:
-    running.cluster.data[PATH] = (DataType.INT32, [1, 2, 3], [1, 2, 3])
-    running.datas[0].close()
-    assert [1, 2, 3] == read_series(running.meta, PATH).times.tolist()
-    assert {2} == {number for number, _ in running.cluster.seen}
-
-
-def test_a_member_that_fails_half_way_hands_over_to_the_next_which_reads_from_the_start(running: QueryContext) -> None:
+def test_a_read_that_fails_half_way_begins_again(running: QueryContext) -> None:
     running.cluster.data[PATH] = (DataType.INT32, [1, 2, 3], [1, 2, 3])
     fetch, fetched = running.cluster.fetch, []
 
@@ -229,44 +205,27 @@ def test_a_member_that_fails_half_way_hands_over_to_the_next_which_reads_from_th
     methods: Any = running.datas[0]._dispatcher._service.methods
     methods["fetchSingleSeries"] = Method(dies_once, Access.ANYONE)
     assert [1, 2, 3] == read_series(running.meta, PATH, data_type=DataType.INT32).times.tolist()
-    assert [1, 1] == fetched
+    assert [1, 1, 2, 2, 2] == fetched
 
 
 def test_one_node_alone_can_be_read(running: QueryContext) -> None:
     running.cluster.data[PATH] = (DataType.INT32, [1], [1])
-    with SeriesReader(running.meta, at=running.datas[1].address) as reader:
+    with SeriesReader(running.metas[1].address) as reader:
         assert [1] == reader.read(PATH).times.tolist()
     assert {2} == {number for number, _ in running.cluster.seen}
     with (
-        SeriesReader(running.meta, at=running.datas[2].address) as reader,
+        SeriesReader(running.metas[2].address) as reader,
         pytest.raises(RemoteError, match="not a member"),
     ):
         reader.read(PATH)
-
-
-def test_a_reader_learns_that_the_cluster_has_changed(running: QueryContext) -> None:
-    running.cluster.data[PATH] = (DataType.INT32, [1], [1])
-    with SeriesReader(running.meta) as reader:
-        assert [1] == reader.read(PATH).times.tolist()
-        running.cluster.owner, running.cluster.members = 3, (3, 1)
-        assert [1] == reader.read(PATH).times.tolist()
-        running.cluster.storage_groups.append("root.b")
-        running.cluster.data["root.b.d.s"] = (DataType.INT32, [2], [2])
-        assert [2] == reader.read("root.b.d.s").times.tolist()
-        with pytest.raises(StorageGroupUnknown, match=r"root\.c\.d\.s"):
-            reader.read("root.c.d.s")
 
 
 def test_a_storage_group_that_was_made_elsewhere_a_moment_ago_is_found(running: QueryContext) -> None:
     running.cluster.coming = ["root.new"]
     running.cluster.data["root.new.d.s"] = (DataType.INT32, [1], [1])
     assert [1] == read_series(running.meta, "root.new.d.s").times.tolist()
-
-
-def test_the_first_node_that_answers_tells_of_the_cluster(running: QueryContext) -> None:
-    running.cluster.data[PATH] = (DataType.INT32, [1], [1])
-    running.metas[0].close()
-    assert [1] == read_series(running.meta, PATH).times.tolist()
+    with pytest.raises(StorageGroupUnknown, match=r"root\.c\.d\.s"):
+        read_series(running.meta, "root.c.d.s")
 
 
 def test_operators_ask_a_node_who_it_is_and_what_it_knows(running: QueryContext) -> None:

@@ -1,29 +1,24 @@
 """The main job's SQL: right answers are told from wrong ones."""
 
+import pyarrow as pa
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.demo.answers import one_of_each
 from iotdb_cluster.demo.questions import ask_site
-from iotdb_cluster.demo.stations import STATIONS, load_station, sites_of
+from iotdb_cluster.demo.stations import load_sites
 from iotdb_cluster.examples import EXAMPLES
 from tests.nodes.rig import one_node
 
 
 @pytest.fixture(scope="module")
 def sites():
-    return sites_of([load_station(EXAMPLES / f"{name}.csv", rows_max=2_000) for name in STATIONS])
-
-
-def test_one_site_of_each_station_is_asked(sites):
-    assert [sites[0], sites[1]] == one_of_each(sites)
+    return load_sites(EXAMPLES)
 
 
 def test_every_answer_is_worked_out_from_the_files_and_a_spoilt_point_is_noticed(sites, tmp_path):
     with one_node(tmp_path, enable_auto_create_schema=True) as node, Session([node.client_address]) as session:
         for site in sites[:2]:
-            for rows in site.tablets:
-                session.insert_tablet(rows.device, rows.measurements, rows.data_types, rows.times, rows.columns)
+            session.insert_tablet(site.device, pa.concat_tables(site.station.tablets))
             asked = ask_site(session, site)
             assert 4 == len(asked)
             assert [] == [each for each in asked if not each.is_right]

@@ -140,7 +140,7 @@ def check_on_every_member(cluster, rows):
         for member in report.group_members[report.storage_groups[writer.group]]:
             node = nodes[member]
             promised = dict(writer.acknowledged)  # the writer may go on
-            with SeriesReader([(node.ip, node.meta_port)], at=(node.ip, node.data_port)) as reader:
+            with SeriesReader((node.ip, node.meta_port)) as reader:
                 series = reader.read(f"{writer.group}.d.v")
             found = dict(zip(series.times.tolist(), series.values.tolist(), strict=True))
             missing = promised.keys() - found.keys()

@@ -139,7 +139,7 @@ def check_every_replica(cluster, points, deleted):
         group = path.rsplit(".", 2)[0]
         for member in report.group_members[report.storage_groups[group]]:
             node = nodes[member]
-            with SeriesReader([(node.ip, node.meta_port)], at=(node.ip, node.data_port)) as reader:
+            with SeriesReader((node.ip, node.meta_port)) as reader:
                 if path in points:
                     series = reader.read(path)
                     assert wanted[path] == digest(series.times, series.values), difference(node, points[path], series)

@@ -57,7 +57,7 @@ def test_a_damaged_sealed_file_is_set_aside_and_pulled_again(cluster_of, run_com
         lambda: (report := ask_report((node.ip, node.meta_port))) and groups == len(report.groups), "the repair", 60
     )
     cluster.wait_until_ready()
-    with SeriesReader([(node.ip, node.meta_port)], at=(node.ip, node.data_port)) as reader:
+    with SeriesReader((node.ip, node.meta_port)) as reader:
         series = reader.read(SERIES)
     assert (TIMES.tolist(), VALUES.tolist()) == (series.times.tolist(), series.values.tolist())
     assert (node.folder / "damaged" / name).exists()
@@ -76,13 +76,13 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(cluster_of):
 
     def is_repaired():
         # Reads find the damage; the regular check would come in a month.
-        with suppress(RequestError), SeriesReader([(node.ip, node.meta_port)], at=(node.ip, node.data_port)) as reader:
+        with suppress(RequestError), SeriesReader((node.ip, node.meta_port)) as reader:
             reader.read(SERIES)
         return aside.exists()
 
     wait_for(is_repaired, "the repair")
     cluster.wait_until_ready()
-    with SeriesReader([(node.ip, node.meta_port)], at=(node.ip, node.data_port)) as reader:
+    with SeriesReader((node.ip, node.meta_port)) as reader:
         series = reader.read(SERIES)
     assert (TIMES.tolist(), VALUES.tolist()) == (series.times.tolist(), series.values.tolist())
     assert node.process.poll() is None

@@ -49,7 +49,7 @@ def test_a_nearly_full_disk_refuses_writes_and_serves_reads(cluster_of):
         with pytest.raises(DiskNearlyFull):
             session.insert_row("root.s.d", 2, ["v"], [8])
         session.delete_data("root.s.d.v", 0)
-    with SeriesReader([(node.ip, node.meta_port)]) as reader:
+    with SeriesReader((node.ip, node.meta_port)) as reader:
         assert [7] == reader.read("root.s.d.v").values.tolist()
     full.stop()
     cluster_of(1)

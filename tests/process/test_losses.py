@@ -30,7 +30,7 @@ def leader_of_most(cluster):
 def check_all(cluster, writers):
     """Every acknowledged row is on every node, and nothing that nobody wrote."""
     for node in cluster.nodes:
-        with SeriesReader([(node.ip, node.meta_port)], at=(node.ip, node.data_port)) as reader:
+        with SeriesReader((node.ip, node.meta_port)) as reader:
             for writer in writers:
                 series = reader.read(f"{writer.group}.d.v")
                 found = dict(zip(series.times.tolist(), series.values.tolist(), strict=True))

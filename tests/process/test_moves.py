@@ -71,7 +71,7 @@ def check_values(cluster, values):
     for group, column in values.items():
         for member in report.group_members[report.storage_groups[group]]:
             node = nodes[member]
-            with SeriesReader([(node.ip, node.meta_port)], at=(node.ip, node.data_port)) as reader:
+            with SeriesReader((node.ip, node.meta_port)) as reader:
                 series = reader.read(f"{group}.bulk.v")
             assert np.array_equal(np.arange(len(column)), series.times), f"{group} on {node.name}"
             assert np.array_equal(column, series.values), f"{group} on {node.name}"

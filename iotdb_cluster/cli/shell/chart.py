@@ -3,7 +3,6 @@
 from datetime import UTC, tzinfo
 from itertools import cycle
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import plotext
@@ -11,7 +10,6 @@ from numpy.typing import NDArray
 from rich.text import Text
 
 from iotdb_cluster.cli.text import short_names
-from iotdb_cluster.client.pages import Column
 from iotdb_cluster.client.result import Result, import_optional
 from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.errors import CommandRefused
@@ -36,11 +34,12 @@ def curves_of(result: Result) -> list[Curve]:
     page = result.read()
     curves = []
     for label, kind, column in zip(result.columns, result.types, page.columns, strict=True):
-        if kind is DataType.TEXT or not len(page):
+        if kind is DataType.TEXT:
             continue
-        times, values = _present(page.times, column)
-        if len(values):
-            curves.append((label, times.astype(f"datetime64[{result.precision}]"), values))
+        values = column.values.astype(np.float64)
+        keep = np.isfinite(values) if column.valid is None else np.isfinite(values) & column.valid
+        if keep.any():
+            curves.append((label, page.times[keep].astype(f"datetime64[{result.precision}]"), values[keep]))
     if not curves:
         raise CommandRefused("there are no numbers to draw")
     return curves
@@ -77,20 +76,14 @@ def _legend(labels: list[str]) -> Text:
 
 def draw_png(curves: list[Curve], path: Path, zone: tzinfo = UTC) -> None:
     """Write the curves to a PNG, with times in `zone`; needs matplotlib."""
-    import_optional("matplotlib").use("Agg")
-    import matplotlib.pyplot as plt
+    import_optional("matplotlib")
+    from matplotlib.figure import Figure
 
-    figure, axes = plt.subplots(figsize=(11, 5.5), layout="constrained")
+    figure = Figure(figsize=(11, 5.5), layout="constrained")
+    axes = figure.subplots()
     axes.xaxis_date(zone)
     for label, times, values in curves:
         axes.plot(times, values, linewidth=0.8, label=label)
     axes.grid(visible=True, alpha=0.25)
     axes.legend(loc="best")
     figure.savefig(path, dpi=120, format="png")
-    plt.close(figure)
-
-
-def _present(times: NDArray[Any], column: Column) -> tuple[NDArray[Any], NDArray[np.float64]]:
-    values = column.values.astype(np.float64)
-    keep = np.isfinite(values) if column.valid is None else np.isfinite(values) & column.valid
-    return times[keep], values[keep]

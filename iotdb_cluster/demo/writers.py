@@ -1,0 +1,129 @@
+"""The threads that write while a scene runs: those that load the sites, and those that send small writes."""
+
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from itertools import pairwise
+
+from iotdb_cluster.cli.local.cluster import LocalNode
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.demo.stations import Site
+
+LOADERS = 4
+BEAT_S = 0.1
+
+
+def connect(nodes: Sequence[LocalNode]) -> Session:
+    """A session that repeats writes with an unknown outcome. That is safe, because each time has one value."""
+    return Session([(node.ip, node.client_port) for node in nodes], timeout_ms=60_000, repeatable=True, time_zone="UTC")
+
+
+def create_databases(nodes: Sequence[LocalNode], sites: Sequence[Site]) -> None:
+    with connect(nodes) as session:
+        for site in sites:
+            session.set_storage_group(site.database)
+
+
+class Writers:
+    """Threads that note the times of their writes, in monotonic seconds."""
+
+    def __init__(self) -> None:
+        self.acknowledged: list[tuple[float, float, str]] = []
+        """Begin, acknowledgement and database of each write."""
+        self._threads: list[threading.Thread] = []
+        self._error: Exception | None = None
+
+    def join(self) -> None:
+        """Raises the error of a thread that failed."""
+        for thread in self._threads:
+            thread.join()
+        if self._error is not None:
+            raise self._error
+
+    def longest_wait_s(self, since: float, until: float = float("inf")) -> tuple[float, str]:
+        """The longest write that was under way between `since` and `until`, and its database."""
+        waits = [(end - begin, site) for begin, end, site in self.acknowledged if end >= since and begin < until]
+        return max(waits, default=(0.0, ""))
+
+    def longest_silence_s(self, since: float) -> float:
+        """The longest time without any acknowledgement, up to the last one."""
+        ends = sorted({since, *(end for _, end, _ in self.acknowledged if since < end)})
+        return max((later - earlier for earlier, later in pairwise(ends)), default=0.0)
+
+    def _start(self, write: Callable[..., None], *arguments: object) -> None:
+        def run() -> None:
+            try:
+                write(*arguments)
+            except Exception as error:  # noqa: BLE001 - `join` raises it
+                self._error = error
+
+        self._threads.append(threading.Thread(target=run, daemon=True))
+        self._threads[-1].start()
+
+    @contextmanager
+    def _timed(self, site: Site) -> Iterator[None]:
+        begin = time.monotonic()
+        yield
+        self.acknowledged.append((begin, time.monotonic(), site.database))
+
+
+class Loader(Writers):
+    """Writes the tablets of each site in order, with `pause_s` between them. That may change during the load."""
+
+    def __init__(self, sites: Sequence[Site], nodes: Sequence[LocalNode], pause_s: float = 0.0) -> None:
+        super().__init__()
+        self.pause_s = pause_s
+        self.total = sum(len(site.station.tablets) for site in sites)
+        self._sites = sites
+        self._nodes = nodes
+
+    def start(self) -> None:
+        for number in range(LOADERS):
+            self._start(self._load, self._sites[number::LOADERS])
+
+    def wait_for(self, share: float, on_progress: Callable[[int], None] = lambda done: None) -> None:
+        """Wait until this share of the tablets is acknowledged. Raises the error of a thread that failed."""
+        while len(self.acknowledged) < share * self.total:
+            if self._error is not None:
+                raise self._error
+            time.sleep(0.02)
+            on_progress(len(self.acknowledged))
+
+    def _load(self, sites: Sequence[Site]) -> None:
+        with closing(connect(self._nodes)) as session:
+            for site in sites:
+                for tablet in site.station.tablets:
+                    with self._timed(site):
+                        session.insert_tablet(site.device, tablet)
+                    time.sleep(self.pause_s)
+
+
+class SteadyWriters(Writers):
+    """Writes 1, 2, 3, ... to the series `beat.number` of each site, at the same times in milliseconds.
+
+    This shows what clients notice, and that no write is lost. The writers connect again when `nodes` changes.
+    """
+
+    def __init__(self, sites: Sequence[Site], nodes: Sequence[LocalNode]) -> None:
+        super().__init__()
+        self.written = {site.database: 0 for site in sites}
+        self._nodes = nodes
+        self._end = threading.Event()
+        for site in sites:
+            self._start(self._beat, site)
+
+    def stop(self) -> None:
+        self._end.set()
+        self.join()
+
+    def _beat(self, site: Site) -> None:
+        while not self._end.is_set():
+            nodes = tuple(self._nodes)
+            with connect(nodes) as session:
+                while not self._end.is_set() and nodes == tuple(self._nodes):
+                    number = self.written[site.database] + 1
+                    with self._timed(site):
+                        session.insert_row(f"{site.database}.beat", number, ["number"], [number])
+                    self.written[site.database] = number
+                    self._end.wait(BEAT_S)
