@@ -96,6 +96,7 @@ struct FindSeriesRequest {
   3: required string consistency  // strong, mid or weak
   4: required i64 deadline_ms  // the time that is left
   5: optional list<i32> slots  // every slot that the group is asked for
+  6: optional binary listing  // since format 4: the patterns are databases, and the answer has the rows of this listing
 }
 
 struct FindSeriesAnswer {

@@ -190,11 +190,11 @@ class Content:
         device_path, measurement = split_series(path)
         with self.lock:
             device = self.schema.devices.get(device_path)
-            series = None if device is None else device.all_series().get(measurement)
-            if device is None or series is None:
+            if device is None or measurement not in device.template.measurements:
                 return None
             group = self.groups[device.storage_group]
             deletions = self.deletions.for_series(path) if len(self.deletions) else ()
+            series = device.series(measurement)
             data_type = series.schema.data_type
             memory = tuple(
                 table.view(device_path, measurement, data_type, deletions)

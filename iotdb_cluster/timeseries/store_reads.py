@@ -2,7 +2,7 @@
 
 import weakref
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TypeVar
 
 from iotdb_cluster.columns.filters import check_filter
@@ -14,6 +14,7 @@ from iotdb_cluster.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.timeseries.read.group_reader import GroupReader, group_reader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader, value_in
 from iotdb_cluster.timeseries.read.storage_group import SeriesView
+from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.timeseries.state import Content
 from iotdb_cluster.types.bounded_cache import BoundedCache
@@ -85,6 +86,9 @@ class StoreReads:
         if len(schemas) <= _MATCHED_SERIES_MAX and version is self._content.schema.version:
             self._matched.put(key, (version, tuple(schemas)))
         return schemas
+
+    def listed(self, database: str, listing: Listing) -> Iterator[Listed]:
+        return listed(self._content.schema, self._content.lock, database, listing)
 
     def find(self, path: str) -> TimeseriesSchema | None:
         """The series with this full path."""

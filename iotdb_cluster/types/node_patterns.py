@@ -6,6 +6,7 @@ pattern of the 2020 interface (`paths.Pattern`) also matches everything below.
 
 from collections.abc import Container
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from iotdb_cluster.types.paths import WILDCARD, check_pattern, name_of, nodes_of
 
@@ -55,6 +56,46 @@ class NodePattern:
             place += 1
         return at == len(wanted)
 
+    def start(self, *, matches_below: bool) -> "Places":
+        """For a walk through the tree, before its root. With `matches_below`, all paths below a match match, too."""
+        return Places((*self.nodes, ANY_NODES) if matches_below else self.nodes, len(self.nodes), frozenset({0}))
+
+
+class Places(NamedTuple):
+    """How far a pattern has come at a node of the tree."""
+
+    nodes: tuple[str, ...]
+    needed: int
+    """A path matches if it has used so many of the nodes."""
+    counts: frozenset[int]
+    """How many of them the path may have used. Empty if nothing at or below it matches."""
+
+    def after(self, node: str) -> "Places":
+        """The places at a child."""
+        nodes = self.nodes
+        counts = {at + 1 for at in self.counts if at < len(nodes) and _agree(nodes[at], node)}
+        counts.update([at for at in self.counts if at and nodes[at - 1] == ANY_NODES])
+        return Places(nodes, self.needed, frozenset(counts))
+
+    @property
+    def is_match(self) -> bool:
+        return max(self.counts, default=0) >= self.needed
+
+    @property
+    def matches_all_below(self) -> bool:
+        return self.nodes[-1] == ANY_NODES and max(self.counts, default=0) >= len(self.nodes) - 1
+
+    @property
+    def last_name(self) -> str:
+        return self.nodes[self.needed - 1]
+
+    @property
+    def only_names(self) -> tuple[str, ...] | None:
+        """The children that can lead to a match, one or none. None if a wildcard allows any."""
+        at = max(self.counts)
+        names = self.nodes[at : at + 1]
+        return None if ANY_NODES in self.nodes[:at] or any(map(_is_wild, names)) else names
+
 
 def rules_for(device: str) -> list[str]:
     """The paths whose time to live can apply to a device, the most specific one first."""
@@ -72,7 +113,7 @@ def _is_wild(node: str) -> bool:
 
 
 def _agree(wanted: str, node: str) -> bool:
-    if wanted in (WILDCARD, node):
+    if wanted in (WILDCARD, ANY_NODES, node):
         return True
     if not _is_wild(wanted):
         return False

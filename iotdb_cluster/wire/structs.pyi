@@ -71,6 +71,7 @@ class FindSeriesRequest(_Struct):
     consistency: str
     deadline_ms: int
     slots: Sequence[int] | None = ...
+    listing: bytes | None = ...
 
 class GatherAnswer(_Struct):
     gathered: Sequence[bytes]

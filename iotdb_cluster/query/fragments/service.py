@@ -2,11 +2,13 @@
 
 from collections.abc import Mapping, Sequence
 from functools import partial
+from itertools import islice
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused
+from iotdb_cluster.payloads.schemas import encode_schemas
 from iotdb_cluster.query.aggregate.aggregators import (
     LAST_FUNCTIONS,
     Aggregator,
@@ -31,6 +33,7 @@ from iotdb_cluster.query.remote.calls import (
     WindowsOfSeries,
     WindowsRequest,
 )
+from iotdb_cluster.query.remote.listing_bytes import decode_listing, encode_rows
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.settings import MIB
@@ -40,7 +43,6 @@ from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import Slot
-from iotdb_cluster.types.schema import TimeseriesSchema
 
 
 class Fragments:
@@ -51,12 +53,17 @@ class Fragments:
         self._held = SeriesChecks(node)
         self.rows = RowFragments(node, self._level, self._deadline)
 
-    async def find_series(self, request: SeriesRequest) -> Sequence[Sequence[TimeseriesSchema]]:
-        """The matching series, in the order of creation. Raises `SlotMoving` if a slot cannot be read here."""
+    async def find_series(self, request: SeriesRequest) -> Sequence[bytes]:
+        """The matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
         for pattern in request.patterns:
             paths.check_pattern(pattern)
         member = await self._level(request, self._deadline(request), request.slots)
-        found = [member.store.series(each, in_creation_order=True, by_alias=True) for each in request.patterns]
+        store, patterns = member.store, request.patterns
+        if request.listing is None:
+            found = [encode_schemas(store.series(each, in_creation_order=True, by_alias=True)) for each in patterns]
+        else:
+            listing = decode_listing(request.listing)
+            found = [encode_rows(islice(store.listed(each, listing), listing.limit)) for each in patterns]
         check_held(member, request.slots)
         return found
 

@@ -10,7 +10,7 @@ from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
-from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.schema import DataType
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +28,8 @@ class SeriesRequest(ReadRequest):
 
     patterns: Sequence[str]
     slots: Sequence[Slot]
+    listing: bytes | None = None
+    """With it, the patterns are databases in which this is listed (`query/remote/listing_bytes.py`)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,8 +103,8 @@ class RunningQuery:
 class FragmentCalls(Protocol):
     """The calls to a member on another node. They change no data, so another member may be tried after a failure."""
 
-    async def find_series(self, at: Node, request: SeriesRequest) -> Sequence[Sequence[TimeseriesSchema]]:
-        """The series of each pattern, in the order of creation. Raises `SlotMoving` if a slot cannot be read there."""
+    async def find_series(self, at: Node, request: SeriesRequest) -> Sequence[bytes]:
+        """The series of each pattern in the order of creation, or its rows. Raises `SlotMoving`."""
 
     async def windows(self, at: Node, request: WindowsRequest) -> Sequence[bytes]:
         """Partial aggregates of each series, as bytes (`query/remote/aggregate_bytes.py`)."""

@@ -1,27 +1,37 @@
 """Finds the series that match the patterns of a statement, in all data groups."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
+from functools import lru_cache, partial
+from itertools import chain, islice
+from typing import TypeVar
 
+from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import PathIllegal, RequestError, StatusCode
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.payloads.schemas import decode_schemas
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import SeriesRequest
+from iotdb_cluster.query.remote.listing_bytes import decode_rows, encode_listing
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, only_owned, owner_of, storage_groups_met
 from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries
 from iotdb_cluster.sql.rules import CURRENT, Rules
+from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
+from iotdb_cluster.timeseries.schema.tree import SchemaTree, measurement_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.node_patterns import NodePattern
 from iotdb_cluster.types.paths import Pattern, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
 
+T = TypeVar("T")
 Found = dict[str, dict[GroupId, Sequence[KnownSeries]]]
 
 
@@ -94,10 +104,25 @@ class CatalogReader:
 
         If a device has no series of a name, its series with this alias is found. Raises 401 for an invalid pattern.
         """
-        distinct = tuple(dict.fromkeys(patterns))
+        return await self._until_open(partial(self._found, tuple(dict.fromkeys(patterns))))
+
+    async def listed(self, listing: Listing, take: Callable[[Iterator[Listed]], T]) -> T:
+        """What `take` makes of the rows of a listing. It is called again if they end with `SlotMoving`."""
+
+        async def taken() -> T:
+            rows = await self._rows(listing)
+            first = list(islice(rows, 1))
+            if not first and self._context.is_strong and not self._meta_is_level:
+                await self.level_with_meta()
+                rows = await self._rows(listing)
+            return take(chain(first, rows))
+
+        return await self._until_open(taken)
+
+    async def _until_open(self, read: Callable[[], Awaitable[T]]) -> T:
         attempts = 0
 
-        async def attempt() -> Catalog:
+        async def attempt() -> T:
             nonlocal attempts
             self._context.check()
             if attempts:  # A slot has moved to another group. The newest partition table says to which one.
@@ -105,7 +130,7 @@ class CatalogReader:
                 await self._catch_up((), with_meta=True)
                 await self.members.catch_up_again()
             attempts += 1
-            return await self._found(distinct)
+            return await read()
 
         return await self._node.reach.until_open(attempt, self._context.deadline)
 
@@ -127,12 +152,7 @@ class CatalogReader:
         return await self.matching(patterns, CURRENT)
 
     async def _found(self, patterns: tuple[str, ...]) -> Catalog:
-        routes = self._routes(patterns)
-        if routes.need_meta:
-            await self._catch_up(routes.patterns, with_meta=True)
-            # The catch-up may have brought new storage groups, and with them other data groups.
-            routes = self._routes(patterns)
-        await self._catch_up(routes.patterns, with_meta=False)
+        routes = await self._level_routes(patterns)
         found = await self._ask(routes)
         if len(found) < len(patterns) and self._context.is_strong and not self._meta_is_level:
             # This node's copy of the meta log may be old: a storage group may be new, or may be in another group now.
@@ -157,6 +177,15 @@ class CatalogReader:
             routes = _Routes(state, patterns)
             if len(patterns) <= BOUND_MATCHES:
                 _ROUTES.put(patterns, routes, max(len(patterns), _ROUTES_LEAST_SIZE))
+        return routes
+
+    async def _level_routes(self, patterns: tuple[str, ...]) -> _Routes:
+        routes = self._routes(patterns)
+        if routes.need_meta:
+            await self._catch_up(routes.patterns, with_meta=True)
+            # The catch-up may have brought new storage groups, and with them other data groups.
+            routes = self._routes(patterns)
+        await self._catch_up(routes.patterns, with_meta=False)
         return routes
 
     async def _catch_up(self, groups: Iterable[GroupId], *, with_meta: bool) -> None:
@@ -192,17 +221,58 @@ class CatalogReader:
         asked = [self._ask_remote_member(group, routes.patterns[group], routes.slots[group]) for group in remote]
         for group, answer in zip(remote, await gather(asked), strict=True):
             for pattern, schemas in answer.items():
-                add(pattern, group, schemas)
+                add(pattern, group, decode_schemas(schemas))
         return found
 
-    async def _ask_remote_member(
-        self, group: GroupId, patterns: Sequence[str], slots: Sequence[Slot]
-    ) -> dict[str, Sequence[TimeseriesSchema]]:
-        context = self._context
-        request = SeriesRequest(group, context.consistency, context.left_ms, patterns, slots)
+    async def _rows(self, listing: Listing) -> Iterator[Listed]:
+        """The rows of all databases, one after the other."""
+        wide, context = _node_pattern(listing.pattern).wide, self._context
+        routes = await self._level_routes((wide,))
+        owners = {each: owner_of(routes.state, each) for each in storage_groups_met(routes.state, _parsed(wide))}
+        rows: dict[str, Iterable[Listed]] = {}
 
+        def held(member: DataGroupMember, database: str) -> Iterator[Listed]:
+            for row in member.store.listed(database, listing):
+                context.check()
+                yield row
+            check_held(member, [slot_of(database)])
+
+        async def ask(group: GroupId) -> None:
+            member, slots = self.members.find(group), routes.slots[group]
+            databases = [each for each, owner in owners.items() if owner == group]
+            if member is not None:
+                await check_readable(self._node, member, slots, context.deadline, is_strong=context.is_strong)
+                rows.update({each: held(member, each) for each in databases})
+            elif routes.state.format >= FORMAT_4:
+                answers = await self._ask_remote_member(group, databases, slots, encode_listing(listing))
+                rows.update({each: decode_rows(answer) for each, answer in answers.items()})
+            else:
+                answers = await self._ask_remote_member(group, [wide], slots)
+                tree = _tree_of(routes.state, decode_schemas(answers[wide]))
+                rows.update({each: listed(tree, nullcontext(), each, listing) for each in databases})
+
+        await gather([ask(group) for group in routes.slots])
+        paths = sorted(rows)
+        order = range(len(paths)) if listing.in_creation_order else tree_order(paths)
+        return chain.from_iterable([rows[paths[at]] for at in order])
+
+    async def _ask_remote_member(
+        self, group: GroupId, patterns: Sequence[str], slots: Sequence[Slot], listing: bytes | None = None
+    ) -> dict[str, bytes]:
+        context = self._context
+        request = SeriesRequest(group, context.consistency, context.left_ms, patterns, slots, listing)
         _, found = await self._node.ask_remote_member(self._node.calls.find_series, request, context)
         return dict(zip(patterns, found, strict=True))
+
+
+def _tree_of(state: MetaState, schemas: Iterable[TimeseriesSchema]) -> SchemaTree:
+    """Before format 4, other nodes cannot list. They send all series that may match."""
+    tree = SchemaTree()
+    for schema in schemas:
+        if database := state.storage_group_of(schema.path):
+            tree.storage_groups.setdefault(database, {})
+            tree.add_series(database, split_series(schema.path)[0], (measurement_of(schema),))
+    return tree
 
 
 def _known(pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> tuple[KnownSeries, ...]:

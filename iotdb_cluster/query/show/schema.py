@@ -1,9 +1,12 @@
 """SHOW and COUNT of databases, devices and series."""
 
 import json
+import sys
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
+from functools import partial
+from itertools import islice
 from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
@@ -12,7 +15,6 @@ from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.query.show import columns
 from iotdb_cluster.query.show.columns import Columns, Row, answer_of
 from iotdb_cluster.query.show.server import replicas
@@ -21,11 +23,12 @@ from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowTarget, TimeFilter
 from iotdb_cluster.sql.times import LEAST_TIME
 from iotdb_cluster.sql.tree import Item, Query
+from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, split_series
-from iotdb_cluster.types.schema import ALIAS, ALIGNED, ATTRIBUTE, TAG, TimeseriesSchema
+from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, TimeseriesSchema
 
 T = TypeVar("T")
 
@@ -35,7 +38,7 @@ _ONE_ROW_BYTES = 1 << 30
 _WEEK_MS = 604_800_000
 """The length of a time partition in Apache IoTDB. Clients expect this column, but here time is not partitioned."""
 
-_SERIES = "TIMESERIES"
+_TYPES = {Kind.INTERNAL: "INTERNAL", Kind.DEVICE: "DEVICE", Kind.ALIGNED_DEVICE: "DEVICE", Kind.SERIES: "TIMESERIES"}
 _CURRENT_BELOW = replace(CURRENT, matches_below=True)
 """For `_last_times`, which needs a row even if no series has a point."""
 
@@ -52,6 +55,7 @@ class SchemaListing:
         self._dialect = dialect
         self._text = rules.path_text
         self._catalog = CatalogReader(node, context)
+        self._end = None if statement.limit is None else min(statement.offset + statement.limit, sys.maxsize)
 
     async def answer(self) -> Answer:
         statement = self._statement
@@ -63,12 +67,11 @@ class SchemaListing:
                 found = await self._databases()
                 return self._answer(columns.DATABASES, [{"database": self._text(path), **facts} for path in found])
             case ShowTarget.TIMESERIES:
-                return self._answer(columns.TIMESERIES, map(self._series_row, self._cut(await self._series())))
+                return self._answer(columns.TIMESERIES, map(self._series_row, await self._series(self._cut)))
             case ShowTarget.DEVICES:
                 first, *others = columns.DEVICES[self._dialect]
                 database = columns.DATABASES[self._dialect][:1] if statement.with_database else []
-                devices = self._cut(list((await self._devices()).items()))
-                return answer_of([first, *database, *others], [self._device_row(*each) for each in devices])
+                return answer_of([first, *database, *others], map(self._device_row, await self._devices(self._cut)))
             case ShowTarget.TTL:
                 return await self._ttls()
         return await self._children()
@@ -76,8 +79,16 @@ class SchemaListing:
     def _answer(self, of_dialect: Columns, rows: Iterable[Row]) -> Answer:
         return answer_of(of_dialect[self._dialect], rows)
 
-    def _cut(self, found: list[T]) -> list[T]:
-        return found[self._statement.offset :][: self._statement.limit]
+    def _cut(self, found: Iterable[T]) -> list[T]:
+        return list(islice(found, self._statement.offset, self._end))
+
+    def _listing(self, kind: Kind, summed_level: int | None) -> Listing:
+        """Without a condition, a data group only finds the rows that are shown, and sums up what is counted."""
+        statement, rules = self._statement, self._rules
+        listing = Listing(self._pattern, rules.matches_below, kind, rules.in_creation_order or kind is Kind.DEVICE)
+        if statement.filter or statement.latest_first:
+            return listing
+        return replace(listing, summed_level=summed_level) if statement.counts else replace(listing, limit=self._end)
 
     async def _count(self) -> Answer:
         target, level = self._statement.target, self._statement.level
@@ -87,15 +98,14 @@ class SchemaListing:
             case ShowTarget.DATABASES:
                 count = len(await self._databases())
             case ShowTarget.DEVICES:
-                count = len(await self._devices())
+                count = await self._devices(_total)
             case ShowTarget.NODES:
                 assert level is not None, "COUNT NODES has a level"
                 count = await self._count_nodes(level)
             case _ if level is None:
-                count = len(await self._series())
+                count = await self._series(_total)
             case _:
-                paths = [nodes_of(each.path) for each in await self._series()]
-                counts = Counter(".".join(nodes[: level + 1]) for nodes in paths if len(nodes) > level)
+                counts = await self._series(partial(_totals, level))
                 # Only a measurement that is called root needs quotes.
                 named = {path if path == ROOT else self._text(path): count for path, count in counts.items()}
                 return self._answer(headings, [{"path": path, "count": count} for path, count in named.items()])
@@ -121,20 +131,23 @@ class SchemaListing:
 
     # ---- series and devices
 
-    async def _series(self) -> list[KnownSeries]:
-        found = list((await self._catalog.matching([self._pattern], self._rules))[self._pattern])
-        match self._statement.filter:
-            case SchemaFilter() as wanted:
-                found = [each for each in found if self._fits(each.schema, wanted)]
-                if wanted.subject.startswith(TAG):
-                    found.sort(key=lambda each: each.path)
-            case TimeFilter(condition):
-                active = await self._last_times(self._pattern, condition)
-                found = [each for each in found if each.path in active]
-        if self._statement.latest_first:
-            times = await self._last_times(self._pattern)
-            found.sort(key=lambda each: times.get(each.path, LEAST_TIME), reverse=True)
-        return found
+    async def _series(self, take: Callable[[Iterable[Listed]], T]) -> T:
+        wanted, pattern = self._statement.filter, self._pattern
+        active = await self._last_times(pattern, wanted.condition) if isinstance(wanted, TimeFilter) else None
+        times = await self._last_times(pattern) if self._statement.latest_first else None
+
+        def chosen(rows: Iterable[Listed]) -> T:
+            if isinstance(wanted, SchemaFilter):
+                rows = (row for row in rows if row.schema and self._fits(row.schema, wanted))
+                if wanted.subject.startswith(TAG) and (self._statement.level is not None or not self._statement.counts):
+                    rows = sorted(rows, key=lambda row: row.path)
+            elif active is not None:
+                rows = (row for row in rows if row.path in active)
+            if times is not None:
+                rows = sorted(rows, key=lambda row: times.get(row.path, LEAST_TIME), reverse=True)
+            return take(rows)
+
+        return await self._catalog.listed(self._listing(Kind.SERIES, self._statement.level or 0), chosen)
 
     def _fits(self, schema: TimeseriesSchema, wanted: SchemaFilter) -> bool:
         if wanted.subject.startswith(TAG):
@@ -150,7 +163,8 @@ class SchemaListing:
     def _with_tags(self, schema: TimeseriesSchema) -> TimeseriesSchema:
         return self._node.cluster.state.tag_keys.with_tags(schema)
 
-    def _series_row(self, series: KnownSeries) -> Row:
+    def _series_row(self, series: Listed) -> Row:
+        assert series.schema is not None, "rows are only summed for COUNT"
         schema = self._with_tags(series.schema)
         alias = dict(schema.props).get(ALIAS)
         return {
@@ -161,22 +175,20 @@ class SchemaListing:
             "attributes": _labels(schema, ATTRIBUTE), "view_type": "BASE",
         }  # fmt: skip
 
-    async def _devices(self) -> dict[str, bool]:
-        """The matching devices that have at least one series, and whether each is aligned."""
-        wanted, matches = self._statement.filter, self._rules.matcher(self._pattern)
-        devices: dict[str, bool] = {}
-        for each in await self._series_around():
-            device = split_series(each.path)[0]
-            devices[device] = devices.get(device, False) or (ALIGNED, "true") in each.schema.props
-        found = list(filter(matches, devices))
-        if isinstance(wanted, SchemaFilter):
-            found = [device for device in found if wanted.text in self._text(device)]
-        elif isinstance(wanted, TimeFilter):
+    async def _devices(self, take: Callable[[Iterable[Listed]], T]) -> T:
+        wanted, active = self._statement.filter, None
+        if isinstance(wanted, TimeFilter):
             active = {split_series(path)[0] for path in await self._last_times(f"{self._pattern}.*", wanted.condition)}
-            found = [device for device in found if device in active]
-        return {device: devices[device] for device in found}
 
-    def _device_row(self, device: str, aligned: bool) -> Row:
+        def fits(device: Listed) -> bool:
+            if isinstance(wanted, SchemaFilter):
+                return wanted.text in self._text(device.path)
+            return active is None or device.path in active
+
+        return await self._catalog.listed(self._listing(Kind.DEVICE, 0), lambda rows: take(filter(fits, rows)))
+
+    def _device_row(self, found: Listed) -> Row:
+        device, aligned = found.path, found.kind is Kind.ALIGNED_DEVICE
         database = self._database_of(device)
         ttl = next((ttl for path, ttl in self._node.cluster.ready_state().ttls if path == database), "INF")
         return {
@@ -185,11 +197,6 @@ class SchemaListing:
             "aligned": str(aligned).lower(),
             "ttl": ttl,
         }
-
-    async def _series_around(self) -> Iterable[KnownSeries]:
-        """At least all series at and below the matches of the pattern."""
-        wide = NodePattern.parse(self._pattern).wide
-        return (await self._catalog.find([wide]))[wide]
 
     async def _last_times(self, pattern: str, condition: Expression | None = None) -> dict[str, int]:
         """The time of the last point of each matching series, or of the last one at the times of a condition."""
@@ -212,15 +219,9 @@ class SchemaListing:
 
     # ---- nodes of the tree
 
-    async def _tree(self) -> dict[tuple[str, ...], str]:
-        """The type of each node on the paths to matching series, and of all databases and their parents."""
-        kinds: dict[tuple[str, ...], str] = {}
-        for series in await self._series_around():
-            nodes = nodes_of(series.path)
-            kinds[nodes] = _SERIES
-            kinds[nodes[:-1]] = "DEVICE"
-            for length in range(1, len(nodes) - 1):
-                kinds.setdefault(nodes[:length], "INTERNAL")
+    async def _tree(self, listing: Listing) -> dict[tuple[str, ...], str]:
+        """The type of each listed node, and of all databases and their parents."""
+        kinds = await self._catalog.listed(listing, lambda rows: {nodes_of(row.path): _TYPES[row.kind] for row in rows})
         for path in (await self._catalog.level_with_meta()).storage_groups:
             nodes = nodes_of(path)
             kinds[nodes] = "DATABASE"
@@ -229,10 +230,10 @@ class SchemaListing:
         return kinds
 
     async def _children(self) -> Answer:
-        kinds, above = await self._tree(), NodePattern.parse(self._pattern)
-        parents = {nodes for nodes, kind in kinds.items() if kind != _SERIES and above.matches(".".join(nodes))}
-        self._check_found(parents)
-        found = sorted(nodes for nodes in kinds if nodes[:-1] in parents)
+        children, above = NodePattern.parse(f"{self._pattern}.*"), NodePattern.parse(self._pattern)
+        kinds = await self._tree(Listing(f"{self._pattern}.*", False, Kind.INTERNAL))
+        found = sorted(nodes for nodes in kinds if children.matches(".".join(nodes)))
+        self._check_found(found or [nodes for nodes in kinds if above.matches(".".join(nodes))])
         if self._statement.target is ShowTarget.CHILD_NODES:
             names = dict.fromkeys(self._text(nodes[-1]) for nodes in found)
             return self._answer(columns.CHILD_NODES, [{"name": name} for name in names])
@@ -241,17 +242,31 @@ class SchemaListing:
 
     async def _count_nodes(self, level: int) -> int:
         matches = self._rules.matcher(self._pattern)
-        found = {nodes for nodes in await self._tree() if matches(".".join(nodes))}
+        listing = Listing(self._pattern, self._rules.matches_below, Kind.INTERNAL, summed_level=level)
+        found = {nodes for nodes in await self._tree(listing) if matches(".".join(nodes))}
         self._check_found(found)
         if self._rules.matches_below:
             return sum(len(nodes) == level + 1 for nodes in found)
         return len({nodes[: level + 1] for nodes in found if len(nodes) > level})
 
-    def _check_found(self, found: set[tuple[str, ...]]) -> None:
+    def _check_found(self, found: Collection[tuple[str, ...]]) -> None:
         if self._rules.needs_match and not found and self._pattern != ROOT:
             raise RequestError(
                 f"{self._text(self._pattern)} is not a node above a series", code=StatusCode.SQL_PARSE_ERROR
             )
+
+
+def _total(rows: Iterable[Listed]) -> int:
+    return sum(row.matches for row in rows)
+
+
+def _totals(level: int, rows: Iterable[Listed]) -> Counter[str]:
+    """The matches at and below each node of a level."""
+    totals = Counter[str]()
+    for row in rows:
+        if len(nodes := nodes_of(row.path)) > level:
+            totals[".".join(nodes[: level + 1])] += row.matches
+    return totals
 
 
 def _labels(schema: TimeseriesSchema, kind: str) -> str | None:

@@ -7,7 +7,6 @@ from typing import Any
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
-from iotdb_cluster.payloads.schemas import decode_schemas, encode_schemas
 from iotdb_cluster.query.cursors import OpenQueries
 from iotdb_cluster.query.fragments.service import Fragments
 from iotdb_cluster.query.functions.partial_aggregates import Function
@@ -30,7 +29,7 @@ from iotdb_cluster.services import convert
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.services.peers.raft import Caller
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
-from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
 
 NO_READER = 0
@@ -41,18 +40,19 @@ class RemoteFragments:
     def __init__(self, peers: PeerCalls) -> None:
         self._peers = peers
 
-    async def find_series(self, at: Node, request: SeriesRequest) -> Sequence[Sequence[TimeseriesSchema]]:
+    async def find_series(self, at: Node, request: SeriesRequest) -> Sequence[bytes]:
         struct = structs.FindSeriesRequest(
             header=self._header(request.group),
             patterns=request.patterns,
             consistency=request.consistency,
             deadline_ms=request.timeout_ms,
             slots=request.slots,
+            listing=request.listing,
         )
         answer: structs.FindSeriesAnswer = await self._call(at, "findSeries", struct, request.timeout_ms)
         if answer.is_moving:
             raise SlotMoving(f"the data group of header {request.group} is not read for all of its slots now")
-        return [decode_schemas(schemas) for schemas in answer.schemas]
+        return answer.schemas
 
     async def windows(self, at: Node, request: WindowsRequest) -> Sequence[bytes]:
         windows = request.windows
@@ -133,12 +133,12 @@ class FragmentService:
         self._open_queries = open_queries
 
     async def find_series(self, request: structs.FindSeriesRequest, caller: Caller) -> structs.FindSeriesAnswer:
-        asked = SeriesRequest(*_read(request), patterns=request.patterns, slots=request.slots or ())
+        asked = SeriesRequest(*_read(request), request.patterns, request.slots or (), request.listing)
         try:
             found = await self._fragments.find_series(asked)
         except SlotMoving:
             return structs.FindSeriesAnswer(schemas=[], is_moving=True)
-        return structs.FindSeriesAnswer(schemas=[encode_schemas(schemas) for schemas in found])
+        return structs.FindSeriesAnswer(schemas=found)
 
     async def gather(self, request: structs.GatherRequest, caller: Caller) -> structs.GatherAnswer:
         series = [_windows_of_series(one) for one in request.series]

@@ -232,5 +232,5 @@ def decoded_series(group: str, changes: Any) -> tuple[Series, ...]:
 
 def series_of(tree: SchemaTree, group: str) -> tuple[Series, ...]:
     """The series of a storage group, sorted by path."""
-    devices = tree.storage_groups[group]
-    return tuple(series for path in sorted(devices) for series in devices[path].all_series().values())
+    devices = sorted(tree.storage_groups[group].items())
+    return tuple(each.series(name) for _, each in devices for name in sorted(each.template.measurements))

@@ -2,7 +2,9 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
+from itertools import takewhile
+from operator import attrgetter
 from typing import NamedTuple
 from weakref import WeakValueDictionary, ref
 
@@ -24,7 +26,7 @@ from iotdb_cluster.types.paths import (
     split_series,
 )
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
-from iotdb_cluster.types.schema import ALIAS, DataType, Measurement, Properties, TimeseriesSchema
+from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties, TimeseriesSchema
 
 _MAX_SHAPES = 64
 _LAYOUTS_MAX_BYTES = 16 << 20
@@ -44,8 +46,6 @@ class Series:
 
 class Template:
     """The measurements of similar devices. A template never changes: a device that gets a series gets another one."""
-
-    __slots__ = ("__weakref__", "_derived", "_latest", "_parent", "aliases", "measurements", "row_shapes", "types")
 
     def __init__(
         self,
@@ -68,6 +68,14 @@ class Template:
         # Keeps the parents alive, so that the next device with these measurements finds the same templates. A parent
         # has fewer measurements. So a device whose series change again and again does not keep all earlier templates.
         self._parent = parent
+
+    @cached_property
+    def positions(self) -> Mapping[str, int]:
+        return {name: at for at, name in enumerate(self.measurements)}
+
+    @cached_property
+    def is_aligned(self) -> bool:
+        return any((ALIGNED, "true") in each.props for each in self.measurements.values())
 
     def with_more(self, measurements: tuple[Measurement, ...]) -> "Template":
         """The template for a device that also gets these measurements."""
@@ -107,7 +115,7 @@ NO_MEASUREMENTS = Template({})
 class Device:
     """A device and its series. Changed by one thread, under the store's lock."""
 
-    __slots__ = ("_all", "created", "path", "storage_group", "template")
+    __slots__ = ("created", "path", "storage_group", "template")
 
     def __init__(self, path: str, storage_group: str) -> None:
         self.path = path
@@ -115,48 +123,37 @@ class Device:
         self.template = NO_MEASUREMENTS
         self.created: Sequence[int] = ()
         """The position of each series in the order of creation. Sorted like the measurements of the template."""
-        self._all: Mapping[str, Series] | None = None
 
     @property
     def nodes(self) -> tuple[str, ...]:
         return nodes_of(self.path)
 
-    def all_series(self) -> Mapping[str, Series]:
-        """All series by measurement, sorted. The result never changes."""
-        if self._all is None:
-            pairs = zip(self.template.measurements.values(), self.created, strict=True)
-            self._all = {
-                each.name: Series(schema_of(self.path, each), created)
-                for each, created in sorted(pairs, key=lambda pair: pair[0].name)
-            }
-        return self._all
+    def series(self, name: str) -> Series:
+        template = self.template
+        return Series(schema_of(self.path, template.measurements[name]), self.created[template.positions[name]])
 
     def add(self, measurements: tuple[Measurement, ...], created: Sequence[int]) -> None:
         """Add series. `created` holds their positions in the order of creation."""
         self.template = self.template.with_more(measurements)
         self.created = (*self.created, *created) if self.created else created
-        self._all = None
 
     def replace(self, measurement: Measurement) -> None:
         """Replace the measurement of the same name. It keeps its place in the order of creation."""
         self.template = self.template.with_more((measurement,))
-        self._all = None
 
     def remove(self, name: str) -> None:
         places = zip(self.template.measurements, self.created, strict=True)
         self.created = tuple(place for each, place in places if each != name)
         self.template = self.template.without(name)
-        self._all = None
 
     def series_named(self, wanted: str, *, or_alias: bool) -> Sequence[Series]:
         """The series with this name, or with this alias if there is none. All for a wildcard."""
-        if wanted == WILDCARD:
-            return tuple(self.all_series().values())
-        # CREATE TIMESERIES asks for a missing name after each change. That must not build all series again.
         names = self.template.measurements
+        if wanted == WILDCARD:
+            return [self.series(name) for name in names]
         if or_alias and wanted not in names:
             wanted = self.template.aliases.get(wanted, wanted)
-        return (self.all_series()[wanted],) if wanted in names else ()
+        return (self.series(wanted),) if wanted in names else ()
 
     def matching(self, pattern: Pattern) -> list[str]:
         """The measurements that match, sorted."""
@@ -166,6 +163,42 @@ class Device:
         if wanted == WILDCARD:
             return sorted(self.template.measurements)
         return [wanted] if wanted in self.template.measurements else []
+
+
+class Branch:
+    """A node of the tree with devices below it. Changed by one thread, under the store's lock."""
+
+    __slots__ = ("_oldest_first", "children", "devices", "series")
+
+    def __init__(self) -> None:
+        self.children: dict[str, int] = {}
+        """The paths of the devices and branches directly below. No series in one was created before its number."""
+        self.devices = self.series = 0
+        """The devices on all levels below, and their series."""
+        self._oldest_first: list[str] | None = []
+
+    def oldest_first(self) -> Sequence[str]:
+        """The children, sorted by their numbers. The result may grow while it is read."""
+        if self._oldest_first is None:
+            self._oldest_first = sorted(self.children, key=self.children.__getitem__)
+        return self._oldest_first
+
+    def add(self, child: str, created: int) -> None:
+        """A series was created at or below a child."""
+        known, order = self.children.get(child), self._oldest_first
+        if known is None and order is not None and (not order or self.children[order[-1]] < created):
+            self.children[child] = created
+            order.append(child)
+        elif known is None or created < known:
+            self.children[child] = created
+            self._oldest_first = None
+
+    def remove(self, child: str) -> None:
+        del self.children[child]
+        self._oldest_first = None
+
+
+NO_BRANCH = Branch()
 
 
 def schema_of(device: str, measurement: Measurement) -> TimeseriesSchema:
@@ -226,8 +259,7 @@ class SchemaTree:
         """Another object after each change of a series."""
         self._layouts: BoundedCache[tuple[Sequence[str], ColumnKeys], CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
         """Results of `checked` since the last change of a series."""
-        self._inner: dict[str, int] = {}
-        """Devices at or below each path."""
+        self.branches: dict[str, Branch] = {}
 
     def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
         """The series of some devices. For any thread, without a lock."""
@@ -301,7 +333,7 @@ class SchemaTree:
     def _check_measurement(self, group: str, device: str, measurement: str) -> None:
         """Raise `PathExists` if the series exists, or if something lies below its path."""
         path = series_path(device, measurement)
-        if path == group or path in self._inner:
+        if path == group or self._has_node(path):
             raise PathExists(f"series {path}: the path has series below it or is a storage group")
         found = self.devices.get(device)
         if found is not None and measurement in found.template.measurements:
@@ -324,14 +356,14 @@ class SchemaTree:
             return ()
         here = self.devices.get(device)
         # True if no other device lies below this one. Then nothing lies below its series.
-        is_leaf = self._inner.get(device, 0) == (here is not None)
+        is_leaf = device not in self.branches
         if is_leaf and here is None:
             return tuple(measurements)
         known = {} if here is None else here.template.measurements
         return tuple(
             each
             for each in measurements
-            if each.name not in known and (is_leaf or series_path(device, each.name) not in self._inner)
+            if each.name not in known and (is_leaf or not self._has_node(series_path(device, each.name)))
         )
 
     def add_series(
@@ -339,12 +371,19 @@ class SchemaTree:
     ) -> None:
         """Add checked series to a device. `created` holds their positions if they come from a file."""
         here = self.devices.get(device)
+        is_new = here is None
         if here is None:
             here = self.devices[device] = self.storage_groups[group][device] = Device(device, group)
-            self._count(here, 1)
         if created is None:
             created = range(self.next_created, self.next_created + len(measurements))
         here.add(measurements, created)
+        child = here.path
+        while parent := split_series(child)[0]:
+            branch = self.branches.get(parent) or self.branches.setdefault(parent, Branch())
+            branch.add(child, created[0])
+            branch.devices += is_new
+            branch.series += len(measurements)
+            child = parent
         self.next_created = max(self.next_created, created[-1] + 1)
         self._end_change()
 
@@ -369,21 +408,21 @@ class SchemaTree:
         if not device.template.measurements:
             del self.devices[device.path]
             del self.storage_groups[device.storage_group][device.path]
-            self._count(device, -1)
+        self._count_off(device.path, 1)
         self._end_change()
 
     def remove_storage_group(self, path: str) -> None:
         """Remove a storage group with its devices."""
         for device in self.storage_groups.pop(path).values():
             del self.devices[device.path]
-            self._count(device, -1)
+            self._count_off(device.path, len(device.created))
         self._end_change()
 
     def find(self, path: str) -> Series | None:
         """A series by its full path."""
         device, measurement = split_series(path)
         found = self.devices.get(device)
-        return None if found is None else found.all_series().get(measurement)
+        return found.series(measurement) if found and measurement in found.template.measurements else None
 
     def matching(self, pattern: Pattern) -> Iterator[tuple[Device, list[str]]]:
         """Devices with their matching series, sorted by storage group and device."""
@@ -393,27 +432,31 @@ class SchemaTree:
 
     def candidate_devices(self, pattern: Pattern) -> list[Device]:
         """All devices that may have matching series, sorted by storage group and device."""
-        if not pattern.has_wildcard and pattern.path not in self._inner:
-            # No device is at this path or below it, so it can only be that of a series.
-            device = self.devices.get(split_series(pattern.path)[0])
-            return [] if device is None else [device]
-        return [
-            self.storage_groups[group][path]
-            for group in sorted(self.storage_groups)
-            if pattern.may_match_below(nodes_of(group))
-            for path in sorted(self.storage_groups[group])
-        ]
+        named = ".".join(takewhile(WILDCARD.__ne__, pattern.nodes))
+        paths = [named]
+        for path in paths:
+            paths += self.branches.get(path, NO_BRANCH).children
+        if not pattern.has_wildcard:
+            paths.append(split_series(named)[0])  # The pattern may be the path of a series.
+        return sorted(filter(None, map(self.devices.get, paths)), key=attrgetter("storage_group", "path"))
+
+    def _has_node(self, path: str) -> bool:
+        """True if a device is at this path or below it."""
+        return path in self.devices or path in self.branches
 
     def _end_change(self) -> None:
         self.version = object()
         self._layouts = BoundedCache(_LAYOUTS_MAX_BYTES)
 
-    def _count(self, device: Device, change: int) -> None:
-        path = device.path
-        while path:
-            count = self._inner.get(path, 0) + change
-            if count:
-                self._inner[path] = count
-            else:
-                del self._inner[path]
-            path = path.rpartition(".")[0]
+    def _count_off(self, device: str, series: int) -> None:
+        """A device has lost some series, and may be gone."""
+        child, is_gone = device, device not in self.devices
+        while parent := split_series(child)[0]:
+            branch = self.branches[parent]
+            branch.devices -= is_gone
+            branch.series -= series
+            if not self._has_node(child):
+                branch.remove(child)
+            if not branch.children:
+                del self.branches[parent]
+            child = parent

@@ -1,0 +1,112 @@
+"""Listings of the schema agree with a plain list of paths, and look only at what is taken."""
+
+from collections import Counter
+from contextlib import nullcontext
+from dataclasses import replace
+from itertools import islice
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from iotdb_cluster.query.remote.listing_bytes import decode_listing, decode_rows, encode_listing, encode_rows
+from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.timeseries.schema.listing import Kind, Listing, listed
+from iotdb_cluster.timeseries.schema.tree import SchemaTree
+from iotdb_cluster.types.hash_order import tree_order
+from iotdb_cluster.types.paths import Pattern, nodes_of, split_series
+from iotdb_cluster.types.schema import DataType, Measurement
+from tests.counting import calls_in
+
+DATABASE = "root.a"
+NAMES = ["a", "ab", "b", "`a.b`"]
+PATHS = st.lists(st.sampled_from(NAMES), min_size=1, max_size=4).map(lambda nodes: ".".join([DATABASE, *nodes]))
+PATTERNS = st.lists(st.sampled_from([*NAMES, "*", "**", "a*"]), max_size=4).map(
+    lambda nodes: ".".join(["root", *nodes])
+)
+
+
+def tree_after(steps):
+    """Each step creates a series, or deletes all at and below a path. Returns the series in the order of creation."""
+    tree, series = SchemaTree(), []
+    tree.add_storage_group(DATABASE)
+    for creates, path in steps:
+        device, name = split_series(path)
+        if not creates:
+            for each, names in list(tree.matching(Pattern.parse(path))):
+                for name in names:
+                    tree.remove_series(each, name)
+            series = [each for each in series if not Pattern.parse(path).matches(each)]
+        elif new := tree.missing(DATABASE, device, [Measurement(name, DataType.INT32)]):
+            tree.add_series(DATABASE, device, new)
+            series.append(path)
+    return tree, series
+
+
+def rows(tree, listing):
+    return listed(tree, nullcontext(), DATABASE, listing)
+
+
+def totals(found, level):
+    counts = Counter()
+    for path, count in found:
+        if len(nodes_of(path)) > level:
+            counts[nodes_of(path)[: level + 1]] += count
+    return counts
+
+
+@given(st.lists(st.tuples(st.integers(0, 4), PATHS), max_size=40), PATTERNS, st.booleans(), st.integers(0, 4))
+def test_a_listing_has_what_the_pattern_matches(steps, pattern, below, level):
+    tree, series = tree_after(steps)
+    matches = replace(CURRENT, matches_below=below).matcher(pattern)
+    nodes = {".".join(nodes_of(path)[:length]) for path in series for length in range(2, 7)}
+    devices = list(dict.fromkeys(split_series(path)[0] for path in series))
+    for kind, paths in ((Kind.SERIES, series), (Kind.DEVICE, devices), (Kind.INTERNAL, nodes)):
+        listing, wanted = Listing(pattern, below, kind), list(filter(matches, paths))
+        found = [row.path for row in rows(tree, listing)]
+        summed = totals([(row.path, row.matches) for row in rows(tree, replace(listing, summed_level=level))], level)
+        if kind is Kind.INTERNAL:
+            assert sorted(wanted) == sorted(found)
+            assert totals([(path, 1) for path in wanted], level).keys() == summed.keys()
+        else:
+            assert wanted == found
+            assert totals([(path, 1) for path in wanted], level) == summed
+    in_tree_order = [row.path for row in rows(tree, Listing(pattern, below, Kind.SERIES, in_creation_order=False))]
+    assert list(filter(matches, [series[at] for at in tree_order(series)])) == in_tree_order
+    tree.remove_storage_group(DATABASE)
+    assert {} == tree.branches
+
+
+@pytest.mark.parametrize("kind", Kind)
+@pytest.mark.parametrize("summed_level", [None, 0, 3])
+def test_listings_and_rows_reach_another_node_unchanged(kind, summed_level):
+    tree, _ = tree_after([(True, "root.a.b.c"), (True, "root.a.b.d.e")])
+    listing = Listing("root.**", False, kind, False, summed_level, 7)
+    assert listing == decode_listing(encode_listing(listing))
+    assert [row[1:] for row in rows(tree, listing)] == [
+        row[1:] for row in decode_rows(encode_rows(rows(tree, listing)))
+    ]
+
+
+@pytest.mark.parametrize(
+    "listing",
+    [
+        Listing("root.**", False, Kind.SERIES, in_creation_order=False),
+        Listing("root", True, Kind.SERIES),
+        Listing("root.**", False, Kind.DEVICE),
+        Listing("root.**", False, Kind.SERIES, summed_level=0),
+        Listing("root.a.**", False, Kind.DEVICE, summed_level=0),
+        Listing("root.a.d7.*", False, Kind.SERIES),
+        Listing("root.*", False, Kind.INTERNAL),
+    ],
+    ids=str,
+)
+def test_the_first_rows_and_counts_cost_the_same_for_many_devices(listing):
+    def work(devices):
+        tree, measurements = tree_after([])[0], tuple(Measurement(f"s{each}", DataType.INT32) for each in range(10))
+        for number in range(devices):
+            tree.add_series(DATABASE, f"{DATABASE}.d{number}", measurements)
+        next(rows(tree, listing))
+        return calls_in(lambda: list(islice(rows(tree, listing), 10)))
+
+    assert work(1_100) == work(5_000)
