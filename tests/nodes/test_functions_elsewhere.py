@@ -133,3 +133,17 @@ def test_invalid_requests_are_refused(node, session, sg):
     assert [b"\0" * 16] == gather(node, of(f"{sg}.d.no"), header=me).gathered, (
         "of a series that does not exist: nothing"
     )
+
+
+@pytest.mark.parametrize("can_list", [True, False], ids=["format 4", "format 3"])
+def test_every_node_lists_the_same_schema(trio, devices, monkeypatch, can_list):
+    if not can_list:
+        monkeypatch.setattr("iotdb_cluster.query.scan.catalog.FORMAT_4", 99)
+    database = devices[0].rpartition(".")[0]
+    asked = ["SHOW TIMESERIES root.*.d.t", "SHOW DEVICES root.*.d", "COUNT TIMESERIES root GROUP BY LEVEL=1"]
+    asked += [f"{words} {database}" for words in ("SHOW CHILD PATHS", "COUNT TIMESERIES", "SHOW TIMESERIES")]
+    first, *others = at_every_node(trio, asked)
+    assert [first, first] == others
+    series, _, _, children, count, _ = [[row[1] for row in rows] for _, _, rows in first]
+    assert {f"{device}.t" for device in devices} <= set(series)
+    assert ([devices[0]], [2]) == (children, count)
