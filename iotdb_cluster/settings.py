@@ -292,6 +292,9 @@ class Settings:
     cluster_secret_file: str = _setting(
         "security", "", "A file with the cluster_secret, to keep it apart from the settings."
     )
+    require_read_schema: bool = _setting(
+        "security", False, "SHOW, COUNT and tag keys leave out the paths on which the user lacks READ_SCHEMA."
+    )
     open_cluster_ports: str = _setting(
         "security",
         "auto",

@@ -61,6 +61,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused {{ $value | humanize }} HTTP writes with the status {{ $labels.status }}"
           description: "Collectors send a batch again after 503, and drop it after most other errors. Their logs say why."
+      - alert: FailedLogins
+        expr: >-
+          sum by (instance) (
+            (iotdb_calls_refused_total{method="openSession", code="600"} unless iotdb_calls_refused_total offset 15m)
+            or increase(iotdb_calls_refused_total{method="openSession", code="600"}[15m])
+          ) > 20
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} logins failed at {{ $labels.instance }}"
+          description: "Somebody guesses passwords, or a client has an old one. The lines login_failed in the node's log name user and address."
       - alert: SlowLogSync
         expr: histogram_quantile(0.99, rate(iotdb_log_sync_seconds_bucket[5m])) > 0.5
         for: 10m

@@ -13,6 +13,7 @@ from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess, run_gateway
 from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, MIB, GatewaySettings
+from iotdb_cluster.types.dialect import GATEWAY_KEY_VARIABLE
 
 DEFAULT_NODE = "127.0.0.1:55560"
 
@@ -52,6 +53,7 @@ def gateway(
             raise StartRefused(f"{missing} is missing: HTTPS needs --tls-cert and --tls-key")
         settings = GatewaySettings(
             nodes=tuple(map(parse_address, node or [os.environ.get("IOTDB_NODE", DEFAULT_NODE)])),
+            key=os.environ.get(GATEWAY_KEY_VARIABLE, ""),
             host=host,
             port=port,
             tls_cert=tls_cert,

@@ -5,7 +5,7 @@ import threading
 import time
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import cached_property, partial
 from http import HTTPStatus
@@ -85,23 +85,27 @@ class Call:
             refuse_names_of_others(self.request)
         return account._replace(time_zone=headers.get("time-zone"))
 
-    @contextmanager
     def session(
         self, *, timeout_ms: int | None = None, for_user_sql: bool = False, reusable: bool = True
-    ) -> Iterator[Session]:
+    ) -> AbstractContextManager[Session]:
         """A session of the request's account. It logs in before the block runs, so a wrong password costs no work.
 
         Set `for_user_sql` if the request contains the SQL. Then it is today's SQL, unless the header `Sql` is `2020`.
         Without `reusable`, no later request gets this session.
         """
-        settings = self.gateway.settings
-        account = self.account
-        if for_user_sql:
-            account = account._replace(todays_sql=self.request.headers.get("sql") != "2020")
-        timeout_ms = timeout_ms or settings.query_timeout_ms
-        with self.gateway.sessions.of(account, timeout_ms, reusable=reusable) as session:
-            session.open()
-            yield session
+        account = self.account._replace(todays_sql=for_user_sql and self.request.headers.get("sql") != "2020")
+        timeout_ms = timeout_ms or self.gateway.settings.query_timeout_ms
+        return self.gateway.sessions.of(account, timeout_ms, self._client, reusable=reusable)
+
+    def session_for_rows(self) -> AbstractContextManager[Session]:
+        """A session for a request that only writes rows."""
+        timeout_ms = self.gateway.settings.write_timeout_ms
+        return self.gateway.sessions.of(self.account, timeout_ms, self._client, is_audited=False)
+
+    @property
+    def _client(self) -> str:
+        """The address of the connection. Headers do not count, because a client can write anything there."""
+        return self.request.client.host if self.request.client else ""
 
 
 Handler = Callable[[Call], Response]
@@ -113,7 +117,7 @@ class Gateway:
 
     def __init__(self, settings: GatewaySettings) -> None:
         self.settings = settings
-        self.sessions = Sessions(settings.nodes, settings.sessions_max_count)
+        self.sessions = Sessions(settings.nodes, settings.sessions_max_count, settings.key)
         self.registry = CollectorRegistry()
         self._requests = Histogram(
             "iotdb_http_request_seconds",

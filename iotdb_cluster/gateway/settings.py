@@ -1,6 +1,6 @@
 """The settings of a gateway."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from iotdb_cluster.client.failover import Address
@@ -17,6 +17,8 @@ class GatewaySettings:
     """Client addresses. Requests go to the first node that answers. `/readyz` and `/metrics` use the first one."""
     host: str = "127.0.0.1"
     port: int = 18080
+    key: str = field(default="", repr=False)
+    """With the key of the node that has started it, the gateway names the addresses of its clients to that node."""
     tls_cert: Path | None = None
     tls_key: Path | None = None
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.metagroup.passwords import salt_of
 from iotdb_cluster.payloads.reader import PayloadReader
 from iotdb_cluster.payloads.writer import Writer
 from iotdb_cluster.types.format_1_names import respelled
@@ -134,6 +135,11 @@ class Accounts:
     def user(self, name: str) -> Account | None:
         return _named(self.users, name)
 
+    def has_user(self, name: str, salt: bytes) -> bool:
+        """False if the user with this salt was dropped, even if another one has the name now."""
+        user = self.user(name)
+        return user is not None and salt_of(user.secret) == salt
+
     def role(self, name: str) -> Account | None:
         return _named(self.roles, name)
 
@@ -146,10 +152,6 @@ class Accounts:
         user = self.user(name)
         holders = [] if user is None else self.holders(user)
         return frozenset([place for holder in holders for place in holder.places(privilege)])
-
-    def allows(self, name: str, privilege: str, path: str) -> bool:
-        """True if a user has the privilege at `path`."""
-        return any(is_prefix(place, path) for place in self.places(name, privilege))
 
     def after(self, change: AccountChange) -> "Accounts":
         """The accounts after a change. Raises `AccountRefused` if the change does not fit."""

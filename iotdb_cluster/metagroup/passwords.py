@@ -9,6 +9,8 @@ SCRYPT_COST = 2**13
 """Each guess of a password takes about 8 MB and a fiftieth of a second."""
 
 SCRYPT = "scrypt"
+NO_SECRET = f"{SCRYPT}${'00' * SALT_BYTES}$"
+"""No password matches it, but a check takes the usual time."""
 
 
 def hashed(password: str, salt: bytes) -> str:
@@ -21,11 +23,14 @@ def newly_hashed(password: str, draw: Callable[[int, int], int]) -> str:
     return hashed(password, bytes([draw(0, 255) for _ in range(SALT_BYTES)]))
 
 
+def salt_of(secret: str) -> bytes:
+    """A user keeps the salt when the password changes. So it tells the user from a dropped one of the same name."""
+    return bytes.fromhex(secret.split("$")[1])
+
+
 def matches_secret(password: str, secret: str) -> bool:
     """True if `secret` was made of this password by `hashed`."""
-    scheme, _, rest = secret.partition("$")
-    salt, _, expected = rest.partition("$")
-    return scheme == SCRYPT and hmac.compare_digest(_hash(password, bytes.fromhex(salt)).hex(), expected)
+    return hmac.compare_digest(hashed(password, salt_of(secret)), secret)
 
 
 def _hash(password: str, salt: bytes) -> bytes:

@@ -1,5 +1,6 @@
 """The HTTP gateway beside a node: a process of its own, so that HTTP requests can't harm the node."""
 
+import os
 import subprocess
 import sys
 import threading
@@ -9,6 +10,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.types.dialect import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.identity import address_text
 
 log = structlog.get_logger()
@@ -30,12 +32,11 @@ class GatewaySupervisor:
         self._end = threading.Event()
         self._process: subprocess.Popen[bytes] | None = None
         self._guard = threading.Lock()
-        self._thread = threading.Thread(target=self._keep, name="gateway", daemon=True)
 
-    def start(self) -> None:
-        """Start the gateway. Does nothing if `http_port` is 0."""
+    def start(self, key: str) -> None:
+        """Start the gateway. Does nothing if `http_port` is 0. With `key`, it names its clients to the node."""
         if self._settings.http_port:
-            self._thread.start()
+            threading.Thread(target=self._keep, args=(key,), name="gateway", daemon=True).start()
 
     def stop(self, timeout_s: float) -> None:
         """Let the gateway finish its requests. Kill it if that takes longer than `timeout_s`."""
@@ -51,16 +52,16 @@ class GatewaySupervisor:
             process.kill()
             process.wait()
 
-    def _keep(self) -> None:
+    def _keep(self, key: str) -> None:
         pause_s = FIRST_PAUSE_S
         while not self._end.is_set():
-            if self._run():
+            if self._run(key):
                 pause_s = FIRST_PAUSE_S
             if self._end.wait(pause_s):
                 return
             pause_s = min(LONGEST_PAUSE_S, 2 * pause_s)
 
-    def _run(self) -> bool:
+    def _run(self, key: str) -> bool:
         """Run one gateway process until it ends. True if it has listened."""
         path = Path(self._settings.data_dir, LOG_FILE)
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -71,6 +72,7 @@ class GatewaySupervisor:
             # A separate session keeps Ctrl-C away from the gateway: the node stops it in order.
             process = self._process = subprocess.Popen(
                 command(self._settings),
+                env={**os.environ, GATEWAY_KEY_VARIABLE: key},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=output,

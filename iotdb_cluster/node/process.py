@@ -34,7 +34,7 @@ from iotdb_cluster.services.current.record_batches import current_codec
 from iotdb_cluster.services.methods import client_service, current_client_service, data_service, meta_service
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.services.v2020.row_batches import node_codec
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import MIB, Settings, new_secret
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.storage.settings import JournalSettings
@@ -69,6 +69,7 @@ class NodeProcess:
         self._settings = settings
         self._joins = joins
         self._gateway = gateway
+        self._gateway_key = new_secret()
         self._is_stopping = threading.Event()
         self._end = Shutdown(show_end)
         self._clock = MonotonicClock()
@@ -121,7 +122,7 @@ class NodeProcess:
         """Bind the ports before anything is written, so that a start with a port in use changes no file."""
         settings, node = self._settings, self._node
         parts = node.parts()
-        clients = Clients(parts.node, parts.writes, node)
+        clients = Clients(parts.node, parts.writes, node, self._gateway_key)
         client = client_service(ClientService(clients, node), BackupService(parts))
         current = current_codec(codec.limits)
         dialects = {
@@ -182,7 +183,7 @@ class NodeProcess:
             daemon=True,
         ).start()
         if self._gateway is not None:
-            self._gateway.start()
+            self._gateway.start(self._gateway_key)
         status = self._end.wait()
         self._stop(in_good_order=status == 0)
         return status

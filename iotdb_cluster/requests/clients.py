@@ -1,9 +1,6 @@
 """Logins, statements and writes: the part that all client interfaces share."""
 
-import hmac
-import threading
-from hashlib import blake2b
-from secrets import token_bytes
+from collections.abc import Mapping
 
 import numpy as np
 
@@ -11,47 +8,49 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotReady, RequestError
-from iotdb_cluster.metagroup.passwords import matches_secret
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.ingest.router import with_likely_times
+from iotdb_cluster.requests.logins import Logins
 from iotdb_cluster.requests.permissions import Permissions, permitted_rows
-from iotdb_cluster.requests.sessions import Caller, Session, Sessions, WrongLogin
+from iotdb_cluster.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import Dialect, forwarded_address
+from iotdb_cluster.types.identity import host_of
 from iotdb_cluster.types.time_zones import normalised
 
 Address = tuple[str, int]
-
-PASSWORD_CHECKS_MAX_COUNT = 4
-"""Each check takes 8 MB. Without a limit, a thousand connections with wrong passwords would take 8 GB."""
 
 
 class Clients:
     """One object serves all clients of a node. Thread-safe."""
 
-    def __init__(self, node: NodeParts, writes: Writes, own: OwnNode) -> None:
+    def __init__(self, node: NodeParts, writes: Writes, own: OwnNode, gateway_key: str = "") -> None:
+        """Only a gateway with `gateway_key` may name the address of its client."""
+        self._gateway_key = gateway_key
         self._own = own
         self.node = node
         self.writes = writes
         settings = node.context.settings
         self.sessions = Sessions(
             node.context.clock,
-            knows=self._knows,
+            accounts=lambda: node.cluster.state.accounts,
             time_zone=normalised(settings.time_zone),
             idle_ms=settings.session_idle_ms,
         )
         self.statements = Statements(node, writes, self.sessions)
-        self._password_checks = threading.BoundedSemaphore(PASSWORD_CHECKS_MAX_COUNT)
-        self._digest_key = token_bytes(32)
-        self._right_digests: dict[str, bytes] = {}
-        """For the secret of an account, the digest of its password."""
+        self._logins = Logins(node.context, node.cluster)
         self._knows_accounts = False
         """True once this node has caught up with the meta group. Before, it may not know a new password."""
 
     async def log_in(
-        self, caller: Caller, username: str | None, password: str | None, dialect: Dialect = Dialect.V2020
+        self,
+        caller: Caller,
+        username: str | None,
+        password: str | None,
+        configuration: Mapping[str, str],
+        dialect: Dialect,
     ) -> Session:
         """Open a session; raises `WrongLogin`."""
         cluster = self.node.cluster
@@ -62,38 +61,8 @@ class Clients:
             cluster.ready_state()
             await cluster.catch_up(self.write_deadline())
             self._knows_accounts = True
-        try:
-            return self.sessions.open(caller, username, password, dialect)
-        except WrongLogin:
-            # The user or the password may be newer than this node's copy of the meta log.
-            before = cluster.state.accounts
-            if not username:
-                raise
-            await cluster.catch_up(self.write_deadline())
-            if cluster.state.accounts is before:
-                raise
-        return self.sessions.open(caller, username, password, dialect)
-
-    def _knows(self, username: str, password: str) -> bool:
-        settings, accounts = self.node.context.settings, self.node.cluster.state.accounts
-        if username != settings.username:
-            user = accounts.user(username)
-            secret = "" if user is None else user.secret
-        elif accounts.main_secret:
-            secret = accounts.main_secret
-        else:
-            return hmac.compare_digest(password.encode(), settings.password.encode())
-        if not secret:
-            return False
-        # Clients log in often. A keyed hash in memory tells which password was right before.
-        digest = blake2b(password.encode("utf-8", "surrogatepass"), key=self._digest_key).digest()
-        if hmac.compare_digest(self._right_digests.get(secret, b""), digest):
-            return True
-        with self._password_checks:
-            is_right = matches_secret(password, secret)
-        if is_right:
-            self._right_digests[secret] = digest
-        return is_right
+        address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
+        return self.sessions.open(caller, await self._logins.check(address, username or "", password or ""), dialect)
 
     async def insert_rows(self, rows: RowBlocks, session: Session) -> dict[int, RequestError]:
         """Write the rows that the user may write. Returns the errors of the others, and of values that did not fit."""

@@ -4,10 +4,8 @@ The called node proposes the change to the meta log, and watches its own copy of
 change is in the log, it does not depend on this node.
 """
 
-import structlog
-
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, RequestError, StatusCode
+from iotdb_cluster.errors import NotReady, RequestError, StatusCode
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.view import ClusterView
@@ -25,17 +23,19 @@ from iotdb_cluster.replication.peers import (
     REJECT,
 )
 from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId
-
-log = structlog.get_logger()
 
 RETRY_MS = 500
 """Maximum time before a change that has to wait is tried again."""
 
 
 class NodeChanges:
-    """Adds nodes to the cluster, removes them, and changes the number of replicas. Thread-safe."""
+    """Adds nodes to the cluster, removes them, and changes the number of replicas. Thread-safe.
+
+    `address` is that of the caller, for the audit log.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, reach: Reach, introductions: Introductions) -> None:
         self._context = context
@@ -43,7 +43,7 @@ class NodeChanges:
         self._reach = reach
         self._introductions = introductions
 
-    async def add(self, new: Node) -> tuple[int, PartitionTable | None]:
+    async def add(self, new: Node, address: str) -> tuple[int, PartitionTable | None]:
         """Add a node; returns the interface's answer, with the partition table once the node is in it."""
         deadline = self._deadline()
         is_entered = False
@@ -62,20 +62,15 @@ class NodeChanges:
             if registered is None and not is_entered:
                 await self._check(new, deadline)
                 try:
-                    refusal = await self._enter(add_node_payload(new), deadline)
-                except (OutcomeUnknown, NoLeader) as error:
-                    log.info("add_node_not_entered", node=str(new), reason=str(error))
-                    return ASK_AGAIN, None
-                if refusal is not None:
+                    await self._enter("AddNode", new, add_node_payload(new), address, deadline)
+                except RequestError as error:
                     # Another node may have got the identifier before the entry was applied.
-                    log.info("add_node_refused", node=str(new), reason=str(refusal))
-                    is_taken = refusal.code == StatusCode.METADATA_ERROR
-                    return (IDENTIFIER_CONFLICT if is_taken else ASK_AGAIN), None
+                    return IDENTIFIER_CONFLICT if error.code == StatusCode.METADATA_ERROR else ASK_AGAIN, None
                 is_entered = True
             if not await self._wait(upcoming, deadline, deadline):
                 return ASK_AGAIN, None
 
-    async def remove(self, ip: str, meta_port: int, identifier: NodeId) -> int:
+    async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
         """Remove the node at an address; returns the interface's answer. Raises why the node can't be removed now."""
         deadline = self._deadline()
         target: Node | None = None
@@ -99,18 +94,18 @@ class NodeChanges:
             if target.identifier in roster.leaving | roster.tombstones:
                 return AGREE
             if not is_entered:
-                outcome = await self._enter(remove_node_payload(target), deadline)
-                if outcome is not None and outcome.code != StatusCode.STILL_EXECUTING_STATUS:
-                    raise outcome
-                is_entered = outcome is None
+                try:
+                    await self._enter("RemoveNode", target, remove_node_payload(target), address, deadline)
+                    is_entered = True
+                except RequestError as error:
+                    if error.code != StatusCode.STILL_EXECUTING_STATUS:
+                        raise
             if not await self._wait(upcoming, deadline, Deadline.after(self._context.clock, RETRY_MS)):
                 return ASK_AGAIN
 
-    async def set_replicas(self, count: int) -> None:
+    async def set_replicas(self, count: int, address: str) -> None:
         """Log how many members each data group should have. Raises why that can't be changed now."""
-        refusal = await self._enter(replicas_payload(count), self._deadline())
-        if refusal is not None:
-            raise refusal
+        await self._enter("SetReplicas", count, replicas_payload(count), address, self._deadline())
 
     def _deadline(self) -> Deadline:
         settings = self._context.settings
@@ -121,9 +116,9 @@ class NodeChanges:
         await pause(min(deadline, retry), news)
         return not deadline.has_passed(self._context.clock.now_ms())
 
-    async def _enter(self, payload: Payload, deadline: Deadline) -> RequestError | None:
-        (outcome,) = await self._reach.leader(META_GROUP, (plan_of(payload),), deadline)
-        return outcome
+    async def _enter(self, action: str, details: object, payload: Payload, address: str, deadline: Deadline) -> None:
+        with audited(action, details, None, address):
+            await self._reach.one(META_GROUP, plan_of(payload), deadline)
 
     async def _check(self, new: Node, deadline: Deadline) -> None:
         """Raise an error if a node can't join: it must answer at its address, and fit this cluster."""

@@ -3,11 +3,14 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import assert_never
 
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ENDS, chosen_rows, present_of
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.metagroup.accounts import CURRENT_PRIVILEGES, GRANT_OPTIONS
+from iotdb_cluster.metagroup.accounts import CURRENT_PRIVILEGES, GRANT_OPTIONS, Accounts
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.requests.ingest.layout import RowBlocks
-from iotdb_cluster.requests.sessions import Session
+from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.requests.sessions import NotLoggedIn, Session
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import (
@@ -21,7 +24,7 @@ from iotdb_cluster.sql.account_statements import (
 )
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.types.paths import ROOT, is_prefix, series_path
+from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
 
 SET_STORAGE_GROUP = "SET_STORAGE_GROUP"
 CREATE_TIMESERIES = "CREATE_TIMESERIES"
@@ -30,7 +33,8 @@ READ_TIMESERIES = "READ_TIMESERIES"
 INSERT_TIMESERIES = "INSERT_TIMESERIES"
 WRITE_DATA = "WRITE_DATA"
 MAINTAIN = "MAINTAIN"
-
+SHOW_SCHEMA = ("READ_SCHEMA", INSERT_TIMESERIES, CREATE_TIMESERIES, DELETE_TIMESERIES, SET_STORAGE_GROUP)
+"""Users who may change series also see them: imports and the question before a delete depend on that."""
 
 _REFUSED = "No permissions for this operation, please add privilege"
 """How Apache IoTDB begins such a refusal."""
@@ -47,6 +51,7 @@ class Permissions:
 
     def __init__(self, node: NodeParts, session: Session) -> None:
         self._node = node
+        self._login = session.login
         self._user = session.user
         self._is_current = session.rules is CURRENT
 
@@ -72,10 +77,35 @@ class Permissions:
         shown = [*map(current_path_text, lacking[:_MOST_SHOWN]), *["..."] * (len(lacking) > _MOST_SHOWN)]
         return NotPermitted(f"{_REFUSED} {needed} on [{', '.join(shown)}]")
 
+    def _checked_accounts(self) -> Accounts:
+        """Raises `NotLoggedIn` if the user was dropped while the call was waiting."""
+        accounts = self._node.cluster.state.accounts
+        if not self._login.is_valid(accounts):
+            raise NotLoggedIn(f"the user {self._user} was dropped")
+        return accounts
+
     def on_paths(self, privilege: str) -> Callable[[str], bool]:
         """Return a function that tells whether the user, who is not the main account, has a privilege on a path."""
-        places = self._node.cluster.state.accounts.places(self._user, privilege)
+        places = self._checked_accounts().places(self._user, privilege)
         return lambda path: any(is_prefix(place, path) for place in places)
+
+    def visible(self, privileges: Sequence[str] = SHOW_SCHEMA) -> Callable[[str], bool] | None:
+        """Return a function that tells whether the user sees a path: one with a grant, or above one. None: all."""
+        if self.is_unlimited or not self._node.context.settings.require_read_schema:
+            return None
+        places = {place for each in privileges for place in self._checked_accounts().places(self._user, each)}
+        return lambda path: any(is_prefix(place, path) or is_prefix(path, place) for place in places)
+
+    def check_tag_keys(self, path: str, count: int) -> None:
+        """Raise `NotPermitted` unless the user may write to some series of a device `count` levels below `path`."""
+        places = self._checked_accounts().places(self._user, INSERT_TIMESERIES)
+        if not any(is_prefix(path, each) and len(nodes_of(each)) <= len(nodes_of(path)) + count + 1 for each in places):
+            self.require(INSERT_TIMESERIES, [path])
+
+    def check_row(self, device: str, measurements: Iterable[str]) -> None:
+        """Raise `NotPermitted` unless the user may write to all of these series."""
+        if not self.is_unlimited and not self.on_paths(INSERT_TIMESERIES)(device):
+            self.require(INSERT_TIMESERIES, [series_path(device, name) for name in measurements] or [device])
 
     def require_all(self) -> None:
         if self.is_unlimited:
@@ -88,11 +118,10 @@ class Permissions:
         """Raise `NotPermitted` if the user may not run this statement."""
         match statement:
             case sql.InsertRows(device, names):
-                self.require(INSERT_TIMESERIES, (series_path(device, name) for name in names))
+                self.check_row(device, names)
             case sql.DeleteData(patterns):
-                accounts = self._node.cluster.state.accounts
-                others = [each for each in patterns if not accounts.allows(self._user, WRITE_DATA, each)]
-                self.require(DELETE_TIMESERIES, others)
+                may_write = self.on_paths(WRITE_DATA)
+                self.require(DELETE_TIMESERIES, [each for each in patterns if not may_write(each)])
             case sql.DeleteTimeseries(patterns):
                 self.require(DELETE_TIMESERIES, patterns)
             case sql.SetStorageGroup(path) | sql.SetTtl(path) | sql.UnsetTtl(path):
@@ -110,10 +139,11 @@ class Permissions:
 
     @property
     def _roles(self) -> tuple[str, ...]:
-        user = self._node.cluster.state.accounts.user(self._user)
+        user = self._checked_accounts().user(self._user)
         return () if user is None else user.roles
 
     def _check_account(self, statement: account_sql.AccountChange) -> None:
+        self._checked_accounts()
         if isinstance(statement, account_sql.AlterUser):
             if statement.user == self._user:
                 return
@@ -162,19 +192,28 @@ def _needed(statement: account_sql.AccountChange) -> tuple[str, list[str]]:
 
 
 def permitted_rows(rows: RowBlocks, permissions: Permissions) -> RowBlocks:
-    """The rows of devices to which the user may write; the others are refused."""
+    """The rows whose values all belong to series that the user may write. The others are refused."""
     if permissions.is_unlimited:
         return rows
     may = permissions.on_paths(INSERT_TIMESERIES)
     blocks, refusals = [], list(rows.refusals)
     for each in rows.blocks:
-        allowed: list[int] = []
-        for place, device in enumerate(each.block.devices):
-            if may(device):
-                allowed.append(place)
-            else:
-                refusal = permissions.refusal(INSERT_TIMESERIES, [device])
-                refusals.append((refusal, each.of_devices([place]).rows.tolist()))
-        if allowed:
-            blocks.append(each.of_devices(allowed))
+        block = each.block
+        doubtful = [place for place, device in enumerate(block.devices) if not may(device)]
+        if not doubtful:
+            blocks.append(each)
+            continue
+        bounds, is_allowed = [0, *np.frombuffer(block.row_ends, ENDS).tolist()], np.ones(block.rows, np.bool_)
+        masks = [present_of(column, block.rows) for column in block.columns]
+        has_value = np.array([is_allowed if mask is None else mask for mask in masks], np.bool_).reshape(-1, block.rows)
+        for place in doubtful:
+            device, own = block.devices[place], slice(bounds[place], bounds[place + 1])
+            used = {at: series_path(device, block.columns[at].name) for at in np.flatnonzero(has_value[:, own].any(1))}
+            lacking = {at: path for at, path in used.items() if not may(path)}
+            is_allowed[own] = has_value[:, own].any(0) & ~has_value[list(lacking), own].any(0)
+            if not is_allowed[own].all():
+                refusal = permissions.refusal(INSERT_TIMESERIES, list(lacking.values()) or [device])
+                refusals.append((refusal, each.rows[own][~is_allowed[own]].tolist()))
+        if len(kept := np.flatnonzero(is_allowed)):
+            blocks.append(PlacedBlock(chosen_rows(block, kept), each.rows[kept]))
     return RowBlocks(rows.count, blocks, refusals)

@@ -5,10 +5,11 @@ import secrets
 import threading
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
+from iotdb_cluster.metagroup.accounts import Accounts
 from iotdb_cluster.sql.rules import CURRENT, V2020, Rules
 from iotdb_cluster.types.dialect import Dialect
 
@@ -24,14 +25,23 @@ class NotLoggedIn(RequestError):
     code = StatusCode.NOT_LOGIN_ERROR
 
 
-class WrongLogin(RequestError):
-    """The user name or the password is wrong."""
+class Login(NamedTuple):
+    """Who has logged in, and from where."""
 
-    code = StatusCode.WRONG_LOGIN_PASSWORD_ERROR
+    user: str
+    identity: bytes
+    """Differs for a later user of the same name. Empty for the main account, which cannot be dropped."""
+    address: str
+
+    def is_valid(self, accounts: Accounts) -> bool:
+        return not self.identity or accounts.has_user(self.user, self.identity)
 
 
 class Caller(Protocol):
     """The connection of a call."""
+
+    name: str
+    """The address and the port of the client."""
 
     def add_close_callback(self, callback: Callable[[Any], None]) -> None:
         """Call back when it ends."""
@@ -45,7 +55,7 @@ class Session:
     """One login. Several connections may use it."""
 
     id: int
-    user: str
+    login: Login
     time_zone: str
     dialect: Dialect = Dialect.V2020
     """Sessions of 2020 end after a long idle time. Those of later clients live as long as their connection."""
@@ -62,6 +72,10 @@ class Session:
     """The client has asked for a dialect at its login, as our own client does."""
 
     @property
+    def user(self) -> str:
+        return self.login.user
+
+    @property
     def rules(self) -> Rules:
         """The meaning of its statements."""
         return V2020 if self.sql is Dialect.V2020 else CURRENT
@@ -75,10 +89,9 @@ class Session:
 class Sessions:
     """The open sessions of a node. May be used from any thread."""
 
-    def __init__(self, clock: Clock, *, knows: Callable[[str, str], bool], time_zone: str, idle_ms: int) -> None:
-        """`knows(user, password)` checks a login."""
+    def __init__(self, clock: Clock, *, accounts: Callable[[], Accounts], time_zone: str, idle_ms: int) -> None:
         self._clock = clock
-        self._knows = knows
+        self._accounts = accounts
         self._time_zone = time_zone
         self._idle_ms = idle_ms
         self._guard = threading.Lock()
@@ -94,12 +107,8 @@ class Sessions:
     def __len__(self) -> int:
         return len(self._sessions)
 
-    def open(
-        self, caller: Caller, username: str | None, password: str | None, dialect: Dialect = Dialect.V2020
-    ) -> Session:
-        """Log in; raises `WrongLogin`, and `Busy` when there are too many sessions."""
-        if not self._knows(username or "", password or ""):
-            raise WrongLogin("Authentication failed: user name or password is wrong; names are case-sensitive")
+    def open(self, caller: Caller, login: Login, dialect: Dialect = Dialect.V2020) -> Session:
+        """Raises `Busy` when there are too many sessions."""
         now_ms = self._clock.now_ms()
         self._expire(now_ms)
         with self._guard:
@@ -107,7 +116,7 @@ class Sessions:
                 raise Busy(f"{SESSIONS_MAX_COUNT} sessions are open on this node: close those that are not needed")
             # Any connection may use a session of 2020 by its id, so nobody must be able to guess one.
             session_id = secrets.randbelow(SESSION_ID_MAX) + 1
-            session = Session(session_id, username or "", self._time_zone, dialect, dialect, now_ms)
+            session = Session(session_id, login, self._time_zone, dialect, dialect, now_ms)
             session.is_abandoned = lambda: self._last_of_connection.get(caller) == session_id and caller.has_hung_up()
             self._sessions[session.id] = session
             self._last_of_connection[caller] = session.id
@@ -117,13 +126,11 @@ class Sessions:
     def find(self, session_id: int) -> Session:
         """The open session; raises `NotLoggedIn`."""
         now_ms = self._clock.now_ms()
-        with self._guard:
-            session = self._sessions.get(session_id)
-            # Any connection may use a session of 2020 by its id. Other sessions belong to their connection.
-            is_shared = session is not None and session.dialect is Dialect.V2020
-            if session is not None and is_shared and now_ms - session.last_used_ms <= self._idle_ms:
-                session.last_used_ms = now_ms
-                return session
+        session = self._sessions.get(session_id)
+        # Any connection may use a session of 2020 by its id. Other sessions belong to their connection.
+        if session is not None and session.dialect is Dialect.V2020 and now_ms - session.last_used_ms <= self._idle_ms:
+            session.last_used_ms = now_ms
+            return session
         self._expire(now_ms)
         raise NotLoggedIn("")
 
@@ -137,6 +144,12 @@ class Sessions:
                 "without sql_dialect=table"
             )
         return session
+
+    def check(self, session: Session) -> None:
+        """End the session of a dropped user, and raise `NotLoggedIn`."""
+        if not session.login.is_valid(self._accounts()):
+            self.close(session.id)
+            raise NotLoggedIn(f"the session has ended, because the user {session.user} was dropped")
 
     def close(self, session_id: int) -> None:
         """Log out; raises `NotLoggedIn`, also when closed twice."""

@@ -5,8 +5,6 @@ The called node passes them on to the members of the data groups, so the command
 
 from collections.abc import Sequence
 
-import structlog
-
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import (
     MalformedInput,
@@ -17,9 +15,10 @@ from iotdb_cluster.errors import (
     RowsNotWritten,
     Unsupported,
 )
-from iotdb_cluster.metagroup.backups import BackupMade, Restore, RestoreBegun, decode_step, encode_step
+from iotdb_cluster.metagroup.backups import BackupMade, BackupStep, Restore, RestoreBegun, decode_step, encode_step
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.payloads.plans import target_of
+from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
@@ -29,8 +28,6 @@ from iotdb_cluster.types.formats import FORMAT_3
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.wire import structs
-
-log = structlog.get_logger()
 
 
 class BackupService:
@@ -58,7 +55,10 @@ class BackupService:
         Each member has other files. With those of the `preferred` one, an earlier backup has most of them already.
         A negative number names a member to ask last.
         """
-        deadline = self._admitted(session)
+        with audited("CopyDatabase", database, session.user, session.login.address):
+            return await self._first_offer(database, preferred, self._admitted(session))
+
+    async def _first_offer(self, database: str, preferred: int, deadline: Deadline) -> structs.OfferAnswer:
         await self._node.cluster.catch_up(deadline)
         group, me = self._node.cluster.group_of_storage_group(database), self._context.me.identifier
         members = sorted(
@@ -110,7 +110,11 @@ class BackupService:
 
     async def log_step(self, session_id: int, body: bytes, session: Session) -> None:
         """Enter a step into the meta log. Each one may be repeated."""
-        deadline, step = self._admitted(session), decode_step(body)
+        step = decode_step(body)
+        with audited(type(step).__name__, getattr(step, "path", ""), session.user, session.login.address):
+            await self._enter(step, self._admitted(session))
+
+    async def _enter(self, step: BackupStep, deadline: Deadline) -> None:
         await self._node.cluster.catch_up(deadline)
         if self._node.cluster.ready_state().format < FORMAT_3:
             if isinstance(step, BackupMade):
@@ -122,7 +126,6 @@ class BackupService:
         if isinstance(step, RestoreBegun):
             paths.check_storage_group(step.path)
         await self._node.reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
-        log.info("backup_step", step=type(step).__name__, database=getattr(step, "path", None), user=session.user)
 
     async def restore(self, session_id: int, source: str, plans: Sequence[bytes], session: Session) -> None:
         """Write series and points to a database that is being restored from `source`. It may be repeated."""

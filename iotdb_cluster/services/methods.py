@@ -140,7 +140,7 @@ def client_service(service: ClientService, backups: BackupService) -> Service:
         "backupStep": Method(backups.log_step, SESSION),
         "restorePlans": Method(backups.restore, SESSION),
     }
-    return Service("ClientExtension", methods, partial(_admit_client, service.sessions))
+    return Service("ClientExtension", methods, partial(_admit_client, service.sessions, by_id=True))
 
 
 def current_client_service(clients: Clients, dialect: Dialect) -> Service:
@@ -167,7 +167,7 @@ def current_client_service(clients: Clients, dialect: Dialect) -> Service:
     methods |= {name: Method(handler, SESSION, refused) for name, handler in _status_handlers(service, writes).items()}
     methods |= {name: Method(handler, SESSION, executed) for name, handler in _query_handlers(service).items()}
     methods |= {name: Method(writes.test_insert, ANYONE) for name in _TEST_INSERTS}
-    return Service("IClientRPCService", methods, partial(_admit_current_client, service.sessions))
+    return Service("IClientRPCService", methods, partial(_admit_client, service.sessions))
 
 
 def _status_handlers(service: CurrentClientService, writes: CurrentWriteService) -> dict[str, Callable[..., Any]]:
@@ -243,17 +243,15 @@ def _admit_to_cluster(is_open: bool, access: Access, call: Call, caller: Caller)
     )
 
 
-def _admit_client(sessions: Sessions, access: Access, call: Call, connection: Any) -> Any:
-    """The session in the first argument, or the connection if none is needed; raises `NotLoggedIn`."""
+def _admit_client(sessions: Sessions, access: Access, call: Call, connection: Any, *, by_id: bool = False) -> Any:
+    """The connection if the method needs no session. Else its session, or `by_id` that in the first argument."""
     if access is not SESSION:
         return connection
     first = call.args[0]
-    return sessions.find(first if isinstance(first, int) else first.sessionId)
-
-
-def _admit_current_client(sessions: Sessions, access: Access, call: Call, connection: Any) -> Any:
-    """The session of the connection, or the connection if the method needs none. Raise `NotLoggedIn`."""
-    return sessions.of(connection) if access is SESSION else connection
+    session = sessions.find(first if isinstance(first, int) else first.sessionId) if by_id else sessions.of(connection)
+    if call.method != "closeSession":
+        sessions.check(session)
+    return session
 
 
 def _in_answer(

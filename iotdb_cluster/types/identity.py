@@ -55,6 +55,11 @@ def address_text(address: tuple[str, int]) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+def host_of(text: str) -> str:
+    """The host in an `address_text`."""
+    return text.rpartition(":")[0].strip("[]")
+
+
 @dataclass(frozen=True, slots=True)
 class Node:
     """The struct `Node` of the interface."""

@@ -276,3 +276,14 @@ def test_ctrl_c_cancels_a_running_query_on_the_node_and_keeps_the_prompt(
         terminal.wait_for("sql>")
         terminal.type("\x04")
         assert 0 == terminal.process.wait(30)
+
+
+@pytest.mark.parametrize("exists", [False, True])
+def test_the_history_has_no_passwords_and_only_its_owner_reads_it(typed, tmp_path, exists) -> None:
+    history = tmp_path / "history"
+    if exists:
+        history.touch(0o644)
+    secrets = ["create /* x */ user al 'hush';", "ALTER USER nobody SET PASSWORD 'hush';", "CRATE USER anna 'hush';"]
+    typed(*[line + ENTER for line in [*secrets, "LIST USER;"]], CTRL_D)
+    assert ["+LIST USER;"] == [line for line in history.read_text().splitlines() if line.startswith("+")]
+    assert 0o600 == history.stat().st_mode & 0o777

@@ -88,6 +88,17 @@ tests:
         eval_time: 45m
         exp_samples: []
 
+  - name: guessed passwords, and a few typing errors
+    interval: 1m
+    input_series:
+      - {series: 'iotdb_calls_refused_total{instance="a", service="ClientExtension", method="openSession", code="600"}', values: 0+60x30}
+      - {series: 'iotdb_calls_refused_total{instance="b", service="ClientExtension", method="openSession", code="600"}', values: _x20 3x10}
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 25m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="FailedLogins", alertstate="firing", instance="a", severity="warning"}', value: 1}
+
   - name: a disk that fills up
     interval: 1m
     input_series:

@@ -51,7 +51,10 @@ class Http:
     def ask(
         self, method: str, path: str, body: bytes, headers: Mapping[str, str], parameters: Mapping[str, str]
     ) -> Answer:
-        connection = HTTPConnection(*self.address, timeout=TIMEOUT_S)
+        """The parameter `source` is the loopback address to send from."""
+        parameters = dict(parameters)
+        source = (parameters.pop("source"), 0) if "source" in parameters else None
+        connection = HTTPConnection(*self.address, timeout=TIMEOUT_S, source_address=source)
         try:
             connection.request(method, f"{path}?{urlencode(parameters)}" if parameters else path, body, dict(headers))
             response = connection.getresponse()

@@ -1,16 +1,13 @@
 """Requests of strangers and of broken clients: they get an answer that ends the matter, and cost little."""
 
-import gc
 import gzip
-import weakref
-from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import StatusError
+from iotdb_cluster.errors import RequestError, StatusError
 from iotdb_cluster.gateway.requests import HttpRefused, decompressed
 from iotdb_cluster.gateway.sessions import Account, Sessions
 from iotdb_cluster.gateway.settings import MIB
@@ -140,16 +137,13 @@ def test_an_old_password_and_a_dropped_user_stop_working_soon(node: RunningNode,
     sessions.close()
 
 
-def test_the_pool_keeps_no_session_with_a_wrong_password(node: RunningNode) -> None:
-    sessions = Sessions([node.client_address], 1)
-    kept: list[Callable[[], Session | None]] = []
-    for password in ("root", "wrong"):
-        with suppress(StatusError), sessions.of(Account("root", password), 5_000) as opened:
-            kept.append(weakref.ref(opened))
-            opened.open()
-        del opened
-    gc.collect()
-    assert [True, False] == [find() is not None for find in kept]
+@pytest.mark.parametrize(("password", "is_up"), [("root", True), ("wrong", True), ("wrong", False)])
+def test_the_pool_keeps_no_session_with_a_wrong_password(node: RunningNode, password: str, is_up: bool) -> None:
+    """Also when no node could tell whether it is wrong."""
+    sessions = Sessions([node.client_address if is_up else ("127.0.0.1", free_ports(1)[0])], 1)
+    with suppress(RequestError), sessions.of(Account("root", password), 5_000 if is_up else 50) as opened:
+        opened.open()
+    assert (password == "root") == len(sessions)
     sessions.close()
 
 

@@ -7,6 +7,7 @@ from iotdb_cluster.metagroup.accounts import AccountChange, AccountRefused, Acco
 from iotdb_cluster.metagroup.passwords import hashed, matches_secret
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.paths import is_prefix
 from tests.metagroup.test_meta_state import Story
 
 SALT = bytes(range(16))
@@ -15,6 +16,10 @@ ANNA = AccountChange(Change.CREATE_USER, "anna", secret="s")
 READER = AccountChange(Change.CREATE_ROLE, "reader")
 MAY_READ = AccountChange(Change.GRANT_TO_ROLE, "reader", "root.a", privileges=("READ_TIMESERIES",))
 HAS_ROLE = AccountChange(Change.GRANT_ROLE, "anna", "reader")
+
+
+def allows(accounts, name, privilege, path):
+    return any(is_prefix(place, path) for place in accounts.places(name, privilege))
 
 
 def after(*changes: AccountChange) -> Accounts:
@@ -26,22 +31,22 @@ def after(*changes: AccountChange) -> Accounts:
 
 def test_a_role_allows_what_it_was_granted_at_and_below_a_path() -> None:
     accounts = after(ANNA, READER, MAY_READ, HAS_ROLE)
-    assert accounts.allows("anna", "READ_TIMESERIES", "root.a")
-    assert accounts.allows("anna", "READ_TIMESERIES", "root.a.d.s")
-    assert not accounts.allows("anna", "READ_TIMESERIES", "root.ab.d.s")
-    assert not accounts.allows("anna", "READ_TIMESERIES", "root.*.d.s")
-    assert not accounts.allows("anna", "INSERT_TIMESERIES", "root.a.d")
-    assert not accounts.allows("nobody", "READ_TIMESERIES", "root.a")
+    assert allows(accounts, "anna", "READ_TIMESERIES", "root.a")
+    assert allows(accounts, "anna", "READ_TIMESERIES", "root.a.d.s")
+    assert not allows(accounts, "anna", "READ_TIMESERIES", "root.ab.d.s")
+    assert not allows(accounts, "anna", "READ_TIMESERIES", "root.*.d.s")
+    assert not allows(accounts, "anna", "INSERT_TIMESERIES", "root.a.d")
+    assert not allows(accounts, "nobody", "READ_TIMESERIES", "root.a")
 
 
 def test_a_role_that_is_dropped_allows_nothing_any_more() -> None:
     accounts = after(ANNA, READER, MAY_READ, HAS_ROLE, AccountChange(Change.DROP_ROLE, "reader"), READER)
-    assert not accounts.allows("anna", "READ_TIMESERIES", "root.a")
+    assert not allows(accounts, "anna", "READ_TIMESERIES", "root.a")
 
 
 def test_all_stands_for_every_privilege() -> None:
     accounts = after(ANNA, AccountChange(Change.GRANT_TO_USER, "anna", "root.a", privileges=("ALL",)))
-    assert accounts.allows("anna", "DELETE_TIMESERIES", "root.a.d.s")
+    assert allows(accounts, "anna", "DELETE_TIMESERIES", "root.a.d.s")
 
 
 def test_revoking_on_a_pattern_ends_all_grants_below_it_with_their_options() -> None:

@@ -169,6 +169,12 @@ class RunningNode:
         return sum(mine in name and not name.endswith("-listener") for name in names)
 
     @property
+    def gateway_key(self) -> str:
+        """What it would give to its own gateway."""
+        assert self._process is not None
+        return self._process._gateway_key
+
+    @property
     def kept(self) -> tuple[int, int]:
         """How many readers are open, and how many snapshots offer their files."""
         assert self._process is not None

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from iotdb_cluster.metagroup.passwords import matches_secret
-from iotdb_cluster.requests import clients
+from iotdb_cluster.requests import clients, logins
 from tests.nodes.rig import RPC, code, logged_in, said, stock, wait_for
 
 NO_SUCH_SESSION = 987_654_321
@@ -154,7 +154,9 @@ def test_only_a_few_passwords_are_checked_at_a_time(node, session, monkeypatch):
         finally:
             running.pop()
 
-    monkeypatch.setattr(clients, "matches_secret", check)
+    monkeypatch.setattr(logins, "matches_secret", check)
+    # Each connection counts as an address of its own.
+    monkeypatch.setattr(clients, "host_of", str)
 
     def guess(number):
         with logged_in(node, username="guessed", password=f"wrong{number}") as refused:
@@ -163,4 +165,4 @@ def test_only_a_few_passwords_are_checked_at_a_time(node, session, monkeypatch):
     with ThreadPoolExecutor(24) as pool:
         assert [600] * 24 == list(pool.map(guess, range(24)))
     execute("DROP USER guessed")
-    assert max(most) <= clients.PASSWORD_CHECKS_MAX_COUNT
+    assert max(most) <= logins.HASHES_MAX_COUNT

@@ -1,6 +1,6 @@
 """The answers to `addNode` and `removeNode`. A removed node never comes back by them."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
@@ -59,7 +59,7 @@ class Asked:
         self._left_ms = 1
         clock: Any = SimpleNamespace(now_ms=lambda: 10**9 if not self._left_ms else 0)
         self.context: Any = SimpleNamespace(clock=clock, settings=Settings())
-        self.reach: Any = SimpleNamespace(leader=self._execute)
+        self.reach: Any = SimpleNamespace(one=self._execute)
         self.news: Any = SimpleNamespace(upcoming=self._upcoming)
 
     @property
@@ -70,14 +70,14 @@ class Asked:
         """The answer to `addNode`."""
         changes = NodeChanges(self.context, self, self.reach, None)  # type: ignore[arg-type]
         changes._check = self._believe  # type: ignore[method-assign]
-        answer, table = drive(changes.add(node), MonotonicClock())
+        answer, table = drive(changes.add(node, "here"), MonotonicClock())
         assert (answer == AGREE) == (table is not None)
         return answer
 
     def remove(self, node: Node) -> int:
         """The answer to `removeNode`."""
         changes = NodeChanges(self.context, self, self.reach, None)  # type: ignore[arg-type]
-        return drive(changes.remove(node.ip, node.meta_port, node.identifier), MonotonicClock())
+        return drive(changes.remove(node.ip, node.meta_port, node.identifier, "here"), MonotonicClock())
 
     async def catch_up(self, deadline: Deadline) -> None:
         assert self.roster is not None
@@ -86,11 +86,10 @@ class Asked:
     async def _believe(self, new: Node, deadline: Deadline) -> None:
         """Whoever it is, it answers at its address."""
 
-    async def _execute(self, group: GroupId, plans: Sequence[bytes], deadline: Deadline) -> tuple[RequestError | None]:
+    async def _execute(self, group: GroupId, plan: bytes, deadline: Deadline) -> None:
         self.entered += 1
-        if isinstance(self._refusal, NoLeader):
+        if self._refusal is not None:
             raise self._refusal
-        return (self._refusal,)  # type: ignore[return-value]
 
     def _upcoming(self) -> Pending[None]:
         told: Pending[None] = Pending()

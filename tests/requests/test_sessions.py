@@ -3,7 +3,8 @@
 import pytest
 
 from iotdb_cluster.errors import Busy
-from iotdb_cluster.requests.sessions import NotLoggedIn, Sessions, WrongLogin
+from iotdb_cluster.metagroup.accounts import Accounts
+from iotdb_cluster.requests.sessions import Login, NotLoggedIn, Sessions
 from tests.nodes.clocks import HandClock
 
 IDLE_MS = 1_000
@@ -26,11 +27,11 @@ def clock():
 
 @pytest.fixture
 def sessions(clock):
-    return Sessions(clock, knows=lambda *given: given == ("root", "secret"), time_zone="Z", idle_ms=IDLE_MS)
+    return Sessions(clock, accounts=Accounts, time_zone="Z", idle_ms=IDLE_MS)
 
 
 def opened(sessions, caller=None):
-    return sessions.open(caller or Caller(1), "root", "secret").id
+    return sessions.open(caller or Caller(1), Login("root", b"", "here")).id
 
 
 def test_a_session_that_nobody_uses_ends(sessions, clock):
@@ -75,10 +76,3 @@ def test_a_closed_connection_leaves_alone_what_was_closed_before(sessions):
     sessions.close(last)
     sessions.connection_closed(caller)
     assert first == sessions.find(first).id
-
-
-@pytest.mark.parametrize(("name", "password"), [("root", "Secret"), ("ROOT", "secret"), ("root", ""), (None, None)])
-def test_names_and_passwords_are_compared_exactly(sessions, name, password):
-    with pytest.raises(WrongLogin):
-        sessions.open(Caller(1), name, password)
-    assert 0 == len(sessions)

@@ -68,6 +68,7 @@ def _shared_settings(hosts: Sequence[str], password: str | None, *, systemd: boo
     values: dict[str, Any] = {
         "seed_nodes": ",".join(seeds),
         "replica_num": min(default.replica_num, len(seeds)),
+        "require_read_schema": True,
         "time_zone": local_time_zone(),
         **({"data_dir": SYSTEMD_DATA_DIR} if systemd else {"data_dir": "data", "log_file": "log/node.log"}),
     }

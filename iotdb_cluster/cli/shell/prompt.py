@@ -1,10 +1,11 @@
 """The prompt, with history, completion and paging."""
 
 import os
+import re
 from pathlib import Path
 
 from prompt_toolkit import PromptSession
-from prompt_toolkit.history import FileHistory
+from prompt_toolkit.history import FileHistory, History, InMemoryHistory
 from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent
 from prompt_toolkit.shortcuts import CompleteStyle
 from rich.console import Console
@@ -17,6 +18,22 @@ from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.sql.rules import RULES
 
 HISTORY_VARIABLE = "IOTDB_HISTORY"
+_MAY_HAVE_PASSWORD = re.compile(r"\b(?:CREATE|ALTER)\s+USER\b|\b(?:USER|PASSWORD)\b.*['\"]", re.IGNORECASE | re.DOTALL)
+"""Also finds statements with a typing error."""
+
+
+class _PrivateHistory(FileHistory):
+    """Only its owner reads it, and it leaves out statements with a password."""
+
+    def __init__(self, file: Path) -> None:
+        super().__init__(file)
+        file.touch(0o600)
+        if file.is_file():
+            file.chmod(0o600)
+
+    def append_string(self, string: str) -> None:
+        if not _MAY_HAVE_PASSWORD.search(string):
+            super().append_string(string)
 
 
 def run_prompt(session: Session, statements: Statements, console: Console) -> None:
@@ -34,7 +51,7 @@ def run_prompt(session: Session, statements: Statements, console: Console) -> No
             buffer.insert_text("\n")
 
     prompt: PromptSession[str] = PromptSession(
-        history=FileHistory(str(history_file())),
+        history=_history(console),
         completer=completer,
         complete_style=CompleteStyle.COLUMN,
         complete_while_typing=False,
@@ -77,6 +94,12 @@ def ask_to_confirm(message: str) -> bool:
         return False
 
 
-def history_file() -> Path:
-    """The file with the history of the prompt."""
-    return Path(os.environ.get(HISTORY_VARIABLE) or Path.home() / ".iotdb_cluster_history")
+def _history(console: Console) -> History:
+    file = Path(os.environ.get(HISTORY_VARIABLE) or Path.home() / ".iotdb_cluster_history")
+    try:
+        return _PrivateHistory(file)
+    except OSError as error:
+        console.print(
+            f"no history is saved in {file}: {error.strerror}; {HISTORY_VARIABLE} names another file", markup=False
+        )
+        return InMemoryHistory()

@@ -96,7 +96,7 @@ class Collectors:
         precision = call.parameter("precision") or default_precision
         if precision not in PRECISIONS:
             raise HttpRefused(HTTPStatus.BAD_REQUEST, f"precision is one of {', '.join(PRECISIONS)}, not {precision!r}")
-        with call.session(timeout_ms=call.gateway.settings.write_timeout_ms) as session:
+        with call.session_for_rows() as session:
             if call.body.count(b"\n") > LINES_MAX_COUNT:
                 text = f"a request has at most {LINES_MAX_COUNT} lines: send smaller batches"
                 raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)

@@ -110,7 +110,7 @@ class Rest:
 
     def insert_tablet(self, call: Call) -> Response:
         """POST `insertTablet`: rows of one device, by column. An invalid tablet is refused as a whole."""
-        with call.session(timeout_ms=call.gateway.settings.write_timeout_ms) as session:
+        with call.session_for_rows() as session:
             body = json_of(call)
             device = field_of(body, self._key("device"), str)
             names, kinds = list_of(body, "measurements", str), list_of(body, self._key("data_types"), str)
@@ -134,7 +134,7 @@ class Rest:
 
         Rows without a value are left out. EMQX sends them for messages that lack all fields of its template.
         """
-        with call.session(timeout_ms=call.gateway.settings.write_timeout_ms) as session:
+        with call.session_for_rows() as session:
             body = json_of(call)
             rows, refusals = self._no_rows(session, body), []
             for device, time, names, kinds, values in self._records(body):

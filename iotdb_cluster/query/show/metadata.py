@@ -1,6 +1,7 @@
 """Answers `fetchMetadata` of 2020: the type of a column, matching paths, or the whole tree as JSON."""
 
 import json
+from collections.abc import Callable
 from typing import Any
 
 from iotdb_cluster.errors import MetadataRefused, RequestError
@@ -18,8 +19,9 @@ HEAD = "===  Timeseries Tree  ===\n\n"
 class MetadataQueries:
     """Answers `fetchMetadata`. All errors have code 303, as in the original."""
 
-    def __init__(self, node: NodeParts, context: QueryContext) -> None:
-        self._node = node
+    def __init__(self, node: NodeParts, context: QueryContext, sees: Callable[[str], bool] | None) -> None:
+        """`sees` tells whether the user sees a path. None: all."""
+        self._sees = sees or (lambda path: True)
         self._catalog = CatalogReader(node, context)
 
     async def data_type(self, column: str | None) -> DataType:
@@ -48,7 +50,7 @@ class MetadataQueries:
         """The tree of all series and storage groups."""
         state = await self._catalog.level_with_meta()
         tree: dict[str, Any] = {ROOT: {}}
-        for group in state.storage_groups:
+        for group in filter(self._sees, state.storage_groups):
             _place(tree, group)
         for series in await self._matching(ROOT):
             schema = series.schema
@@ -64,7 +66,7 @@ class MetadataQueries:
 
     async def _matching(self, pattern: str) -> Any:
         try:
-            return (await self._catalog.find([pattern]))[pattern]
+            return [each for each in (await self._catalog.find([pattern]))[pattern] if self._sees(each.path)]
         except RequestError as refusal:
             raise MetadataRefused(refusal.message) from refusal
 

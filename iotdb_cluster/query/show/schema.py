@@ -46,7 +46,17 @@ _CURRENT_BELOW = replace(CURRENT, matches_below=True)
 class SchemaListing:
     """Answers one `Show`. The rules say what a pattern matches, and the dialect which columns the client gets."""
 
-    def __init__(self, statement: Show, node: NodeParts, context: QueryContext, rules: Rules, dialect: Dialect) -> None:
+    def __init__(
+        self,
+        statement: Show,
+        node: NodeParts,
+        context: QueryContext,
+        rules: Rules,
+        dialect: Dialect,
+        sees: Callable[[str], bool] | None,
+    ) -> None:
+        """`sees` tells whether the user sees a path. None: all."""
+        self._sees = sees
         self._statement = statement
         self._pattern = statement.patterns[0]
         self._node = node
@@ -82,11 +92,16 @@ class SchemaListing:
     def _cut(self, found: Iterable[T]) -> list[T]:
         return list(islice(found, self._statement.offset, self._end))
 
+    async def _listed(self, listing: Listing, take: Callable[[Iterable[Listed]], T]) -> T:
+        if (sees := self._sees) is None:
+            return await self._catalog.listed(listing, take)
+        return await self._catalog.listed(listing, lambda rows: take(row for row in rows if sees(row.path)))
+
     def _listing(self, kind: Kind, summed_level: int | None) -> Listing:
         """Without a condition, a data group only finds the rows that are shown, and sums up what is counted."""
         statement, rules = self._statement, self._rules
         listing = Listing(self._pattern, rules.matches_below, kind, rules.in_creation_order or kind is Kind.DEVICE)
-        if statement.filter or statement.latest_first:
+        if statement.filter or statement.latest_first or self._sees:
             return listing
         return replace(listing, summed_level=summed_level) if statement.counts else replace(listing, limit=self._end)
 
@@ -115,7 +130,7 @@ class SchemaListing:
 
     async def _databases(self) -> list[str]:
         matches = self._rules.matcher(self._pattern)
-        return list(filter(matches, (await self._catalog.level_with_meta()).storage_groups))
+        return list(filter(matches, filter(self._sees, (await self._catalog.level_with_meta()).storage_groups)))
 
     async def _ttls(self) -> Answer:
         """In 2020 the statement names whole databases, and those without a time to live have a row, too."""
@@ -123,7 +138,7 @@ class SchemaListing:
         is_2020, ttls = self._dialect is Dialect.V2020, dict(state.ttls)
         wanted = [NodePattern.parse(each) for each in named if not is_2020 or ANY_NODES in each]
         found = [path for path in state.storage_groups if path in named or any(each.matches(path) for each in wanted)]
-        shown = [path for path in found if is_2020 or ttls.get(path) is not None]
+        shown = [path for path in filter(self._sees, found) if is_2020 or ttls.get(path) is not None]
         return self._answer(columns.TTLS, [{"database": self._text(path), "ttl": ttls.get(path)} for path in shown])
 
     def _database_of(self, path: str) -> str:
@@ -147,7 +162,7 @@ class SchemaListing:
                 rows = sorted(rows, key=lambda row: times.get(row.path, LEAST_TIME), reverse=True)
             return take(rows)
 
-        return await self._catalog.listed(self._listing(Kind.SERIES, self._statement.level or 0), chosen)
+        return await self._listed(self._listing(Kind.SERIES, self._statement.level or 0), chosen)
 
     def _fits(self, schema: TimeseriesSchema, wanted: SchemaFilter) -> bool:
         if wanted.subject.startswith(TAG):
@@ -185,7 +200,7 @@ class SchemaListing:
                 return wanted.text in self._text(device.path)
             return active is None or device.path in active
 
-        return await self._catalog.listed(self._listing(Kind.DEVICE, 0), lambda rows: take(filter(fits, rows)))
+        return await self._listed(self._listing(Kind.DEVICE, 0), lambda rows: take(filter(fits, rows)))
 
     def _device_row(self, found: Listed) -> Row:
         device, aligned = found.path, found.kind is Kind.ALIGNED_DEVICE
@@ -221,8 +236,8 @@ class SchemaListing:
 
     async def _tree(self, listing: Listing) -> dict[tuple[str, ...], str]:
         """The type of each listed node, and of all databases and their parents."""
-        kinds = await self._catalog.listed(listing, lambda rows: {nodes_of(row.path): _TYPES[row.kind] for row in rows})
-        for path in (await self._catalog.level_with_meta()).storage_groups:
+        kinds = await self._listed(listing, lambda rows: {nodes_of(row.path): _TYPES[row.kind] for row in rows})
+        for path in filter(self._sees, (await self._catalog.level_with_meta()).storage_groups):
             nodes = nodes_of(path)
             kinds[nodes] = "DATABASE"
             for length in range(1, len(nodes)):

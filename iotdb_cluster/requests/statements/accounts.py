@@ -19,7 +19,7 @@ from iotdb_cluster.metagroup.accounts import (
     covers,
 )
 from iotdb_cluster.metagroup.member import plan_of
-from iotdb_cluster.metagroup.passwords import newly_hashed
+from iotdb_cluster.metagroup.passwords import hashed, newly_hashed, salt_of
 from iotdb_cluster.query.answer import Answer, table_answer
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.sql import account_statements as account_sql
@@ -46,9 +46,8 @@ class AccountStatements:
         self._node = node
 
     async def carry_out(self, statement: sql.Statement, deadline: Deadline) -> None:
-        """Make a change. Returns when this node has applied it, or raises why it was refused."""
+        """Make a change, after the caller has caught up. Returns when this node has applied it, or raises why not."""
         if isinstance(statement, account_sql.RevokePrivileges) and statement.only_held:
-            await self._node.cluster.catch_up(deadline)
             statement = self._narrowed(statement)
         change = self._change(statement)
         plan = plan_of(Payload(EntryKind.ACCOUNT, change.encode()))
@@ -127,7 +126,8 @@ class AccountStatements:
             case account_sql.AlterUser(user, password) if user == self._node.context.settings.username:
                 return AccountChange(Change.SET_MAIN_PASSWORD, user, secret=self._secret(password))
             case account_sql.AlterUser(user, password):
-                return AccountChange(Change.SET_PASSWORD, user, secret=self._secret(password))
+                known = self._node.cluster.state.accounts.user(user)
+                return AccountChange(Change.SET_PASSWORD, user, secret=self._secret(password, known))
             case account_sql.CreateRole(role):
                 _check_length(role, "a role's name")
                 return AccountChange(Change.CREATE_ROLE, role)
@@ -171,9 +171,9 @@ class AccountStatements:
             raise NoSuchAccount(f"no such user: {name}")
         return user
 
-    def _secret(self, password: str) -> str:
+    def _secret(self, password: str, user: Account | None = None) -> str:
         _check_length(password, "a password")
-        return newly_hashed(password, self._node.context.draw)
+        return hashed(password, salt_of(user.secret)) if user else newly_hashed(password, self._node.context.draw)
 
 
 def check_privileges(names: Sequence[str]) -> None:

@@ -1,6 +1,7 @@
 """Executes statements that change something."""
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import TypeVar
 
@@ -23,6 +24,7 @@ from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
+from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_plans
 from iotdb_cluster.requests.ingest.literals import LiteralRows, blocks_of_literals
 from iotdb_cluster.requests.ingest.router import with_likely_times
@@ -50,6 +52,14 @@ from iotdb_cluster.types.time_zones import normalised
 
 Row = TypeVar("Row")
 
+_AUDITED = (
+    account_sql.AccountChange
+    | sql.DeleteData
+    | sql.DeleteTimeseries
+    | sql.DeleteStorageGroups
+    | sql.SetTtl
+    | sql.UnsetTtl
+)
 _LONGEST_DATABASE = 64
 """The longest path that Apache IoTDB 2 gives to a database."""
 
@@ -69,16 +79,34 @@ class Change:
         self._permissions = Permissions(node, session)
         self._finder = CatalogReader(node, context)
         self._deadline = Deadline.after(node.context.clock, node.context.settings.write_deadline_ms)
-
-    def check(self, statement: sql.Statement) -> None:
-        """Raise why the statement is refused before anything is done for it."""
-        self._permissions.check(statement)
-        if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
-            check_privileges(statement.privileges)
+        self.has_begun = False
+        """False while the statement is checked. Clients of 2020 get no id with such a refusal."""
 
     async def carry_out(self, statement: sql.Statement) -> None:
         """Execute a statement. Raises `NotPermitted`, and `Unsupported` for an unknown one."""
-        self.check(statement)
+        with self._audit(statement):
+            if isinstance(statement, account_sql.AccountChange):
+                # On a node that is behind, a dropped user could change the password of a new user of that name.
+                await self._node.cluster.catch_up(self._deadline)
+            self._permissions.check(statement)
+            if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
+                check_privileges(statement.privileges)
+            self.has_begun = True
+            await self._execute(statement)
+
+    async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
+        """`deleteData` of 2020. Its patterns have the meaning of 2020 in every dialect."""
+        statement = sql.DeleteData(patterns, last=last)
+        with self._audit(statement):
+            self._permissions.check(statement)
+            await self._writes.delete_points(patterns, last, self._deadline)
+
+    def _audit(self, statement: sql.Statement) -> AbstractContextManager[None]:
+        if not isinstance(statement, _AUDITED):
+            return nullcontext()
+        return audited(type(statement).__name__, statement, self._session.user, self._session.login.address)
+
+    async def _execute(self, statement: sql.Statement) -> None:
         match statement:
             case sql.InsertRows():
                 await self._insert_one(statement)

@@ -13,7 +13,7 @@ from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.show.schema import SchemaListing
 from iotdb_cluster.query.show.server import show_server
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
 from iotdb_cluster.requests.statements.changes import Change
@@ -131,7 +131,8 @@ class Statements:
         if isinstance(statement, sql.Show):
             if isinstance(statement.filter, sql.TimeFilter):
                 permissions.require(READ_TIMESERIES, statement.patterns)
-            return await SchemaListing(statement, self._node, context, session.rules, session.sql).answer()
+            listing = SchemaListing(statement, self._node, context, session.rules, session.sql, permissions.visible())
+            return await listing.answer()
         assert isinstance(statement, sql.ShowInfo), "there is no other kind of query"
         if statement.what == "queries":
             return await self._running.answer(session)
@@ -143,7 +144,9 @@ class Statements:
         planner = QueryPlanner(self._node, context, rules)
         query = statement.query if isinstance(statement, ExplainQuery) else statement
         hides = rules.hides_unreadable and not permissions.is_unlimited
-        bound = await planner.bound(query, permissions.on_paths(READ_TIMESERIES) if hides else None)
+        # A refusal names a series, so series that the user may not see are left out in every dialect.
+        found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible((READ_TIMESERIES, *SHOW_SCHEMA))
+        bound = await planner.bound(query, found)
         if not rules.hides_unreadable:
             permissions.require(READ_TIMESERIES, (series.path for each in bound.scopes for series in each.series))
         if isinstance(statement, ExplainQuery):

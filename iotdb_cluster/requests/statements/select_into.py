@@ -45,7 +45,7 @@ class SelectInto:
         copies = copies_of(bound)
         for copy in copies:
             check_series(copy.path)
-        permissions.require(INSERT_TIMESERIES, dict.fromkeys(copy.device for copy in copies))
+        permissions.require(INSERT_TIMESERIES, (copy.path for copy in copies))
         await self._check_types(copies, bound.distinct)
         written = [0] * len(copies)
         found = planner.answer(bound)

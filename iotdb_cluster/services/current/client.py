@@ -18,7 +18,7 @@ from iotdb_cluster.services.current.status import SqlDialectRefused, Statuses
 from iotdb_cluster.services.current.values import first_reply, next_reply, nothing_found
 from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, text_of
+from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
 from iotdb_cluster.types.dialect import Dialect
@@ -77,7 +77,9 @@ class CurrentClientService:
                 "sql_dialect, or with sql_dialect=tree"
             )
         time_zone = normalised(request.zoneId) if request.zoneId else None
-        session = await self._clients.log_in(connection, request.username, request.password, self._dialect)
+        session = await self._clients.log_in(
+            connection, request.username, request.password, configuration, self._dialect
+        )
         session.time_zone = time_zone or session.time_zone
         # Clients that name no version never follow redirects, and Rust's takes their code for an error.
         session.follows_redirects = "version" in configuration
@@ -266,7 +268,8 @@ class CurrentClientService:
         if not items:
             return nothing_found(self.statuses.success, context.id, as_blocks=as_blocks)
         statement = Query(tuple(items), (ROOT,), wanted.where, wanted.windows, last=wanted.last)
-        text = f"SELECT {', '.join([text_of(item.expression) for item in items])}"
+        # SHOW QUERIES must not list matches that the user may not see.
+        text = f"SELECT {', '.join([each.removeprefix(f'{ROOT}.') for each in patterns])}"
         return await self._query(statement, text, request, session, as_blocks=as_blocks)
 
     async def _query(

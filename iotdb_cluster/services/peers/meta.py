@@ -5,7 +5,7 @@ from iotdb_cluster.requests.node_changes import NodeChanges
 from iotdb_cluster.rpc.nodes import node_of, node_struct
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
-from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.identity import NodeId, host_of
 from iotdb_cluster.wire import structs
 
 
@@ -17,16 +17,18 @@ class MetaService(RaftService):
 
     async def add_node(self, struct: structs.Node, caller: Caller) -> structs.AddNodeResponse:
         """Add a node. The answer has the partition table once the node is in it."""
-        answer, table = await self._changes.add(node_of(struct))
+        answer, table = await self._changes.add(node_of(struct), host_of(caller.name))
         encoded = None if table is None else encode_table(layout_of(table))
         return structs.AddNodeResponse(respNum=answer, partitionTableBytes=encoded)
 
     async def remove_node(self, struct: structs.Node, caller: Caller) -> int:
         """Remove the node at this address; other fields are ignored, as in the original."""
-        return await self._changes.remove(struct.ip, struct.metaPort, NodeId(struct.nodeIdentifier))
+        return await self._changes.remove(
+            struct.ip, struct.metaPort, NodeId(struct.nodeIdentifier), host_of(caller.name)
+        )
 
     async def set_replicas(self, count: int, caller: Caller) -> None:
-        await self._changes.set_replicas(count)
+        await self._changes.set_replicas(count, host_of(caller.name))
 
     def query_node_status(self, caller: Caller) -> structs.TNodeStatus:
         return structs.TNodeStatus()

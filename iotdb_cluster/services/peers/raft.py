@@ -1,6 +1,7 @@
 """`RaftService` and the extension calls that both ports have (interface page CLUSTER)."""
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -20,13 +21,14 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.payloads.plans import stored_plan, target_of
+from iotdb_cluster.payloads.plans import decode_plan, stored_plan, target_of
 from iotdb_cluster.payloads.schemas import encode_schemas
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.slot_checks import series_of_group
 from iotdb_cluster.raft.messages import HeartbeatAnswer, Verdict
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.replication.waiting import NotLeader
+from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.rpc import nodes
 from iotdb_cluster.rpc.handshake import OTHER_SECRET, Handshake, Side, new_nonce
@@ -36,14 +38,18 @@ from iotdb_cluster.services.convert import refused_rows, status, status_of, stat
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId
+from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of
 from iotdb_cluster.types.links import Links
+from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.wire import structs
 
 READ_FILE_MAX_BYTES = 4 * 1024 * 1024
+_AUDITED_PLANS = frozenset(kind for kind in PlanKind if kind.name.startswith(("DELETE", "SET_TTL", "EXPIRE")))
 
 
 class Caller(Protocol):
+    name: str
+    """Its address and port."""
     handshake: tuple[Handshake, Node | None] | None
     """Set by `hello`: the nonces, and the node that the caller says it is."""
     is_proven: bool
@@ -184,7 +190,9 @@ class RaftService:
         plan = stored_plan(request.planBytes)
         kind, path = target_of(plan)
         check_target(kind, path)
-        await self._parts.writes.execute(kind, path, plan, self._write_deadline())
+        change = decode_plan(plan) if kind in _AUDITED_PLANS else None
+        with audited(type(change).__name__, change, None, host_of(caller.name)) if change else nullcontext():
+            await self._parts.writes.execute(kind, path, plan, self._write_deadline())
         return status()
 
     async def propose(self, request: structs.ProposeRequest, caller: Caller) -> structs.ProposeAnswer:

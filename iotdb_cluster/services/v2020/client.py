@@ -20,7 +20,6 @@ from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.permissions import (
     CREATE_TIMESERIES,
-    DELETE_TIMESERIES,
     INSERT_TIMESERIES,
     SET_STORAGE_GROUP,
     Permissions,
@@ -72,8 +71,11 @@ class ClientService:
     # -- sessions ----------------------------------------------------------------------------------------------------
 
     async def open_session(self, request: structs.TSOpenSessionReq, connection: Caller) -> structs.TSOpenSessionResp:
-        session = await self._clients.log_in(connection, request.username, request.password)
-        chosen = (request.configuration or {}).get(SQL)
+        configuration = request.configuration or {}
+        session = await self._clients.log_in(
+            connection, request.username, request.password, configuration, Dialect.V2020
+        )
+        chosen = configuration.get(SQL)
         session.has_chosen_sql = chosen is not None
         if chosen == SqlDialect.CURRENT.on_wire:
             session.sql = Dialect.V1
@@ -102,7 +104,9 @@ class ClientService:
         )
 
     def report(self, session_id: int, session: Session) -> structs.NodeReport:
-        return structs.NodeReport(json=self._own.report().to_json())
+        report, sees = self._own.report(), Permissions(self._node, session).visible()
+        seen = {path: header for path, header in report.storage_groups.items() if sees is None or sees(path)}
+        return structs.NodeReport(json=replace(report, storage_groups=seen).to_json())
 
     async def health(self, confirm: bool, connection: Caller) -> structs.NodeReport:
         """The report without storage groups. Needs no login.
@@ -132,14 +136,14 @@ class ClientService:
 
     async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:
         """Create a storage group; 200 also when it exists already."""
-        (path,) = self._permitted(session, SET_STORAGE_GROUP, [path])
+        path = self._permitted(session, SET_STORAGE_GROUP, path)
         paths.check_storage_group(path)
         await self._writes.set_storage_group(path, self._deadline())
         return self._done
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
         """Create a series; a missing storage group is created at level 2 where that is on."""
-        (path,) = self._permitted(session, CREATE_TIMESERIES, [request.path])
+        path = self._permitted(session, CREATE_TIMESERIES, request.path)
         self._node.cluster.check_free(path)
         paths.check_series(path)
         plan = CreateTimeseriesPlan(
@@ -157,7 +161,8 @@ class ClientService:
         """Extension: the tag keys of the levels of device paths. `keys` are added if the path has none of this size."""
         path = paths.stored_path(path)
         await self._writes.claim_tag_keys([self._claim(path, keys, session)] if keys else [], self._deadline())
-        found = self._node.cluster.ready_state().tag_keys.below(path)
+        sees, known = Permissions(self._node, session).visible(), self._node.cluster.ready_state().tag_keys
+        found = [each for each in known.below(path) if sees is None or sees(each[0])]
         return structs.TagKeysAnswer(status=self._done, found=_path_keys(found))
 
     async def claim_tag_keys(
@@ -172,16 +177,19 @@ class ClientService:
         if allowed:
             await self._writes.claim_tag_keys(allowed, self._deadline())
         known = self._node.cluster.ready_state().tag_keys
+        # Gateways share the answer among their users. So it has all owners in the database, or says nothing.
+        writes_to = Permissions(self._node, session).visible([INSERT_TIMESERIES])
+        is_told = known.version != known_version and (writes_to is None or writes_to(database))
         return structs.ClaimedTagKeys(
             status=self._done,
             version=known.version,
-            found=None if known.version == known_version else _path_keys(known.below(database)),
+            found=_path_keys(known.below(database)) if is_told else None,
             separatesPolicies=self._writes.separates_policies(database),
         )
 
     def _claim(self, path: str, keys: Sequence[str], session: Session) -> PathKeys:
         """Raises the error that refuses tag keys for a path."""
-        Permissions(self._node, session).require(INSERT_TIMESERIES, [path])
+        Permissions(self._node, session).check_tag_keys(path, len(keys))
         paths.check_device(".".join((path, *map(paths.node_of, keys))))
         return path, tuple(keys)
 
@@ -201,7 +209,7 @@ class ClientService:
 
     async def insert(self, request: structs.TSInsertReq, session: Session) -> EncodedResult:
         """One row, values as text."""
-        (device,) = self._permitted(session, INSERT_TIMESERIES, [request.deviceId])
+        device = self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
         await self._writes.execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
         return self._inserted
@@ -210,7 +218,7 @@ class ClientService:
         self, request: structs.TSBatchInsertionReq, session: Session
     ) -> structs.TSExecuteBatchStatementResp:
         """Write many rows of one device, given as columns. Only expired rows are refused alone."""
-        (device,), rows = self._permitted(session, INSERT_TIMESERIES, [request.deviceId]), request.size
+        device, rows = self._writable(session, request), request.size
         plan = tablet_of(device, request.measurements, request.types, rows, request.timestamps, request.values)
         paths.check_device(device)
         codes = [int(StatusCode.SUCCESS_STATUS)] * rows
@@ -257,8 +265,7 @@ class ClientService:
 
     async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
         """Delete points up to a time, included. Patterns without a match are ignored if others have one."""
-        patterns = self._permitted(session, DELETE_TIMESERIES, request.paths)
-        await self._writes.delete_points(patterns, request.timestamp, self._deadline())
+        await self._statements.change(session).delete_up_to(_stored(request.paths), request.timestamp)
         return self._done
 
     # -- calls that store nothing, for measurements of the network ---------------------------------------------------
@@ -349,11 +356,12 @@ class ClientService:
         """Run a statement that is not a query. Its id is set even if it fails (interface page)."""
         change = self._statements.change(session)
         query_id = None if statement.is_admin else change.id
-        change.check(statement)
         try:
             await change.carry_out(statement)
         except RequestError as error:
-            answer = structs.TSExecuteStatementResp(status=status_of_error(error), queryId=query_id)
+            answer = structs.TSExecuteStatementResp(
+                status=status_of_error(error), queryId=query_id if change.has_begun else None
+            )
             raise PartsRefused([error], answer) from error
         return structs.TSExecuteStatementResp(status=self._done, queryId=query_id)
 
@@ -379,7 +387,9 @@ class ClientService:
     async def fetch_metadata(
         self, request: structs.TSFetchMetadataReq, session: Session
     ) -> structs.TSFetchMetadataResp:
-        metadata = MetadataQueries(self._node, self._statements.new_context(session))
+        metadata = MetadataQueries(
+            self._node, self._statements.new_context(session), Permissions(self._node, session).visible()
+        )
         match request.type:
             case "METADATA_IN_JSON":
                 return structs.TSFetchMetadataResp(status=status(), metadataInJson=await metadata.as_json())
@@ -393,11 +403,17 @@ class ClientService:
 
     # -- shared ------------------------------------------------------------------------------------------------------
 
-    def _permitted(self, session: Session, privilege: str, given: Sequence[str]) -> tuple[str, ...]:
-        """The stored form of paths that a client gave; raises `NotPermitted` unless its user has a privilege there."""
-        stored = _stored(given)
-        Permissions(self._node, session).require(privilege, stored)
-        return stored
+    def _permitted(self, session: Session, privilege: str, given: str) -> str:
+        """The stored form of a path; raises `NotPermitted` unless the user has a privilege there."""
+        path = paths.stored_path(given)
+        Permissions(self._node, session).require(privilege, [path])
+        return path
+
+    def _writable(self, session: Session, request: structs.TSInsertReq | structs.TSBatchInsertionReq) -> str:
+        """The stored form of the device; raises `NotPermitted` unless the user may write all measurements."""
+        device = paths.stored_path(request.deviceId)
+        Permissions(self._node, session).check_row(device, map(paths.stored_node, request.measurements))
+        return device
 
 
 def _stored(given: Sequence[str]) -> tuple[str, ...]:

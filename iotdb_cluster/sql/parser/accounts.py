@@ -3,6 +3,7 @@
 from iotdb_cluster.sql import account_statements as sql
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.statements import NoEffect, Statement, StatementSequence
+from iotdb_cluster.types.paths import nodes_of
 
 _ALL_PATHS = "root.**"
 _OF_SERIES = ("READ_DATA", "WRITE_DATA", "READ_SCHEMA", "WRITE_SCHEMA")
@@ -66,6 +67,9 @@ def _privileges(reader: Reader, preposition: str, *, is_grant: bool) -> Statemen
     grantee = _grantee(reader)
     granted = [(*grantee, _privileges_on(pattern, names), pattern) for pattern in patterns]
     if is_grant:
+        for pattern in patterns:
+            if any("*" in node and node[0] != "`" for node in nodes_of(pattern.removesuffix(".**"))):
+                raise_semantic_error(f"a grant on {pattern} would cover nothing: name a path, which may end with .**")
         with_option = reader.accept("WITH", "GRANT", "OPTION")
         return StatementSequence(tuple([sql.GrantPrivileges(*each, with_option) for each in granted]))
     is_group = not {"ALL", *_GROUPS}.isdisjoint(names)

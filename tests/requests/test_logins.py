@@ -1,0 +1,88 @@
+"""Wrong passwords slow an address down, and lock nobody out."""
+
+from contextlib import ExitStack
+from types import SimpleNamespace
+
+import pytest
+
+from iotdb_cluster.metagroup import passwords
+from iotdb_cluster.metagroup.accounts import Account, Accounts
+from iotdb_cluster.requests.logins import FORGIVEN_AFTER_MS, WAITING_MAX_COUNT, Logins, WrongLogin
+from iotdb_cluster.settings import Settings
+from tests.nodes.clocks import HandClock
+
+
+class Rig:
+    """A node with the user anna. It counts hashes, and the time that logins wait."""
+
+    def __init__(self):
+        self.clock, self.hashes = HandClock(), 0
+        state = SimpleNamespace(accounts=Accounts((Account("anna", "scrypt$00$" + b"right".hex()),)))
+        cluster = SimpleNamespace(state=state, catch_up=self.catch_up)
+        self.logins = Logins(SimpleNamespace(settings=Settings(password="right"), clock=self.clock), cluster)
+
+    async def catch_up(self, deadline):
+        pass
+
+    def hash(self, password, salt):
+        self.hashes += 1
+        return password.encode() or b"empty"
+
+    def log_in(self, address, user, password):
+        """Whether it was accepted, and after how many milliseconds."""
+        login, waited_ms = self.logins.check(address, user, password), 0
+        try:
+            while True:
+                waited_ms += login.send(None).deadline.left_ms(self.clock.now_ms())
+        except (StopIteration, WrongLogin) as end:
+            return isinstance(end, StopIteration), waited_ms
+
+    def guess(self, count, user="anna"):
+        return [self.log_in("guesser", user, f"guess {number}")[1] for number in range(count)]
+
+
+@pytest.fixture
+def rig(monkeypatch):
+    rig = Rig()
+    monkeypatch.setattr(passwords, "_hash", rig.hash)
+    return rig
+
+
+@pytest.mark.parametrize("user", ["anna", "root", "nobody", ""])
+def test_guesses_cost_the_same_whether_the_user_exists_or_not(rig, user):
+    assert [0, 0, 0, 0, 0, 125, 250, 500, 1_000, 1_000] == rig.guess(10, user)
+    assert 10 == rig.hashes
+
+
+@pytest.mark.parametrize(("user", "password"), [("root", "Right"), ("ROOT", "right"), ("anna", ""), ("", "")])
+def test_names_and_passwords_are_compared_exactly(rig, user, password):
+    assert (False, 0) == rig.log_in("here", user, password)
+
+
+def test_other_addresses_and_other_users_do_not_wait(rig):
+    rig.guess(20)
+    assert (True, 0) == rig.log_in("elsewhere", "anna", "right")
+    assert (False, 0) == rig.log_in("elsewhere", "anna", "wrong")
+    assert (True, 0) == rig.log_in("guesser", "root", "right")
+
+
+def test_the_right_guess_waits_too_or_its_speed_would_give_it_away(rig):
+    rig.guess(20)
+    assert [(True, 1_000), (True, 0)] == [rig.log_in("guesser", "anna", "right") for _ in range(2)]
+    assert [1_000] == rig.guess(1)
+
+
+def test_failures_are_forgiven_with_time(rig):
+    rig.guess(1_000)
+    rig.clock.advance(10 * FORGIVEN_AFTER_MS)
+    assert [0] * 5 == rig.guess(5)
+
+
+def test_waiting_logins_cannot_take_all_threads(rig):
+    rig.guess(10)
+    with ExitStack() as stack:
+        for _ in range(WAITING_MAX_COUNT):
+            stack.callback((login := rig.logins.check("guesser", "anna", "wrong")).close)
+            login.send(None)
+        assert [0] == rig.guess(1)
+    assert [1_000] == rig.guess(1)
