@@ -8,6 +8,7 @@ import pytest
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.series import SeriesReader
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.datagroup.sealing import AWAITED_FACTOR
 from iotdb_cluster.errors import RequestError
 from tests.process.clusters import GROUPS, all_written
 from tests.process.conftest import wait_for
@@ -101,12 +102,12 @@ def test_stopped_in_order_and_started_again_all_is_there(cluster_of, writers, tm
 
 
 def test_a_node_that_was_away_for_long_comes_back_by_snapshot(cluster_of, writers):
-    cluster = cluster_of(3, log_keep_entries=50, log_keep_mb=1, segment_max_mb=1)
+    cluster = cluster_of(3, log_keep_entries=20, log_keep_mb=1, segment_max_mb=1)
     rows = writers(cluster, GROUPS[:3])
     wait_for(all_written(rows, 5), "rows before the loss")
     lost = cluster.nodes[2]
     cluster.kill(lost)
-    wait_for(all_written(rows, 300), "more rows than the log keeps")
+    wait_for(all_written(rows, (AWAITED_FACTOR + 5) * 20), "more rows than the log keeps for a node that is off")
     cluster.start_node(lost)
     cluster.wait_until_ready()
     wait_for(all_written(rows, 20), "rows after its return")
