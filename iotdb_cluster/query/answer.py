@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import NATIVE, TIME, array_of
-from iotdb_cluster.query.operators.streams import Pages, RowList
+from iotdb_cluster.query.operators.streams import Pages, in_memory
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.types.schema import DataType
@@ -53,7 +53,7 @@ def table_answer(
         tuple([_column([row[at] for row in known], data_type) for at, data_type in enumerate(data_types)]),
     )
     output = tuple([OutputColumn(label, data_type) for label, data_type in columns])
-    return Answer(output, operation, (Pages(RowList(made, data_types)),), has_time=times is not None)
+    return Answer(output, operation, (Pages(in_memory(made, data_types)),), has_time=times is not None)
 
 
 def _column(cells: Sequence[Cell], data_type: DataType) -> Column:

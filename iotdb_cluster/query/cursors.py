@@ -152,8 +152,7 @@ class OpenQueries:
 
     def end_query(self, session_id: int, query_id: int, why: str) -> None:
         """End a query by its id. Does nothing if it is not open."""
-        with self._guard:
-            query = self._queries.get(query_id)
+        query = self._queries.get(query_id)
         if query is not None and query.session_id == session_id:
             self.end(query, why)
 
@@ -191,13 +190,8 @@ class OpenQueries:
     def expire(self) -> None:
         """End the queries that were idle for too long."""
         oldest_ms = self._clock.now_ms() - self._idle_ms
-        if any(query.last_used_ms < oldest_ms for query in list(self._queries.values())):
-            self._end_where(lambda query: query.last_used_ms < oldest_ms, "idle for longer than reader_idle_ms")
+        self._end_where(lambda query: query.last_used_ms < oldest_ms, "idle for longer than reader_idle_ms")
 
     def _end_where(self, unwanted: Callable[[OpenQuery], bool], why: str) -> None:
-        with self._guard:
-            ended = [query for query in self._queries.values() if unwanted(query)]
-            for query in ended:
-                del self._queries[query.id]
-        for query in ended:
-            query.end(why)
+        for query in filter(unwanted, list(self._queries.values())):
+            self.end(query, why)

@@ -11,6 +11,7 @@ from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.precision import Precision
 
@@ -36,6 +37,11 @@ class NodeParts:
         """The unit of the times of points."""
         return self.cluster.state.precision
 
+    @property
+    def page_max_bytes(self) -> int:
+        """The most bytes of values in one response."""
+        return self.context.settings.frame_max_mb * MIB // 2
+
     def now(self) -> int:
         """The wall time, as the time of a point."""
         return self.precision.from_ns(self.context.clock.wall_ns())
@@ -43,7 +49,10 @@ class NodeParts:
     async def ask_remote_member(
         self, call: Callable[[Node, Request], Awaitable[T]], request: Request, context: QueryContext
     ) -> tuple[Node, T]:
-        """Send a request to a member of its data group on another node. Returns this member and its answer."""
+        """Send a request to a member of its data group on another node. Returns this member and its answer.
+
+        Each attempt puts its own timeout into the request.
+        """
 
         async def ask(member: Node, timeout_ms: int) -> tuple[Node, T]:
             context.check()

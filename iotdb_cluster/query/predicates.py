@@ -4,8 +4,9 @@ A condition contains no NOT. So removing values from a row never makes it true. 
 why parts of it can be tested where the points are stored, and the points that fail can be left out.
 """
 
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from functools import reduce
+from operator import and_, or_
 
 import numpy as np
 
@@ -16,6 +17,7 @@ from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.types import filters
 from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 MAX_PUSHED_DEPTH = 60
 """Deeper filters are not pushed down, because other nodes accept a depth of 64."""
@@ -31,14 +33,14 @@ VALUE_CLASSES = {
 """The class of constants for each type of values."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class TimeTest:
     """`time op constant`."""
 
     test: Compare
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class ValueTest:
     """The column at `position` has a value, and it fulfils `test`."""
 
@@ -47,19 +49,19 @@ class ValueTest:
     test: Compare
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Never:
     """Never holds: the device does not have the compared series."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class AllOf:
     """All terms hold."""
 
     terms: tuple["Predicate", ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class AnyOf:
     """At least one term holds."""
 
@@ -74,9 +76,9 @@ def time_test(op: CompareOp, time: int) -> TimeTest:
     return TimeTest(Compare(op, FilterKind.TIME, Scalar(ValueClass.LONG, time)))
 
 
-def value_test(position: int, data_type: DataType, op: CompareOp, value: Value) -> ValueTest:
+def value_test(position: int, data_type: DataType, op: CompareOp, constant: Value) -> ValueTest:
     """The test of a comparison with the series at a position."""
-    return ValueTest(position, data_type, Compare(op, FilterKind.VALUE, Scalar(VALUE_CLASSES[data_type], value)))
+    return ValueTest(position, data_type, Compare(op, FilterKind.VALUE, Scalar(VALUE_CLASSES[data_type], constant)))
 
 
 def all_of(*terms: Predicate | None) -> Predicate | None:
@@ -97,19 +99,11 @@ def holds(condition: Predicate, rows: Rows) -> Mask:
             return found if column.valid is None else found & column.valid
         case Never():
             return np.zeros(len(rows), np.bool_)
-        case AllOf(terms):
-            found = holds(terms[0], rows)
-            for term in terms[1:]:
-                found = found & holds(term, rows)
-            return found
-        case AnyOf(terms):
-            found = holds(terms[0], rows)
-            for term in terms[1:]:
-                found = found | holds(term, rows)
-            return found
+        case AllOf(terms) | AnyOf(terms):
+            return reduce(and_ if isinstance(condition, AllOf) else or_, (holds(term, rows) for term in terms))
 
 
-def tested_positions(condition: Predicate) -> set[int]:
+def tested_positions(condition: Predicate | None) -> set[int]:
     """The columns whose values are tested."""
     match condition:
         case ValueTest(position):
@@ -127,50 +121,34 @@ class PointFilters:
     """
 
     def __init__(self, condition: Predicate | None) -> None:
-        self._condition = None if condition is None else _by_position(condition)
+        self._condition = condition
+        self._filters = {} if condition is None else _filters(condition)
 
     def of(self, position: int) -> Filter | None:
         """The filter of the column at `position`. None if every point may be needed."""
-        found = None if self._condition is None else _necessary(self._condition, position)
-        if found is None or _depth(found) <= MAX_PUSHED_DEPTH:
-            return found
-        return within(*time_bounds(found))
+        found = self._filters.get(position) or self._filters.get(None)
+        return found if found is None or _depth(found) <= MAX_PUSHED_DEPTH else _within(*time_bounds(found))
+
+    def are_enough(self, columns: int) -> bool:
+        """True if the filters of so many columns test the whole condition, so that no row needs another test."""
+        if columns > 1 and tested_positions(self._condition):
+            return False
+        return all(_depth(each) <= MAX_PUSHED_DEPTH for each in self._filters.values())
 
 
-def filter_of(condition: Predicate | None, position: int) -> Filter | None:
-    """The filter of one column. For several columns, `PointFilters` is faster."""
-    return PointFilters(condition).of(position)
+def with_positions(condition: Predicate | None, positions: Sequence[int]) -> Predicate | None:
+    """The part of a condition that needs only the columns at `positions`, for rows that have them in this order."""
+    return condition and _renumbered(condition, {position: place for place, position in enumerate(positions)})
 
 
-def is_fully_pushed(condition: Predicate, position: int) -> bool:
-    """True if the filter of this column is equal to the whole condition, so that no row needs another test."""
-    found = _necessary(_by_position(condition), position)
-    return tested_positions(condition) <= {position} and found is not None and _depth(found) <= MAX_PUSHED_DEPTH
-
-
-def with_positions(condition: Predicate, places: Mapping[int, int]) -> Predicate:
-    """The same condition with other positions of the columns."""
+def _renumbered(condition: Predicate, places: Mapping[int, int]) -> Predicate | None:
     match condition:
         case ValueTest(position, data_type, test):
-            return ValueTest(places[position], data_type, test)
-        case AllOf(terms):
-            return AllOf(tuple([with_positions(term, places) for term in terms]))
-        case AnyOf(terms):
-            return AnyOf(tuple([with_positions(term, places) for term in terms]))
-    return condition
-
-
-def necessary(condition: Predicate, positions: Collection[int]) -> Predicate | None:
-    """The part of a condition that can be tested with the columns at `positions` alone, or None."""
-    match condition:
-        case ValueTest(at, _, _):
-            return condition if at in positions else None
-        case AllOf(terms):
-            known = [found for term in terms if (found := necessary(term, positions)) is not None]
-            return AllOf(tuple(known)) if known else None
-        case AnyOf(terms):
-            every = [necessary(term, positions) for term in terms]
-            return None if None in every else AnyOf(tuple([found for found in every if found is not None]))
+            return ValueTest(places[position], data_type, test) if position in places else None
+        case AllOf(terms) | AnyOf(terms):
+            known = tuple([found for term in terms if (found := _renumbered(term, places)) is not None])
+            is_necessary = len(known) == len(terms) or (known and isinstance(condition, AllOf))
+            return type(condition)(known) if is_necessary else None
     return condition
 
 
@@ -180,7 +158,7 @@ def time_range(first: int, last: int, condition: Predicate | None = None) -> Pre
     return AllOf(bounds if condition is None else (*bounds, condition))
 
 
-def within(first: int, last: int) -> Filter:
+def _within(first: int, last: int) -> Filter:
     """The filter of the times from `first` to `last`."""
     return filters.And(
         Compare(CompareOp.GTEQ, FilterKind.TIME, Scalar(ValueClass.LONG, first)),
@@ -188,69 +166,26 @@ def within(first: int, last: int) -> Filter:
     )
 
 
-def both(left: Filter | None, right: Filter | None) -> Filter | None:
-    """Join two filters with AND. None means no filter."""
-    if left is None or right is None:
-        return left or right
-    return filters.And(left, right)
-
-
-@dataclass(frozen=True, slots=True)
-class _Every:
-    """An `AllOf` with an index of its tests by position, because the filter of each column is needed."""
-
-    tests: Mapping[int, Sequence[Filter]]
-    terms: Sequence["_Node"]
-
-
-@dataclass(frozen=True, slots=True)
-class _Some:
-    """An `AnyOf`."""
-
-    terms: Sequence["_Node"]
-
-
-_Node = Filter | ValueTest | _Every | _Some
-
-
-def _by_position(condition: Predicate) -> _Node:
+def _filters(condition: Predicate) -> dict[int | None, Filter]:
+    """The filters of the tested columns by position. The key None stands for all other columns."""
     match condition:
         case TimeTest(test):
-            return test
-        case ValueTest():
-            return condition
+            return {None: test}
+        case ValueTest(position, _, test):
+            return {position: test}
         case Never():
-            return within(LAST_TIME, FIRST_TIME)
-        case AnyOf(terms):
-            return _Some([_by_position(term) for term in terms])
-        case AllOf(terms):
-            tests: dict[int, list[Filter]] = {}
-            others: list[_Node] = []
-            for term in terms:
-                if isinstance(term, ValueTest):
-                    tests.setdefault(term.position, []).append(term.test)
-                else:
-                    others.append(_by_position(term))
-            return _Every(tests, others)
-
-
-def _necessary(node: _Node, position: int) -> Filter | None:
-    match node:
-        case ValueTest(at, _, test):
-            return test if at == position else None
-        case _Every(tests, terms):
-            known = [*tests.get(position, ())]
-            known += [found for term in terms if (found := _necessary(term, position)) is not None]
-            return _balanced(filters.And, known) if known else None
-        case _Some(terms):
-            every: list[Filter] = []
-            for term in terms:
-                found = _necessary(term, position)
-                if found is None:
-                    return None
-                every.append(found)
-            return _balanced(filters.Or, every)
-    return node
+            return {None: _within(LAST_TIME, FIRST_TIME)}
+    terms = [_filters(term) for term in condition.terms]
+    for_others = [term for term in terms if None in term]
+    parts: dict[int | None, list[Filter]] = {}
+    for term in terms:
+        for key, found in term.items():
+            parts.setdefault(key, []).append(found)
+    for key, own in parts.items():
+        own += [term[None] for term in for_others if key not in term]
+    if isinstance(condition, AllOf):
+        return {key: _balanced(filters.And, own) for key, own in parts.items()}
+    return {key: _balanced(filters.Or, own) for key, own in parts.items() if len(own) == len(terms)}
 
 
 def _balanced(join: type[filters.And] | type[filters.Or], parts: Sequence[Filter]) -> Filter:
@@ -262,9 +197,4 @@ def _balanced(join: type[filters.And] | type[filters.Or], parts: Sequence[Filter
 
 
 def _depth(filter: Filter) -> int:
-    match filter:
-        case filters.And(left, right) | filters.Or(left, right):
-            return 1 + max(_depth(left), _depth(right))
-        case filters.Not(inner):
-            return 1 + _depth(inner)
-    return 1
+    return 1 + max(_depth(filter.left), _depth(filter.right)) if isinstance(filter, filters.And | filters.Or) else 1

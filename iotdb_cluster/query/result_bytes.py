@@ -8,7 +8,7 @@ import numpy as np
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import PACKED, PACKED_TIME, Values, native, unpacked_column
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.query.rows import DataTypes, Rows, empty_column
+from iotdb_cluster.query.rows import DataTypes, Rows, scattered
 from iotdb_cluster.types.bits import every_bit
 from iotdb_cluster.types.schema import DataType
 
@@ -74,10 +74,8 @@ def unpacked_rows(packed: PackedRows, data_types: DataTypes) -> Rows:
         if len(bitmap) != len(every):
             raise MalformedInput(f"rows: a bitmap of {len(bitmap)} bytes for {count} rows")
         valid = np.unpackbits(np.frombuffer(bitmap, np.uint8), count=count).astype(np.bool_)
-        column = empty_column(count, data_type)
         present = unpacked_column(values, data_type, int(np.count_nonzero(valid)), "rows")
-        column.values[valid] = native(present, data_type)
-        columns.append(Column(column.values, valid))
+        columns.append(scattered(Column(native(present, data_type)), valid, count, data_type))
     return Rows(times, tuple(columns))
 
 

@@ -1,7 +1,6 @@
 """Batches of rows: times, and a column for each series."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
@@ -9,6 +8,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.columns.frames import Column, Mask, merged_times
 from iotdb_cluster.columns.values import NATIVE, TIME, Times, blank
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 DataTypes = tuple[DataType, ...]
 
@@ -16,7 +16,7 @@ TEXT_BYTES = 50
 """Memory of a TEXT value beyond its bytes: the Python object and the reference to it."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Rows:
     """Times, and columns of the same length. A row may have no value in any column.
 
@@ -77,6 +77,13 @@ def empty_column(count: int, data_type: DataType) -> Column:
     return Column(blank(count, data_type), np.zeros(count, np.bool_))
 
 
+def scattered(column: Column, places: NDArray[np.intp] | Mask, count: int, data_type: DataType) -> Column:
+    """A column of `count` rows that has the cells of another one at some places, and no value elsewhere."""
+    values, valid = blank(count, data_type), np.zeros(count, np.bool_)
+    values[places], valid[places] = column.values, True if column.valid is None else column.valid
+    return Column(values, valid)
+
+
 def concat_rows(parts: Sequence[Rows], data_types: Sequence[DataType]) -> Rows:
     """Concatenate batches."""
     filled = [part for part in parts if len(part)]
@@ -111,12 +118,7 @@ def join_by_time(parts: Sequence[Rows], data_types: Sequence[DataTypes]) -> Rows
             columns.extend(part.columns)
             continue
         at = np.searchsorted(times, part.times)
-        for column, data_type in zip(part.columns, types, strict=True):
-            values = blank(len(times), data_type)
-            valid = np.zeros(len(times), np.bool_)
-            values[at] = column.values
-            valid[at] = True if column.valid is None else column.valid
-            columns.append(Column(values, valid))
+        columns += [scattered(column, at, len(times), kind) for column, kind in zip(part.columns, types, strict=True)]
     return Rows(times, tuple(columns))
 
 

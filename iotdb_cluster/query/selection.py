@@ -1,9 +1,7 @@
-"""The series, columns and conditions of a query after binding."""
+"""The series and columns of a query after binding."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
-from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, TimeseriesSchema
@@ -41,7 +39,7 @@ BOUND_MATCHES = 4_000
 """A statement that matches more series than this is not cached."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class OutputColumn:
     """A column of the answer."""
 
@@ -53,11 +51,3 @@ class OutputColumn:
     def type_name(self) -> str:
         """The type as current clients know it."""
         return (self.logical_type or self.data_type).name
-
-
-@value
-class Selection:
-    """Series to read together, and a condition on their rows. Its columns are positions in `series`."""
-
-    series: Sequence[KnownSeries]
-    condition: Predicate | None = None

@@ -7,7 +7,16 @@ from hypothesis import strategies as st
 from iotdb_cluster.columns.filters import fulfilled
 from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.query import predicates
-from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, PointFilters, ValueTest, holds, necessary, time_test
+from iotdb_cluster.query.predicates import (
+    AllOf,
+    AnyOf,
+    Never,
+    PointFilters,
+    ValueTest,
+    holds,
+    time_test,
+    with_positions,
+)
 from iotdb_cluster.query.remote.condition_bytes import decode_condition, encode_condition
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
@@ -50,9 +59,8 @@ def rows_of(columns):
 def test_pushdown_to_some_columns_loses_no_row(condition, columns, positions):
     rows = rows_of(columns)
     whole = holds(condition, rows)
-    part = necessary(condition, positions)
-    kept = np.ones(len(rows), np.bool_) if part is None else holds(part, rows)
-    assert part is None or predicates.tested_positions(part) <= positions
+    part = with_positions(condition, sorted(positions))
+    kept = np.ones(len(rows), np.bool_) if part is None else holds(part, rows.select(sorted(positions)))
     assert not (whole & ~kept).any(), "a row is left out at which the condition holds"
     # The columns of a row that was left out come as gaps: no row may hold for that reason.
     gaps = [
@@ -65,7 +73,7 @@ def test_pushdown_to_some_columns_loses_no_row(condition, columns, positions):
 @settings(max_examples=50, database=None)
 @given(CONDITIONS)
 def test_pushdown_to_all_columns_keeps_the_whole_condition(condition):
-    assert condition == necessary(condition, range(COLUMNS))
+    assert condition == with_positions(condition, range(COLUMNS))
 
 
 @settings(max_examples=50, database=None)
@@ -86,9 +94,9 @@ def test_point_filters_lose_no_row(condition, columns, position):
 
 def test_filters_of_many_columns_take_linear_time(monkeypatch):
     looks = []
-    original = predicates._necessary
-    monkeypatch.setattr(predicates, "_necessary", lambda *args: looks.append(args) or original(*args))
+    original = predicates._balanced
+    monkeypatch.setattr(predicates, "_balanced", lambda *args: looks.append(args) or original(*args))
     tests = AllOf(tuple([value_test(position, CompareOp.GT, 0) for position in range(1_000)]))
     filters = PointFilters(AllOf((tests, time_test(CompareOp.GT, 5))))
     assert all(filters.of(position) is not None for position in range(1_000))
-    assert len(looks) <= 3_000
+    assert len(looks) <= 5_000

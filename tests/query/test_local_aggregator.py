@@ -12,11 +12,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.query.aggregate import local_aggregator
-from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS, LastPointAggregator, SeriesAggregator
+from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS, Aggregator, stored_aggregator
 from iotdb_cluster.query.aggregate.local_aggregator import LocalAggregator
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.functions.partial_aggregates import NUMERIC, Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
+from iotdb_cluster.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.timeseries.read.group_reader import LAST, FileSource
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
@@ -45,14 +46,10 @@ def path_of(one: WantedSeries) -> str:
     return f"{one.device}.{one.measurement}"
 
 
-def alone(
-    store: GroupStore, one: WantedSeries, bounds: tuple[int, int], *, only_last: bool
-) -> SeriesAggregator | LastPointAggregator:
-    if only_last:
-        look_up = partial(store.last_point, path_of(one), one.data_type, *bounds)
-        return LastPointAggregator(look_up, one.position, one.data_type, one.functions)
-    begin = partial(store.open_series, path_of(one), within(*bounds))
-    return SeriesAggregator(begin, one.position, one.data_type, one.functions, GUARD)
+def alone(store: GroupStore, one: WantedSeries, bounds: tuple[int, int]) -> Aggregator:
+    series = WindowsOfSeries(path_of(one), one.data_type, within(*bounds), one.functions)
+    read, last_point = partial(store.open_series, series.path), partial(store.last_point, series.path, one.data_type)
+    return stored_aggregator(series, one.position, None, read, last_point, GUARD)
 
 
 def same(one: SeriesAggregates, other: SeriesAggregates, functions: frozenset[Function]) -> None:
@@ -105,11 +102,11 @@ def compare(world: World, random: Random) -> None:
         partial(store.open_devices, devices, len(wanted)),
         LocalSeries(wanted),
         bounds,
-        lambda position: alone(store, by_position[position], bounds, only_last=only_last),
+        lambda position: alone(store, by_position[position], bounds),
         GUARD,
         only_last=only_last,
     )
-    one_by_one = [alone(store, one, bounds, only_last=only_last) for one in wanted]
+    one_by_one = [alone(store, one, bounds) for one in wanted]
     for grid in Grid.of(windows).blocks(random.choice((1, 1 << 18))):
         found = asyncio.run(together.aggregate(grid))
         assert by_position.keys() == found.keys()
@@ -161,7 +158,7 @@ def sums_of(bench: Bench, devices: Sequence[str]) -> list[float]:
         partial(bench.store.open_devices, devices, len(wanted)),
         LocalSeries(wanted),
         bounds,
-        lambda position: alone(bench.store, wanted[position], bounds, only_last=False),
+        lambda position: alone(bench.store, wanted[position], bounds),
         GUARD,
         only_last=False,
     )

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.query.aggregate.aggregators import Wanted
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.functions.aggregates import prefers_nan
 from iotdb_cluster.query.functions.partial_aggregates import Function, result_type
@@ -41,14 +40,14 @@ class AggregatePlan:
             number for number, (function, at) in enumerate(calls) if prefers_nan(function, series[at[0]].data_type)
         ]
         """The numbers of the calls whose result is NaN if one value is."""
-        wanted: dict[int, frozenset[Function]] = {}
+        self.wanted: dict[int, frozenset[Function]] = {}
+        """The functions to compute for each series, by its position."""
         for function, positions in calls:
             for position in positions:
-                wanted[position] = wanted.get(position, frozenset()) | {function}
-        self.wanted: Wanted = wanted
+                self.wanted[position] = self.wanted.get(position, frozenset()) | {function}
         self.groups: dict[GroupId, list[int]] = {}
         """The positions of the wanted series in each data group."""
-        for position in wanted:
+        for position in self.wanted:
             self.groups.setdefault(series[position].group, []).append(position)
         self._local: LocalPart | None = None
 

@@ -5,20 +5,23 @@ from typing import Protocol
 
 import numpy as np
 
-from iotdb_cluster.columns.filters import LAST_TIME
-from iotdb_cluster.columns.frames import Points
+from iotdb_cluster.columns.filters import LAST_TIME, is_time_range, time_bounds
+from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.values import TIME, Value, array_of
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
-from iotdb_cluster.query.functions.windows import Grid
-from iotdb_cluster.query.operators.streams import RowStream
-from iotdb_cluster.query.rows import Rows, empty_rows
+from iotdb_cluster.query.functions.windows import Grid, Windows
+from iotdb_cluster.query.operators.streams import RowStream, in_memory
+from iotdb_cluster.query.remote.calls import WindowsOfSeries
+from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.timeseries.read.pieces import WholePart
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
 
-Wanted = Mapping[int, frozenset[Function]]
-"""The functions to compute for each series, by its position in a selection."""
+LAST_FUNCTIONS = frozenset({Function.LAST_VALUE, Function.MAX_TIME})
+"""Functions that need only the last point of a series."""
 
 
 class Aggregator(Protocol):
@@ -31,61 +34,15 @@ class Aggregator(Protocol):
         """Free everything. A second call does nothing."""
 
 
-class RowAggregator:
-    """Aggregates rows: those of another node, or those of a condition that needs several series.
-
-    The columns of `stream` are the series at `positions` of a selection.
-    """
-
-    def __init__(self, stream: RowStream, positions: Sequence[int], wanted: Wanted) -> None:
-        self._stream = stream
-        self._wanted = [(at, position, wanted[position]) for at, position in enumerate(positions) if position in wanted]
-        self._ready = empty_rows(stream.data_types)
-
-    async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
-        """Aggregate up to the end of the windows. Points after it are kept for the next call."""
-        types = self._stream.data_types
-        aggregates = {
-            position: PartialAggregates(types[at], grid, functions) for at, position, functions in self._wanted
-        }
-        found = {position: SeriesAggregates(partials) for position, partials in aggregates.items()}
-        while True:
-            if not len(self._ready):
-                self._ready = await self._stream.next_rows()
-                if not len(self._ready):
-                    return found
-            rows, self._ready = _split(self._ready, grid.last)
-            if len(rows):
-                for at, position, _ in self._wanted:
-                    points = rows.columns[at].present(rows.times)
-                    aggregates[position].add(points.times, points.values)
-            if len(self._ready):
-                return found
-
-    def close(self) -> None:
-        """Close the source of the rows."""
-        self._stream.close()
-
-
-class PieceReader(Protocol):
-    """Reads one series of this node in pieces."""
-
-    def next_piece(self) -> Points | WholePart | None:
-        """The next points, or a part of a file that was not read yet. None at the end."""
-
-    def close(self) -> None:
-        """Free files and memory. A second call does nothing."""
-
-
 class SeriesAggregator:
-    """Aggregates one series of this node.
+    """Aggregates one series. `begin` opens it when it is first needed: in a store of this node, or as rows.
 
     If a whole part of a file lies in one window, its statistics usually answer.
     """
 
     def __init__(
         self,
-        begin: Callable[[], PieceReader],
+        begin: Callable[[], SeriesReader | RowStream],
         position: int,
         data_type: DataType,
         functions: frozenset[Function],
@@ -96,15 +53,13 @@ class SeriesAggregator:
         self._data_type = data_type
         self._functions = functions
         self._guard = guard
-        self._reader: PieceReader | None = None
+        self._reader: SeriesReader | RowStream | None = None
         self._ready: Points | WholePart | None = None
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """Aggregate up to the end of the windows. Points after it are kept for the next call."""
         aggregates = PartialAggregates(self._data_type, grid, self._functions)
-        if self._reader is None:
-            self._reader = self._begin()
-        while (piece := self._ready or self._reader.next_piece()) is not None:
+        while (piece := self._ready or await self._next_piece()) is not None:
             self._guard.check()
             if isinstance(piece, WholePart):
                 self._ready = piece
@@ -129,44 +84,34 @@ class SeriesAggregator:
         if self._reader is not None:
             self._reader.close()
 
-
-class LastPointAggregator:
-    """Looks up only the last point of one series. Without windows, that is enough for `LAST_FUNCTIONS`."""
-
-    def __init__(
-        self,
-        look_up: Callable[[], tuple[int, Value] | None],
-        position: int,
-        data_type: DataType,
-        functions: frozenset[Function],
-    ) -> None:
-        self._look_up = look_up
-        self._position = position
-        self._data_type = data_type
-        self._functions = functions
-
-    async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
-        """The last point as partial aggregates."""
-        aggregates = PartialAggregates(self._data_type, grid, self._functions)
-        point = self._look_up()
-        if point is not None:
-            aggregates.add(np.array([point[0]], TIME), array_of([point[1]], self._data_type))
-        return {self._position: SeriesAggregates(aggregates)}
-
-    def close(self) -> None:
-        """Nothing is open."""
+    async def _next_piece(self) -> Points | WholePart | None:
+        if self._reader is None:
+            self._reader = self._begin()
+        if isinstance(self._reader, SeriesReader):
+            return self._reader.next_piece()
+        rows = await self._reader.next_rows()
+        return rows.columns[0].present(rows.times) or None
 
 
-LAST_FUNCTIONS = frozenset({Function.LAST_VALUE, Function.MAX_TIME})
-"""Functions that need only the last point of a series."""
+def stored_aggregator(
+    series: WindowsOfSeries,
+    position: int,
+    windows: Windows | None,
+    read: Callable[[Filter | None], SeriesReader],
+    last_point: Callable[[int, int], tuple[int, Value] | None],
+    guard: Guard,
+) -> Aggregator:
+    """An aggregator for a series of this node. If its last point between two times is enough, only that is read."""
+    data_type, condition = series.data_type, series.condition
 
+    def begin() -> SeriesReader | RowStream:
+        if windows or not series.functions <= LAST_FUNCTIONS or (condition and not is_time_range(condition)):
+            return read(condition)
+        point = last_point(*time_bounds(condition))
+        times, values = ([point[0]], [point[1]]) if point else ([], [])
+        return in_memory(Rows(np.array(times, TIME), (Column(array_of(values, data_type)),)), (data_type,))
 
-def _split(rows: Rows, last: int) -> tuple[Rows, Rows]:
-    """Divide rows into those up to a time and the later ones."""
-    if int(rows.times[-1]) <= last:
-        return rows, rows.slice(len(rows), len(rows))
-    count = int(rows.times.searchsorted(last, "right"))
-    return rows.slice(0, count), rows.slice(count, len(rows))
+    return SeriesAggregator(begin, position, data_type, series.functions, guard)
 
 
 class SequentialAggregator:
@@ -188,9 +133,9 @@ class SequentialAggregator:
             aggregator.close()
 
 
-async def aggregate_all(aggregators: Sequence[Aggregator], grid: Grid) -> dict[int, SeriesAggregates]:
-    """Run aggregators at the same time, so that calls to other nodes overlap with the work on this one."""
-    found: dict[int, SeriesAggregates] = {}
-    for part in await gather([each.aggregate(grid) for each in aggregators]):
-        found |= part
-    return found
+class ConcurrentAggregator(SequentialAggregator):
+    """Runs aggregators at the same time, so that calls to other nodes overlap with the work on this one."""
+
+    async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
+        parts = await gather([each.aggregate(grid) for each in self._aggregators])
+        return parts[0] if len(parts) == 1 else {at: found for part in parts for at, found in part.items()}

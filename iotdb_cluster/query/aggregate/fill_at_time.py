@@ -1,6 +1,7 @@
 """FILL with types: one row at a given time. Missing values follow from points around it (interface page "SELECT")."""
 
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Any
 
 import numpy as np
@@ -13,13 +14,14 @@ from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan, Point
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.predicates import time_range
 from iotdb_cluster.query.rows import Rows, empty_column
+from iotdb_cluster.query.scan.row_scan import scan_rows
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule
 from iotdb_cluster.types.schema import DataType
 
 
-async def filled_row(series: Sequence[KnownSeries], fill: Fill, scan: AggregateScan, sources: Sources) -> Rows:
+async def filled_row(series: Sequence[KnownSeries], fill: Fill, scan: AggregateScan) -> Rows:
     """The row of some series at the time that FILL names."""
     at, rules = fill.at, {rule.data_type: rule for rule in fill.rules}
     columns: dict[str, Column] = {}
@@ -31,18 +33,15 @@ async def filled_row(series: Sequence[KnownSeries], fill: Fill, scan: AggregateS
         for each, before in zip(plan.series, await scan.last_points(plan, time_range(earliest, at)), strict=True):
             value = None if before is None else before[1]
             if before is not None and before[0] < at and rule.method is FillMethod.LINEAR:
-                after = await _first_point(each, at, latest, sources)
+                after = await _first_point(each, at, latest, scan.sources)
                 value = None if after is None else _interpolate(before, after, at, data_type)
             columns[each.path] = empty_column(1, data_type) if value is None else Column(array_of([value], data_type))
     return Rows(np.array([at], TIME), tuple([columns[each.path] for each in series]))
 
 
 async def _first_point(series: KnownSeries, first: int, last: int, sources: Sources) -> Point | None:
-    source = sources.open(series, time_range(first, last), limit=1)
-    try:
-        rows = await source.next_rows(1)
-    finally:
-        source.close()
+    with closing(scan_rows(sources, [series], time_range(first, last), [0], limit=1)) as stream:
+        rows = await stream.next_rows()
     return (int(rows.times[0]), rows.columns[0].values[0]) if len(rows) else None
 
 

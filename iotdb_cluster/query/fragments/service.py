@@ -1,48 +1,44 @@
 """Answers calls for series, rows and aggregates from the data groups of this node (extension, data port)."""
 
 from collections.abc import Mapping, Sequence
-from functools import partial
+from contextlib import closing
+from functools import partial, reduce
 from itertools import islice
 
-from iotdb_cluster.clock import Clock, Deadline
-from iotdb_cluster.columns.filters import is_time_range, time_bounds
+from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused
 from iotdb_cluster.payloads.schemas import encode_schemas
-from iotdb_cluster.query.aggregate.aggregators import (
-    LAST_FUNCTIONS,
-    Aggregator,
-    LastPointAggregator,
-    SequentialAggregator,
-    SeriesAggregator,
-)
+from iotdb_cluster.query.aggregate.aggregators import Aggregator, SequentialAggregator, stored_aggregator
 from iotdb_cluster.query.aggregate.local_aggregator import local_aggregator
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
-from iotdb_cluster.query.context import Guard, QueryTooLarge, QueryTooLong
-from iotdb_cluster.query.fragments.rows import RowFragments, open_series
+from iotdb_cluster.query.context import Guard, QueryContext, QueryTooLarge
+from iotdb_cluster.query.fragments.open_rows import OpenRows
 from iotdb_cluster.query.fragments.series_checks import SeriesChecks
 from iotdb_cluster.query.functions.partial_aggregates import SeriesAggregates, result_type
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.query.operators.merge import BATCH_ROWS, MergeByTime
+from iotdb_cluster.query.operators.streams import project
+from iotdb_cluster.query.predicates import PointFilters, tested_positions
+from iotdb_cluster.query.remote import calls
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
-from iotdb_cluster.query.remote.calls import (
-    ExtentAnswer,
-    ExtentRequest,
-    ReadRequest,
-    SeriesRequest,
-    WindowsOfSeries,
-    WindowsRequest,
-)
 from iotdb_cluster.query.remote.listing_bytes import decode_listing, encode_rows
+from iotdb_cluster.query.result_bytes import packed_rows
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
+from iotdb_cluster.query.scan.sources import LocalRows
 from iotdb_cluster.replication.runtime import unknown_group
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.statements import ConsistencyLevel
 from iotdb_cluster.timeseries.read.extent import Extent
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.identity import Slot
+from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.schema import DataType
+
+MAX_SERIES = 100_000
+"""The most series in one call."""
 
 
 class Fragments:
@@ -51,13 +47,12 @@ class Fragments:
     def __init__(self, node: NodeParts) -> None:
         self._node = node
         self._held = SeriesChecks(node)
-        self.rows = RowFragments(node, self._level, self._deadline)
 
-    async def find_series(self, request: SeriesRequest) -> Sequence[bytes]:
+    async def find_series(self, request: calls.SeriesRequest) -> Sequence[bytes]:
         """The matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
         for pattern in request.patterns:
             paths.check_pattern(pattern)
-        member = await self._level(request, self._deadline(request), request.slots)
+        member = await self._level(request, self._deadline(request.timeout_ms), request.slots)
         store, patterns = member.store, request.patterns
         if request.listing is None:
             found = [encode_schemas(store.series(each, in_creation_order=True, by_alias=True)) for each in patterns]
@@ -67,20 +62,19 @@ class Fragments:
         check_held(member, request.slots)
         return found
 
-    async def windows(self, request: WindowsRequest) -> Sequence[bytes]:
+    async def windows(self, request: calls.WindowsRequest) -> Sequence[bytes]:
         """Partial aggregates of some series, encoded. If one series fails, the whole call does."""
         grid = Grid.of(request.windows)
         if grid.count * len(request.series) > MAX_CELLS:
             raise QueryTooLarge(f"{grid.count} windows of {len(request.series)} series: {MAX_CELLS} go into one call")
         for one in request.series:
             _check_functions(one)
-        deadline = self._deadline(request)
-        member = await self._level(request, deadline)
-        guard = _DeadlineGuard(self._node.context.clock, deadline)
-        left = self._node.context.settings.frame_max_mb * MIB // 2
+        context = self._context(request)
+        member = await self._level(request, context.deadline)
+        left = self._node.page_max_bytes
         for one in request.series:
-            await self._held.check(member, one.path, one.data_type, deadline)
-        aggregates = await _aggregate(member.store, request.series, grid, guard)
+            await self._held.check(member, one.path, one.data_type, context.deadline)
+        aggregates = await _aggregate(member.store, request.series, grid, context)
         found: list[bytes] = []
         for position, one in enumerate(request.series):
             self._held.check_still(member, one.path)
@@ -90,21 +84,65 @@ class Fragments:
                 raise QueryTooLarge("the aggregates are larger than one answer: select fewer series at once")
         return found
 
-    async def extent(self, request: ExtentRequest) -> ExtentAnswer:
+    async def extent(self, request: calls.ExtentRequest) -> calls.ExtentAnswer:
         """The amount of data of some series, for EXPLAIN."""
         for path, _, _ in request.reads:
             paths.check_series(path)
-        member = await self._level(request, self._deadline(request))
-        found = Extent()
-        for path, first, last in request.reads:
-            found = found.with_more(member.store.extent(path, first, last))
-        return ExtentAnswer(len(found.files), found.rows_in_files, found.rows_in_memory)
+        member = await self._level(request, self._deadline(request.timeout_ms))
+        return extent_of_reads(member.store, request.reads)
 
-    def _deadline(self, request: ReadRequest) -> Deadline:
+    async def open_rows(self, request: calls.RowsRequest) -> calls.RowsPage:
+        """Open a reader and return its first page. The condition and the limit are applied here, to send fewer rows."""
+        _check_rows(request)
+        condition, context = request.condition, self._context(request)
+        member = await self._level(request, context.deadline)
+        sources: list[LocalRows] = []
+        filters = PointFilters(condition)
+        try:
+            for position, (path, data_type) in enumerate(request.series):
+                await self._held.check(member, path, data_type, context.deadline)
+                sources.append(LocalRows(data_type, _open_series(member.store, path, data_type, filters.of(position))))
+                self._held.check_still(member, path)
+        except BaseException:
+            for source in sources:
+                source.close()
+            raise
+        # If no value is tested, `limit` rows of each series are enough.
+        batch_rows = BATCH_ROWS if tested_positions(condition) else min(BATCH_ROWS, request.limit or BATCH_ROWS)
+        stream = project(MergeByTime(sources, context, batch_rows=batch_rows), condition, range(request.wanted))
+        rows = OpenRows(member.group, request.requester, request.query_id, context, stream, request.limit)
+        return self._page(self._node.readers.open(rows), rows, request.max_rows, context.deadline)
+
+    def next_rows(self, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> calls.RowsPage:
+        """The next page of a reader. Raises if the reader has ended or was idle for too long."""
+        rows = self._node.readers.find(group, reader)
+        if not isinstance(rows, OpenRows):
+            raise RequestError(f"reader {reader} was not opened by openRows")
+        return self._page(reader, rows, max_rows, self._deadline(timeout_ms))
+
+    def _page(self, reader: int, rows: OpenRows, max_rows: int, deadline: Deadline) -> calls.RowsPage:
+        """The reader ends with its last page. It also ends with an error, because it may have lost rows by that."""
+        is_last = True
+        try:
+            page, is_last = rows.next_page(min(max(1, max_rows), BATCH_ROWS), self._node.page_max_bytes, deadline)
+        finally:
+            if is_last:
+                self._node.readers.mark_ended(reader)
+        return calls.RowsPage(None if is_last else reader, packed_rows(page, rows.data_types))
+
+    def _deadline(self, timeout_ms: int) -> Deadline:
         settings, clock = self._node.context.settings, self._node.context.clock
-        return Deadline.after(clock, min(max(0, request.timeout_ms), settings.query_timeout_ms))
+        return Deadline.after(clock, min(max(0, timeout_ms), settings.query_timeout_ms))
 
-    async def _level(self, request: ReadRequest, deadline: Deadline, slots: Sequence[Slot] = ()) -> DataGroupMember:
+    def _context(self, request: calls.ReadRequest) -> QueryContext:
+        """Callers do not cancel a call, so an abandoned one ends at its deadline."""
+        context = QueryContext(0, self._node.context.clock, self._node.context.settings, request.consistency)
+        context.deadline = self._deadline(request.timeout_ms)
+        return context
+
+    async def _level(
+        self, request: calls.ReadRequest, deadline: Deadline, slots: Sequence[Slot] = ()
+    ) -> DataGroupMember:
         """The member that a request is for, after it has caught up as the request demands.
 
         Raises `UnknownGroup` if this node has none, and `SlotMoving` if one of the slots cannot be read here.
@@ -122,35 +160,22 @@ class Fragments:
         return member
 
 
-class _DeadlineGuard:
-    """The guard of a call from another node. Callers do not cancel it, so an abandoned call ends at its deadline."""
-
-    def __init__(self, clock: Clock, deadline: Deadline) -> None:
-        self._clock = clock
-        self._deadline = deadline
-
-    def check(self) -> None:
-        """Raise `QueryTooLong` after the deadline."""
-        if self._deadline.has_passed(self._clock.now_ms()):
-            raise QueryTooLong("the deadline of the other node's call has passed")
-
-    def track_memory(self, owner: object, size_bytes: int) -> None:
-        """Nothing to do: `MAX_CELLS` already limits the memory of a call."""
+def extent_of_reads(store: GroupStore, reads: Sequence[calls.Read]) -> calls.ExtentAnswer:
+    """The amount of data that some reads would find in a store."""
+    found = reduce(Extent.with_more, [store.extent(*read) for read in reads], Extent())
+    return calls.ExtentAnswer(len(found.files), found.rows_in_files, found.rows_in_memory)
 
 
 async def _aggregate(
-    store: GroupStore, series: Sequence[WindowsOfSeries], grid: Grid, guard: Guard
+    store: GroupStore, series: Sequence[calls.WindowsOfSeries], grid: Grid, guard: Guard
 ) -> Mapping[int, SeriesAggregates]:
     """The partial aggregates of the points of each series that fulfil its condition."""
 
     def one_by_one(position: int) -> Aggregator:
         one = series[position]
-        path, data_type, condition, functions = one.path, one.data_type, one.condition, one.functions
-        if grid.windows is None and functions <= LAST_FUNCTIONS and (condition is None or is_time_range(condition)):
-            look_up = partial(store.last_point, path, data_type, *time_bounds(condition))
-            return LastPointAggregator(look_up, position, data_type, functions)
-        begin = partial(open_series, store, path, data_type, condition)
-        return SeriesAggregator(begin, position, data_type, functions, guard)
+        read = partial(_open_series, store, one.path, one.data_type)
+        last_point = partial(store.last_point, one.path, one.data_type)
+        return stored_aggregator(one, position, grid.windows, read, last_point, guard)
 
     by_condition: dict[Filter | None, list[WantedSeries]] = {}
     for position, one in enumerate(series):
@@ -161,14 +186,11 @@ async def _aggregate(
         local = LocalSeries(members)
         begin = partial(store.open_devices, local.devices, len(members))
         aggregators.append(local_aggregator(local, condition, grid.windows, begin, one_by_one, guard))
-    aggregator = SequentialAggregator(aggregators)
-    try:
+    with closing(SequentialAggregator(aggregators)) as aggregator:
         return await aggregator.aggregate(grid)
-    finally:
-        aggregator.close()
 
 
-def _check_functions(series: WindowsOfSeries) -> None:
+def _check_functions(series: calls.WindowsOfSeries) -> None:
     """Raise for an invalid path, or for a function that does not accept the type of the series."""
     paths.check_series(series.path)
     for function in series.functions:
@@ -176,3 +198,22 @@ def _check_functions(series: WindowsOfSeries) -> None:
             result_type(function, series.data_type)
         except RequestError as refusal:
             raise ValueRefused(refusal.message) from refusal
+
+
+def _check_rows(request: calls.RowsRequest) -> None:
+    """Raise for an invalid request."""
+    if not 0 < request.wanted <= len(request.series) <= MAX_SERIES:
+        raise MalformedInput(f"openRows: {request.wanted} wanted of {len(request.series)} series, at most {MAX_SERIES}")
+    if request.limit is not None and request.limit < 1:
+        raise MalformedInput(f"openRows: a limit of {request.limit} rows, expected 1 or more")
+    for path, _ in request.series:
+        paths.check_series(path)
+
+
+def _open_series(store: GroupStore, path: str, data_type: DataType, condition: Filter | None) -> SeriesReader:
+    """Open a series. Raises if it was deleted and created again with another type after the caller found it."""
+    reader = store.open_series(path, condition)
+    if reader.data_type not in (None, data_type):
+        reader.close()
+        raise RequestError(f"{path} was created again with another type than {data_type.name}: repeat the query")
+    return reader

@@ -14,7 +14,7 @@ from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAg
 from iotdb_cluster.query.functions.runs import best_places, gathered
 from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType, kind_of, stored_as
 from iotdb_cluster.query.functions.windows import Groups
-from iotdb_cluster.query.rows import Rows, concat_rows, empty_column
+from iotdb_cluster.query.rows import Rows, concat_rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.schema import DataType, LogicalType
@@ -203,10 +203,7 @@ class _PickedBy:
         picked, judged, group = rows.take(np.lexsort((rows.times, rows.columns[2].values))).columns
         at, begins, counts = np.unique(group.values, return_index=True, return_counts=True)
         picked = picked.where(best_places(self._partial, judged.values, begins, begins + counts))
-        column = empty_column(self._groups.count, self._types[0])
-        assert column.valid is not None, "an empty column has a mask"
-        column.values[at], column.valid[at] = picked.values, True if picked.valid is None else picked.valid
-        return column
+        return scattered(picked, at, self._groups.count, self._types[0])
 
 
 class _Collected:

@@ -4,7 +4,6 @@ SELECT, WHERE, HAVING, ORDER BY and GROUP BY all use it.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import reduce
 from typing import Any
 
@@ -20,9 +19,10 @@ from iotdb_cluster.query.functions.options import ExpressionRefused, flag
 from iotdb_cluster.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
 from iotdb_cluster.query.functions.series_functions import Series
 from iotdb_cluster.query.functions.sql_types import ARITHMETIC, NUMBERS, SqlType, kind_of, stored_as, stored_type
-from iotdb_cluster.query.rows import Rows, empty_column
+from iotdb_cluster.query.rows import Rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 _OPERATORS = {
     "=": pc.equal, "!=": pc.not_equal, "<": pc.less, "<=": pc.less_equal, ">": pc.greater, ">=": pc.greater_equal,
@@ -41,7 +41,7 @@ def needs_all_rows(*expressions: Expression | None) -> bool:
     )
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Layout:
     """The meaning of rows: the expression that each column stands for, the types, and how NaN compares."""
 
@@ -54,8 +54,8 @@ def constant_value(expression: Expression) -> Value:
     """The value of an expression without series. Integers stay integers."""
     kind_of(expression, {})
     found = Batch(Rows(np.zeros(1, TIME), ()), Layout((), {})).computed(expression)
-    value: Value = (found if isinstance(found, pa.Scalar) else found[0]).as_py()
-    return value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
+    known: Value = (found if isinstance(found, pa.Scalar) else found[0]).as_py()
+    return known.decode("utf-8", "surrogateescape") if isinstance(known, bytes) else known
 
 
 class Batch:
@@ -146,11 +146,7 @@ class Batch:
             case "negative":
                 return signed(call, first)
             case "and" | "or" as name:
-                join = pc.and_kleene if name == "and" else pc.or_kleene
-                found = first
-                for each in arguments[1:]:
-                    found = join(found, each)
-                return found
+                return reduce(pc.and_kleene if name == "and" else pc.or_kleene, arguments)
             case "not":
                 return pc.invert(first)
             case "is null":
@@ -217,11 +213,7 @@ class Batch:
             # A null in the previous row makes the result null.
             is_next = places[chosen] == places[chosen - 1] + 1
             chosen, values = chosen[is_next], values[is_next]
-        result = empty_column(len(self.times), kind)
-        result.values[places[chosen]] = values
-        assert result.valid is not None, "an empty column has a mask"
-        result.valid[places[chosen]] = True
-        return _array(result, kind)
+        return _array(scattered(Column(values), places[chosen], len(self.times), kind), kind)
 
     def _full(self, array: Array) -> Array:
         return pa.repeat(array, len(self.times)) if isinstance(array, pa.Scalar) else array
@@ -278,10 +270,10 @@ def _like_pattern(pattern: str, escape: str) -> str:
 
 
 def _scalar(constant: Constant) -> Any:
-    value = constant.value
-    if value is None:
+    known = constant.value
+    if known is None:
         return pa.scalar(None, pa.bool_())
-    return pa.scalar(value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value)
+    return pa.scalar(known.encode("utf-8", "surrogateescape") if isinstance(known, str) else known)
 
 
 def _array(column: Column, data_type: DataType) -> Any:

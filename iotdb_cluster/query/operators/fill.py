@@ -6,12 +6,11 @@ from collections.abc import Mapping
 import numpy as np
 
 from iotdb_cluster.columns.frames import Column, Points
-from iotdb_cluster.columns.values import CONVERTERS, Times, Values
+from iotdb_cluster.columns.values import CONVERTERS, NUMBERS, Times, Values
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.constants import date_number
 from iotdb_cluster.query.functions.numbers import EXACT_IN_DOUBLE, distances, subtract
-from iotdb_cluster.query.functions.partial_aggregates import NUMERIC
-from iotdb_cluster.query.operators.streams import RowStream
+from iotdb_cluster.query.operators.streams import Mapped, RowStream
 from iotdb_cluster.query.rows import Rows, empty_rows
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
@@ -19,7 +18,7 @@ from iotdb_cluster.sql.tree import FillMethod, GapFill
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 _FILLED_BY: dict[type, frozenset[DataType]] = {
-    int: NUMERIC | {DataType.TEXT},
+    int: NUMBERS | {DataType.TEXT},
     float: frozenset({DataType.FLOAT, DataType.DOUBLE, DataType.TEXT}),
     str: frozenset({DataType.TEXT}),
     bool: frozenset({DataType.BOOLEAN, DataType.TEXT}),
@@ -32,37 +31,21 @@ _ROWS_AT_ONCE = 65_536
 
 def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn], guard: Guard) -> RowStream:
     """Fill the null cells of the columns at some places, if the method has a value. Times may ascend or descend."""
-    if fill.method is not FillMethod.LINEAR:
-        return _Repeated(stream, fill, columns)
-    return _Interpolated(stream, {at: each for at, each in columns.items() if each.data_type in NUMERIC}, guard)
+    if fill.method is FillMethod.LINEAR:
+        return _Interpolated(stream, {at: each for at, each in columns.items() if each.data_type in NUMBERS}, guard)
+    before: dict[int, Points | None] = dict.fromkeys(columns)  # The last point of each column in previous batches.
 
+    def filled(rows: Rows) -> Rows:
+        found = list(rows.columns)
+        for place, output in columns.items():
+            if fill.constant is not None:
+                found[place] = _fill_constant(found[place], output, fill.constant)
+            else:
+                found[place] = _fill_previous(found[place], rows.times, before[place], fill.within)
+                before[place] = _point_of(rows.columns[place], rows.times, -1) or before[place]
+        return Rows(rows.times, tuple(found))
 
-class _Repeated:
-    """Fills with a constant, or with the previous value."""
-
-    def __init__(self, stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn]) -> None:
-        self.data_types = stream.data_types
-        self._stream = stream
-        self._fill = fill
-        self._columns = columns
-        self._before: dict[int, Points] = {}
-        """The last point of each column in previous batches."""
-
-    async def next_rows(self) -> Rows:
-        rows = await self._stream.next_rows()
-        filled = list(rows.columns)
-        for place, output in self._columns.items() if len(rows) else ():
-            column = rows.columns[place]
-            if self._fill.constant is not None:
-                filled[place] = _fill_constant(column, output, self._fill.constant)
-                continue
-            filled[place] = _fill_previous(column, rows.times, self._before.get(place), self._fill.within)
-            if point := _point_of(column, rows.times, -1):
-                self._before[place] = point
-        return Rows(rows.times, tuple(filled))
-
-    def close(self) -> None:
-        self._stream.close()
+    return Mapped(stream, stream.data_types, filled)
 
 
 class _Interpolated:

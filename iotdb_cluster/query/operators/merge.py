@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-import numpy as np
-
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows, join_by_time
@@ -27,36 +25,6 @@ class RowSource(Protocol):
         """Free everything. A second call does nothing."""
 
 
-class _Buffer:
-    """The batch of one source, without the rows that were already merged."""
-
-    def __init__(self, source: RowSource) -> None:
-        self.source = source
-        self.rows = empty_rows(source.data_types)
-        self.size_bytes = 0
-        self.at_end = False
-
-    @property
-    def needs_rows(self) -> bool:
-        return not len(self.rows) and not self.at_end
-
-    async def fill(self, batch_rows: int) -> None:
-        self.rows = await self.source.next_rows(batch_rows)
-        self.at_end = len(self.rows) == 0
-        # Merged rows share the arrays of the batch, so the whole batch counts until the next one replaces it.
-        self.size_bytes = self.rows.size_bytes
-
-    def take(self, until: int) -> Rows:
-        """Remove and return the rows up to the time `until`."""
-        rows = self.rows
-        if not len(rows) or int(rows.times[-1]) <= until:
-            self.rows = empty_rows(self.source.data_types)
-            return rows
-        count = int(np.searchsorted(rows.times, until, "right"))
-        self.rows = rows.slice(count, len(rows))
-        return rows.slice(0, count)
-
-
 class MergeByTime:
     """Joins the rows of several sources: one row for each time, with the columns of all sources.
 
@@ -65,26 +33,40 @@ class MergeByTime:
     """
 
     def __init__(self, sources: Sequence[RowSource], guard: Guard, *, batch_rows: int = BATCH_ROWS) -> None:
-        self._buffers = [_Buffer(source) for source in sources]
+        self._sources = sources
         self._types = [source.data_types for source in sources]
         self._guard = guard
         self._batch_rows = batch_rows
         self.data_types: DataTypes = tuple([each for types in self._types for each in types])
+        self._unmerged = [*map(empty_rows, self._types)]
+        self._sizes = dict.fromkeys(range(len(sources)), 0)
+        """The sources that have not ended. A whole batch counts, because merged rows share its arrays."""
 
     async def next_rows(self) -> Rows:
         """The next rows; none at the end. Raises an error of the guard."""
         self._guard.check()
-        await gather([buffer.fill(self._batch_rows) for buffer in self._buffers if buffer.needs_rows])
-        self._guard.track_memory(self, sum(buffer.size_bytes for buffer in self._buffers))
-        last_times = [int(buffer.rows.times[-1]) for buffer in self._buffers if not buffer.at_end]
-        if not last_times:
+        await gather([self._read(at) for at in self._sizes if not len(self._unmerged[at])])
+        self._guard.track_memory(self, sum(self._sizes.values()))
+        if not self._sizes:
             return empty_rows(self.data_types)
-        until = min(last_times)
-        parts = [buffer.take(until) for buffer in self._buffers]
+        until = min([int(self._unmerged[at].times[-1]) for at in self._sizes])
+        parts = [self._take(at, until) for at in range(len(self._sources))]
         return parts[0] if len(parts) == 1 else join_by_time(parts, self._types)
 
     def close(self) -> None:
         """Close all sources."""
         self._guard.track_memory(self, 0)
-        for buffer in self._buffers:
-            buffer.source.close()
+        for source in self._sources:
+            source.close()
+
+    async def _read(self, at: int) -> None:
+        rows = self._unmerged[at] = await self._sources[at].next_rows(self._batch_rows)
+        self._sizes[at] = rows.size_bytes
+        if not len(rows):
+            del self._sizes[at]
+
+    def _take(self, at: int, until: int) -> Rows:
+        rows = self._unmerged[at]
+        count = int(rows.times.searchsorted(until, "right"))
+        self._unmerged[at] = rows.slice(count, len(rows)) if count < len(rows) else empty_rows(self._types[at])
+        return rows.slice(0, count)

@@ -10,8 +10,8 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.query.context import Guard
-from iotdb_cluster.query.operators.streams import RowStream
-from iotdb_cluster.query.rows import Rows, concat_columns, empty_rows
+from iotdb_cluster.query.operators.streams import Computed, RowStream
+from iotdb_cluster.query.rows import Rows, concat_columns
 
 _LEAST_SORTED = 4_096
 """With a limit, rows are sorted as they arrive. Sorting fewer at once would take longer in total."""
@@ -29,57 +29,47 @@ class SortColumn(NamedTuple):
     nulls_first: bool = False
 
 
-class Materialize:
-    """Returns all rows of a stream as one batch, sorted by `keys` if there are any. The sort is stable.
+def materialize(
+    stream: RowStream, guard: Guard, keys: Sequence[SortColumn] = (), limit: int | None = None
+) -> RowStream:
+    """All rows of a stream as one batch, sorted by `keys` if there are any. The sort is stable.
 
     With a `limit`, only the first sorted rows are needed, and the others are dropped while it reads.
     """
+    owner = object()
 
-    def __init__(
-        self, stream: RowStream, guard: Guard, keys: Sequence[SortColumn] = (), limit: int | None = None
-    ) -> None:
-        self.data_types = stream.data_types
-        self._stream = stream
-        self._guard = guard
-        self._keys = keys
-        self._limit = limit
-        self._is_due = True
-
-    async def next_rows(self) -> Rows:
-        """All rows in one batch; none in later calls."""
-        if not self._is_due:
-            return empty_rows(self.data_types)
-        self._is_due = False
+    async def read() -> Rows:
         parts: list[Rows] = []
         count = size = 0
-        extra = _COPIED_BYTES + (_ORDER_BYTES if self._keys else 0)
-        while len(rows := await self._stream.next_rows()):
-            self._guard.check()
+        extra = _COPIED_BYTES + (_ORDER_BYTES if keys else 0)
+        while len(rows := await stream.next_rows()):
+            guard.check()
             parts.append(rows)
             count, size = count + len(rows), size + rows.size_bytes
-            self._guard.track_memory(self, size + extra * count)
-            if self._limit is not None and count > max(2 * self._limit, _LEAST_SORTED):
-                parts = [self._joined(parts)]
+            guard.track_memory(owner, size + extra * count)
+            if limit is not None and count > max(2 * limit, _LEAST_SORTED):
+                parts = [_joined(parts, keys, limit)]
                 count, size = len(parts[0]), parts[0].size_bytes
-        self._stream.close()
-        self._guard.track_memory(self, size)
-        return self._joined(parts) if parts else empty_rows(self.data_types)
+        stream.close()
+        guard.track_memory(owner, size)
+        return _joined(parts, keys, limit) if parts else rows
 
-    def close(self) -> None:
-        """Close the source of the rows."""
-        self._is_due = False
-        self._guard.track_memory(self, 0)
-        self._stream.close()
+    def free() -> None:
+        guard.track_memory(owner, 0)
+        stream.close()
 
-    def _joined(self, parts: list[Rows]) -> Rows:
-        """One batch. Each column is freed as soon as it is copied, so `parts` is empty afterwards."""
-        pieces = [list(each) for each in zip(*[(Column(part.times), *part.columns) for part in parts], strict=True)]
-        parts.clear()
-        columns = [concat_columns(pieces.pop(0)) for _ in range(len(pieces))]
-        if self._keys:
-            order = _order(columns, self._keys)[: self._limit]
-            columns = [columns.pop(0).where(order) for _ in range(len(columns))]
-        return Rows(columns[0].values, tuple(columns[1:]))
+    return Computed(stream.data_types, [read], free)
+
+
+def _joined(parts: list[Rows], keys: Sequence[SortColumn], limit: int | None) -> Rows:
+    """One batch. Each column is freed as soon as it is copied, so `parts` is empty afterwards."""
+    pieces = [list(each) for each in zip(*[(Column(part.times), *part.columns) for part in parts], strict=True)]
+    parts.clear()
+    columns = [concat_columns(pieces.pop(0)) for _ in range(len(pieces))]
+    if keys:
+        order = _order(columns, keys)[:limit]
+        columns = [columns.pop(0).where(order) for _ in range(len(columns))]
+    return Rows(columns[0].values, tuple(columns[1:]))
 
 
 def _order(columns: Sequence[Column], keys: Sequence[SortColumn]) -> NDArray[np.intp]:

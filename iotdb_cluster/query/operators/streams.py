@@ -1,11 +1,13 @@
 """Streams of batches, and the simple operators: projection, limit, concatenation, pages."""
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Protocol
 
 from iotdb_cluster.query.predicates import Predicate, holds
 from iotdb_cluster.query.result_bytes import rows_that_fit
 from iotdb_cluster.query.rows import DataTypes, Rows, concat_rows, empty_rows
+
+Step = Callable[[], Awaitable[Rows]]
 
 
 class RowStream(Protocol):
@@ -22,31 +24,61 @@ class RowStream(Protocol):
         """Free everything. A second call does nothing."""
 
 
-class Project:
-    """Filters rows by a condition, then selects columns. Rows without a value in these columns are left out."""
+class Mapped:
+    """Applies a function to each batch of a stream. The function never gets an empty batch, but may return one."""
 
-    def __init__(self, stream: RowStream, condition: Predicate | None, positions: Sequence[int]) -> None:
+    def __init__(self, stream: RowStream, data_types: DataTypes, function: Callable[[Rows], Rows]) -> None:
+        self.data_types = data_types
         self._stream = stream
-        self._condition = condition
-        self._positions = tuple(positions)
-        self._is_all = len(set(positions)) == len(stream.data_types)
-        self.data_types: DataTypes = tuple([stream.data_types[position] for position in positions])
+        self._function = function
 
     async def next_rows(self) -> Rows:
-        """The next remaining rows; none at the end."""
         while len(rows := await self._stream.next_rows()):
-            if self._condition is not None:
-                rows = rows.where(holds(self._condition, rows))
-            rows = rows.select(self._positions)
-            if not self._is_all:
-                rows = rows.where(rows.has_value())
-            if len(rows):
+            if len(rows := self._function(rows)):
                 return rows
         return empty_rows(self.data_types)
 
     def close(self) -> None:
-        """Close the source of the rows."""
         self._stream.close()
+
+
+class Computed:
+    """Computes each batch when it is needed, by the next of some steps. `free` frees what the steps share."""
+
+    def __init__(self, data_types: DataTypes, steps: Iterable[Step], free: Callable[[], None] = lambda: None) -> None:
+        self.data_types = data_types
+        self._steps = iter(steps)
+        self._free = free
+
+    async def next_rows(self) -> Rows:
+        for step in self._steps:
+            if len(rows := await step()):
+                return rows
+        return empty_rows(self.data_types)
+
+    def close(self) -> None:
+        self._steps = iter(())
+        self._free()
+
+
+def in_memory(rows: Rows, data_types: DataTypes) -> RowStream:
+    """A stream of one batch."""
+
+    async def whole() -> Rows:
+        return rows
+
+    return Computed(data_types, [whole])
+
+
+def project(stream: RowStream, condition: Predicate | None, positions: Sequence[int]) -> RowStream:
+    """Filter rows by a condition, then select columns. Rows without a value in these columns are left out."""
+    is_all = len(set(positions)) == len(stream.data_types)
+
+    def projected(rows: Rows) -> Rows:
+        rows = (rows if condition is None else rows.where(holds(condition, rows))).select(positions)
+        return rows if is_all else rows.where(rows.has_value())
+
+    return Mapped(stream, tuple([stream.data_types[position] for position in positions]), projected)
 
 
 class Limit:
@@ -74,30 +106,6 @@ class Limit:
     def close(self) -> None:
         """Close the source of the rows."""
         self._stream.close()
-
-
-class Lazy:
-    """Opens a stream when its first rows are needed, so that waiting streams hold no files."""
-
-    def __init__(self, data_types: DataTypes, begin: Callable[[], RowStream]) -> None:
-        self.data_types = data_types
-        self._begin = begin
-        self._stream: RowStream | None = None
-        self._is_closed = False
-
-    async def next_rows(self) -> Rows:
-        """The next rows; none at the end."""
-        if self._is_closed:
-            return empty_rows(self.data_types)
-        if self._stream is None:
-            self._stream = self._begin()
-        return await self._stream.next_rows()
-
-    def close(self) -> None:
-        """Close the stream, or never begin it."""
-        self._is_closed = True
-        if self._stream is not None:
-            self._stream.close()
 
 
 class Concat:
@@ -128,40 +136,6 @@ class Concat:
             self._now.close()
 
 
-class RowList:
-    """Returns rows that are in memory."""
-
-    def __init__(self, rows: Rows, data_types: DataTypes) -> None:
-        self._rows = rows
-        self.data_types = data_types
-
-    async def next_rows(self) -> Rows:
-        """All rows in one batch; none in later calls."""
-        rows, self._rows = self._rows, empty_rows(self.data_types)
-        return rows
-
-    def close(self) -> None:
-        """Free the rows."""
-        self._rows = empty_rows(self.data_types)
-
-
-class Computed:
-    """Computes one batch when it is needed."""
-
-    def __init__(self, data_types: DataTypes, compute: Callable[[], Awaitable[Rows]]) -> None:
-        self.data_types = data_types
-        self._compute: Callable[[], Awaitable[Rows]] | None = compute
-
-    async def next_rows(self) -> Rows:
-        """All rows in one batch; none in later calls."""
-        compute, self._compute = self._compute, None
-        return empty_rows(self.data_types) if compute is None else await compute()
-
-    def close(self) -> None:
-        """Return no more rows."""
-        self._compute = None
-
-
 class SharedRows:
     """Reads a stream once, for several streams that each return some of its columns."""
 
@@ -177,7 +151,7 @@ class SharedRows:
                 self._rows = await all_rows(self._stream)
             return self._rows.select(positions)
 
-        return Computed(tuple([self._stream.data_types[position] for position in positions]), selected)
+        return Computed(tuple([self._stream.data_types[position] for position in positions]), [selected])
 
 
 async def all_rows(stream: RowStream) -> Rows:
@@ -198,7 +172,8 @@ class Pages:
         self._stream = stream
         self.data_types = stream.data_types
         self._ready = empty_rows(stream.data_types)
-        self._at_end = False
+        self.is_at_end = False
+        """False may also mean that rows were not read to the end yet."""
 
     async def page(self, count: int, max_bytes: int) -> Rows:
         """The next `count` rows, or fewer at the end or if more would exceed `max_bytes`.
@@ -206,11 +181,7 @@ class Pages:
         A row that is larger than `max_bytes` is returned alone, so that every call makes progress.
         """
         parts: list[Rows] = []
-        while count > 0:
-            if not len(self._ready):
-                await self._read_batch()
-                if self._at_end:
-                    break
+        while count > 0 and not await self.read_ahead_to_end():
             ready = self._ready
             part = ready.slice(0, min(count, len(ready)))
             fitting, size = rows_that_fit(part, max_bytes)
@@ -225,21 +196,12 @@ class Pages:
 
     async def read_ahead_to_end(self) -> bool:
         """True if there are no more rows. To find out, this may read the next batch and keep it for the next page."""
-        if not len(self._ready):
-            await self._read_batch()
-        return self._at_end
-
-    @property
-    def is_at_end(self) -> bool:
-        """True if the end was reached. False may also mean that rows were not read to the end yet."""
-        return self._at_end
+        if not len(self._ready) and not self.is_at_end:
+            self._ready = await self._stream.next_rows()
+            self.is_at_end = not len(self._ready)
+        return self.is_at_end
 
     def close(self) -> None:
         """Free everything."""
         self._ready = empty_rows(self._stream.data_types)
         self._stream.close()
-
-    async def _read_batch(self) -> None:
-        if not self._at_end:
-            self._ready = await self._stream.next_rows()
-            self._at_end = not len(self._ready)

@@ -1,28 +1,29 @@
 """Plans the aggregates of scopes. If possible, points are aggregated where they are stored, and many scopes at once."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import groupby, islice, product, repeat
 
 from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
-from iotdb_cluster.query.aggregate.operators import AggregateRows, CombineAggregates, Input
-from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.aggregate.operators import Input, aggregate_rows, combine_aggregates
 from iotdb_cluster.query.functions.aggregates import arguments_of
 from iotdb_cluster.query.functions.calendar import Calendar
 from iotdb_cluster.query.functions.evaluation import Batch, needs_all_rows
 from iotdb_cluster.query.functions.groups import kept_rows, row_groups
 from iotdb_cluster.query.functions.sql_types import ARITHMETIC, kind_of, stored_as
 from iotdb_cluster.query.functions.windows import Grid, Groups
-from iotdb_cluster.query.operators.evaluate import FilterRows
-from iotdb_cluster.query.operators.sort import Materialize
-from iotdb_cluster.query.operators.streams import Computed, Concat, RowList, RowStream, SharedRows
+from iotdb_cluster.query.operators.evaluate import filter_rows
+from iotdb_cluster.query.operators.sort import materialize
+from iotdb_cluster.query.operators.streams import Computed, Concat, RowStream, SharedRows, in_memory
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.query.predicates import Predicate, all_of, time_range
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
-from iotdb_cluster.query.scan.row_scan import RowScan
-from iotdb_cluster.query.selection import BOUND_MATCHES, Selection
+from iotdb_cluster.query.scan.row_scan import scan_rows
+from iotdb_cluster.query.scan.sources import Sources
+from iotdb_cluster.query.selection import BOUND_MATCHES
 from iotdb_cluster.sql.expressions import Call, Expression, Path, merged_in, parts_of, paths_in, replaced
 from iotdb_cluster.sql.tree import Grouping, TimeGroups
 from iotdb_cluster.types.paths import split_series
@@ -35,29 +36,27 @@ _SERIES_TOGETHER = 16
 """About so many series are open at once for aggregates of rows. Each holds a batch in memory."""
 
 
-def filtered_rows(
-    scope: Scope, times: Predicate | None, scan: RowScan, context: QueryContext, limit: int | None = None
-) -> RowStream:
+def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit: int | None = None) -> RowStream:
     """The rows of a scope at which its condition is true. The caller needs at most `limit` of them."""
     pushed, residual = scope.pushed
-    selection = Selection(scope.series, all_of(times, pushed))
+    condition = all_of(times, pushed)
     if not scope.aggregates and scope.scanned is not None:
-        return scan.rows(selection, range(scope.scanned), limit)
-    stream = scan.rows(selection, range(len(scope.series)))
+        return scan_rows(sources, scope.series, condition, range(scope.scanned), limit)
+    stream = scan_rows(sources, scope.series, condition, range(len(scope.series)))
     if residual is None:
         return stream
-    return FilterRows(Materialize(stream, context) if needs_all_rows(residual) else stream, scope.layout, residual)
+    stream = materialize(stream, sources.context) if needs_all_rows(residual) else stream
+    return filter_rows(stream, scope.layout, residual)
 
 
 class AggregatePlanner:
     """Plans the aggregates of one query. Each stream has the columns of `Scope.result_layout`."""
 
-    def __init__(self, bound: BoundQuery, context: QueryContext, scan: RowScan, aggregates: AggregateScan) -> None:
+    def __init__(self, bound: BoundQuery, sources: Sources) -> None:
         self._times = bound.times
         self._grouping = grouping = bound.query.grouping
-        self._context = context
-        self._scan = scan
-        self._aggregates = aggregates
+        self._context = context = sources.context
+        self._sources = sources
         self.calendar = (
             Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
         )
@@ -100,7 +99,7 @@ class AggregatePlanner:
 
     def _groups(self, scope: Scope, numbers: range) -> RowStream:
         if self.calendar is None and self._grouping is not None:
-            return Computed(_types_of(scope), partial(self._groups_of_rows, scope, self._grouping))
+            return Computed(_types_of(scope), [partial(self._groups_of_rows, scope, self._grouping)])
         grids = iter([Grid(1)]) if self.calendar is None else self.calendar.grids(numbers)
         inputs = self._inputs(scope) if scope.stored is None else None
         if self.calendar is None or self.calendar.is_regular:
@@ -109,21 +108,18 @@ class AggregatePlanner:
 
     def _windows(self, scope: Scope, grid: Grid, inputs: Sequence[Input] | None) -> RowStream:
         if scope.stored is not None and not grid.overlaps:
-            condition = all_of(self._times, scope.pushed[0])
-            return CombineAggregates(
-                self._aggregates, scope.stored, condition, grid, scope.rules, shows_last=self._shows_last
-            )
-        blocks = (
-            (Groups.of(block), block.lasts() if self._shows_last else block.starts())
+            scan, condition = AggregateScan(self._sources), all_of(self._times, scope.pushed[0])
+            return combine_aggregates(scan, scope.stored, condition, grid, scope.rules, shows_last=self._shows_last)
+        rows_of = partial(aggregate_rows, inputs or self._inputs(scope), scope.aggregates, scope.rules, self._context)
+        steps = (
+            partial(rows_of, Groups.of(block), block.lasts() if self._shows_last else block.starts())
             for block in grid.blocks(len(scope.aggregates))
         )
-        inputs = inputs or self._inputs(scope)
-        return AggregateRows(inputs, scope.aggregates, scope.kinds, blocks, scope.rules, self._context)
+        return Computed(_types_of(scope), steps)
 
     async def _groups_of_rows(self, scope: Scope, grouping: Grouping) -> Rows:
         """Sessions and other groups that follow from the rows. All rows are in memory."""
-        everything = Materialize(filtered_rows(scope, self._times, self._scan, self._context), self._context)
-        try:
+        with closing(self._all_rows(scope)) as everything:
             rows, control, kind = await everything.next_rows(), None, None
             if scope.control is not None:
                 control, kind = Batch(rows, scope.layout).column(scope.control), kind_of(scope.control, scope.kinds)
@@ -132,20 +128,17 @@ class AggregatePlanner:
             groups = row_groups(grouping, rows.times, control, kind)
             if not groups.count:
                 return empty_rows(_types_of(scope))
-            inputs = [Input(lambda *_: RowList(rows, everything.data_types), scope.layout, _feeds(scope))]
-            blocks = iter([(groups, groups.starts)])
-            stream = AggregateRows(inputs, scope.aggregates, scope.kinds, blocks, scope.rules, self._context)
-            return await stream.next_rows()
-        finally:
-            everything.close()
+            inputs = [Input(lambda *_: in_memory(rows, everything.data_types), scope.layout, _feeds(scope))]
+            return await aggregate_rows(inputs, scope.aggregates, scope.rules, self._context, groups, groups.starts)
+
+    def _all_rows(self, scope: Scope) -> RowStream:
+        return materialize(filtered_rows(scope, self._times, self._sources), self._context)
 
     def _inputs(self, scope: Scope) -> list[Input]:
         """The rows to aggregate. If calls do not depend on other series, only a few series are open at a time."""
         feeds = _feeds(scope)
         if needs_all_rows(scope.where, *scope.aggregates):
-            shared = SharedRows(
-                Materialize(filtered_rows(scope, self._times, self._scan, self._context), self._context)
-            )
+            shared = SharedRows(self._all_rows(scope))
             return [Input(lambda *_: shared.columns(range(len(scope.series))), scope.layout, feeds)]
         if scope.where is not None or not all(_ignores_other_rows(arguments) for _, arguments in feeds):
             return [Input(partial(self._between, scope), scope.layout, feeds)]
@@ -163,7 +156,7 @@ class AggregatePlanner:
         return inputs
 
     def _between(self, scope: Scope, first: int, last: int) -> RowStream:
-        return filtered_rows(scope, time_range(first, last, self._times), self._scan, self._context)
+        return filtered_rows(scope, time_range(first, last, self._times), self._sources)
 
 
 def _types_of(scope: Scope) -> DataTypes:

@@ -1,18 +1,18 @@
 """EXPLAIN (extension): a row for each data group that a SELECT reads, with its node and the amount of data."""
 
 from collections.abc import Sequence
+from dataclasses import astuple
 
 from iotdb_cluster.columns.filters import time_bounds
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
-from iotdb_cluster.query.context import QueryContext
-from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.predicates import PointFilters
-from iotdb_cluster.query.remote.calls import ExtentRequest
-from iotdb_cluster.query.scan.local_members import LocalMembers
-from iotdb_cluster.query.selection import Selection
-from iotdb_cluster.timeseries.read.extent import Extent
-from iotdb_cluster.types.identity import GroupId, Node
+from iotdb_cluster.query.fragments.service import extent_of_reads
+from iotdb_cluster.query.plan.aggregate_planner import AggregatePlanner
+from iotdb_cluster.query.plan.scopes import BoundQuery
+from iotdb_cluster.query.predicates import PointFilters, all_of, time_range
+from iotdb_cluster.query.remote.calls import ExtentRequest, Read
+from iotdb_cluster.query.scan.sources import Sources
+from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.schema import DataType
 
 COLUMNS = (
@@ -25,50 +25,24 @@ COLUMNS = (
 )
 """`read at` is the data address of the member that is read."""
 
-Read = tuple[str, int, int]
-"""A series, and the first and last time to read, both included."""
+
+async def explain(bound: BoundQuery, sources: Sources) -> Answer:
+    """What a query would read: a row for each data group, sorted by header."""
+    calendar = AggregatePlanner(bound, sources).calendar
+    times = bound.times if calendar is None else time_range(*calendar.span, bound.times)
+    reads: dict[GroupId, set[Read]] = {}
+    for scope in bound.scopes:
+        filters = PointFilters(all_of(times, scope.pushed[0]))
+        for position, series in enumerate(scope.series):
+            reads.setdefault(series.group, set()).add((series.path, *time_bounds(filters.of(position))))
+    return table_answer(COLUMNS, await gather([_row(group, sorted(reads[group]), sources) for group in sorted(reads)]))
 
 
-class Explainer:
-    """Explains one SELECT."""
-
-    def __init__(self, node: NodeParts, context: QueryContext, members: LocalMembers) -> None:
-        self._node = node
-        self._context = context
-        self._members = members
-
-    async def answer(self, selections: Sequence[Selection]) -> Answer:
-        """A row for each data group with series of these selections, sorted by header."""
-        reads: dict[GroupId, set[Read]] = {}
-        for selection in selections:
-            filters = PointFilters(selection.condition)
-            for position, series in enumerate(selection.series):
-                reads.setdefault(series.group, set()).add((series.path, *time_bounds(filters.of(position))))
-        groups = sorted(reads)
-        rows = await gather([self._row(group, sorted(reads[group])) for group in groups])
-        return table_answer(COLUMNS, rows)
-
-    async def _row(self, group: GroupId, reads: Sequence[Read]) -> Sequence[Cell]:
-        count = len({path for path, _, _ in reads})
-        member = self._members.find(group)
-        if member is not None:
-            found = Extent()
-            for path, first, last in reads:
-                found = found.with_more(member.store.extent(path, first, last))
-            return (
-                str(group),
-                _place(self._node.context.me),
-                count,
-                len(found.files),
-                found.rows_in_files,
-                found.rows_in_memory,
-            )
-        context = self._context
-        request = ExtentRequest(group, context.consistency, context.left_ms, reads)
-
-        asked, answer = await self._node.ask_remote_member(self._node.calls.extent, request, context)
-        return str(group), _place(asked), count, answer.files, answer.rows_in_files, answer.rows_in_memory
-
-
-def _place(node: Node) -> str:
-    return f"{node.ip}:{node.data_port}"
+async def _row(group: GroupId, reads: Sequence[Read], sources: Sources) -> Sequence[Cell]:
+    node, member = sources.node, sources.members.find(group)
+    if member is not None:
+        asked, found = node.context.me, extent_of_reads(member.store, reads)
+    else:
+        request = ExtentRequest(group, sources.context.consistency, 0, reads)
+        asked, found = await node.ask_remote_member(node.calls.extent, request, sources.context)
+    return str(group), f"{asked.ip}:{asked.data_port}", len({path for path, _, _ in reads}), *astuple(found)

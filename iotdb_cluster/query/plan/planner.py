@@ -17,21 +17,20 @@ from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.sql_types import NUMBERS, kind_of, stored_as
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.operators.evaluate import Evaluate, FilterRows
+from iotdb_cluster.query.operators.evaluate import evaluate, filter_rows
 from iotdb_cluster.query.operators.fill import fill_gaps
-from iotdb_cluster.query.operators.sort import Materialize, SortColumn
-from iotdb_cluster.query.operators.streams import Computed, Concat, Limit, Pages, RowList, RowStream
+from iotdb_cluster.query.operators.sort import SortColumn, materialize
+from iotdb_cluster.query.operators.streams import Computed, Concat, Limit, Pages, RowStream, in_memory
 from iotdb_cluster.query.plan.aggregate_planner import AggregatePlanner, filtered_rows
 from iotdb_cluster.query.plan.binder import Binder
-from iotdb_cluster.query.plan.explain import Explainer
+from iotdb_cluster.query.plan.explain import explain
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
-from iotdb_cluster.query.predicates import all_of, filter_of, time_range
+from iotdb_cluster.query.predicates import PointFilters, all_of, time_range
 from iotdb_cluster.query.rows import DataTypes, empty_rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.scan.reverse_scan import ReverseScan, RowSpan
-from iotdb_cluster.query.scan.row_scan import RowScan
 from iotdb_cluster.query.scan.sources import Sources
-from iotdb_cluster.query.selection import Catalog, KnownSeries, Selection
+from iotdb_cluster.query.selection import Catalog, KnownSeries
 from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
@@ -73,17 +72,14 @@ class QueryPlanner:
 
     async def explain(self, bound: BoundQuery) -> Answer:
         """What the query would read, and where."""
-        calendar = _Plan(bound, self._node, self._context, self._sources).groups.calendar
-        times = bound.times if calendar is None else time_range(*calendar.span, bound.times)
-        selections = [Selection(scope.series, all_of(times, scope.pushed[0])) for scope in bound.scopes]
-        return await Explainer(self._node, self._context, self._catalog.members).answer(selections)
+        return await explain(bound, self._sources)
 
     def answer(self, bound: BoundQuery) -> Answer:
         """Plan the query. Points are read when a client asks for pages."""
         query = bound.query
         if not bound.scopes:
-            return Answer(bound.columns, "QUERY", (Pages(RowList(empty_rows(()), ())),))
-        plan = _Plan(bound, self._node, self._context, self._sources)
+            return Answer(bound.columns, "QUERY", (Pages(in_memory(empty_rows(()), ())),))
+        plan = _Plan(bound, self._sources)
         if query.last:
             return Answer(bound.columns, "LAST", (Pages(plan.last_points()),), on_close=self._sources.close)
         pages = tuple(map(Pages, [plan.rows()] if query.aligned else plan.columns_apart()))
@@ -104,15 +100,13 @@ class _Plan:
     Within a scope, rows have its labels, its outputs, and then the expressions of ORDER BY, which only sorts need.
     """
 
-    def __init__(self, bound: BoundQuery, node: NodeParts, context: QueryContext, sources: Sources) -> None:
+    def __init__(self, bound: BoundQuery, sources: Sources) -> None:
         self._bound = bound
         self._query = query = bound.query
-        self._parts = node, context, sources
-        self._context = context
+        self._context = sources.context
         self._sources = sources
-        self._scan = RowScan(node, context, sources)
-        self._aggregates = AggregateScan(node, context, sources, self._scan)
-        self.groups = AggregatePlanner(bound, context, self._scan, self._aggregates)
+        self._aggregates = AggregateScan(sources)
+        self.groups = AggregatePlanner(bound, sources)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
         """How many of the first rows the answer needs. None means all, as FILL may."""
         self._spans: dict[Scope, RowSpan | None] = {}
@@ -122,7 +116,7 @@ class _Plan:
         query, (scope,) = self._query, self._bound.scopes
         plan, condition = scope.stored or AggregatePlan((), ()), all_of(self._bound.times, scope.pushed[0])
         stream: RowStream = Computed(
-            (DataType.TEXT,) * 3, partial(last_point_rows, self._aggregates, plan, condition, scope.rules)
+            (DataType.TEXT,) * 3, [partial(last_point_rows, self._aggregates, plan, condition, scope.rules)]
         )
         keys: list[SortColumn] = []
         for key in query.order:
@@ -130,13 +124,13 @@ class _Plan:
             if name.lower() not in _LAST_PLACES:
                 raise ExpressionRefused(f"SELECT LAST can be sorted by {', '.join(_LAST_PLACES)}, not by {name[:60]}")
             keys.append(SortColumn(_LAST_PLACES[name.lower()], key.descending))
-        return self._limited(Materialize(stream, self._context, keys) if keys else stream)
+        return self._limited(materialize(stream, self._context, keys) if keys else stream)
 
     def columns_apart(self) -> list[RowStream]:
         """DISABLE ALIGN: an independent stream for each column."""
         bound = self._bound
         return [
-            _Plan(BoundQuery(self._query, (column,), (column,), (scope,), bound.times), *self._parts).rows()
+            _Plan(BoundQuery(self._query, (column,), (column,), (scope,), bound.times), self._sources).rows()
             for column, scope in zip(bound.distinct, bound.scopes, strict=True)
         ]
 
@@ -160,9 +154,9 @@ class _Plan:
         streams = self._scopes(scopes, types, own_keys, is_sorted_later=bool(keys), is_cut=is_cut)
         stream: RowStream = Concat(types, streams)
         if keys:
-            stream = Materialize(stream, self._context, keys, self._needed_rows)
+            stream = materialize(stream, self._context, keys, self._needed_rows)
         if len(types) > len(shown):
-            stream = Evaluate(stream, Layout((), {}), range(len(shown)), shown)
+            stream = evaluate(stream, Layout((), {}), range(len(shown)), shown)
         return stream if is_cut else self._limited(stream)
 
     def _limited(self, stream: RowStream) -> RowStream:
@@ -192,7 +186,7 @@ class _Plan:
             if fills_first:
                 stream = self._filled(scope, stream)
             if not is_sorted and (not is_sorted_later or (fill is not None and not fills_first)):
-                stream = Materialize(stream, self._context, keys, self._needed_rows)
+                stream = materialize(stream, self._context, keys, self._needed_rows)
             yield stream if fills_first else self._filled(scope, stream)
 
     def _filled(self, scope: Scope, stream: RowStream) -> RowStream:
@@ -207,9 +201,9 @@ class _Plan:
     def _results(self, scope: Scope, stream: RowStream, types: DataTypes) -> RowStream:
         """The outputs of a scope, from the results of its aggregates."""
         if scope.needs_all_rows:
-            stream = Materialize(stream, self._context)
+            stream = materialize(stream, self._context)
         if scope.having is not None:
-            stream = FilterRows(stream, scope.result_layout, scope.having)
+            stream = filter_rows(stream, scope.result_layout, scope.having)
         is_sparse = not scope.rules.keeps_empty_rows and self._query.grouping is None
         return self._outputs(scope, stream, types, is_sparse=is_sparse)
 
@@ -217,12 +211,12 @@ class _Plan:
         """The outputs of a scope without aggregates, in order of time. `span` are a first and a last time."""
         fill_at, times = self._query.fill_at, self._bound.times
         if fill_at is not None:
-            row = partial(filled_row, scope.series, fill_at, self._aggregates, self._sources)
-            return self._outputs(scope, Computed(tuple([each.data_type for each in scope.series]), row), types)
+            row = partial(filled_row, scope.series, fill_at, self._aggregates)
+            return self._outputs(scope, Computed(tuple([each.data_type for each in scope.series]), [row]), types)
         times = time_range(span[0], span[1], times) if span else times
-        stream = filtered_rows(scope, times, self._scan, self._context, limit)
+        stream = filtered_rows(scope, times, self._sources, limit)
         if scope.needs_all_rows:
-            stream = Materialize(Limit(stream, 0, None if scope.scanned is None else limit), self._context)
+            stream = materialize(Limit(stream, 0, None if scope.scanned is None else limit), self._context)
         is_sparse = scope.scanned is None and (not scope.rules.keeps_empty_rows or scope.is_sparse)
         stream = self._outputs(scope, stream, types, is_sparse=is_sparse)
         return stream if limit is None or not scope.labels else Limit(stream, 0, limit)
@@ -232,7 +226,7 @@ class _Plan:
         if not is_sparse and scope.projection == list(range(len(stream.data_types))):
             return stream
         needed = range(len(scope.labels), len(scope.labels) + len(scope.outputs)) if is_sparse else None
-        return Evaluate(stream, scope.result_layout, scope.projection, types, needed)
+        return evaluate(stream, scope.result_layout, scope.projection, types, needed)
 
     # ---- ORDER BY TIME DESC
 
@@ -261,7 +255,7 @@ class _Plan:
 
         Many scopes are measured together, because that takes about as long as to measure one.
         """
-        bounds = [time_bounds(filter_of(all_of(self._bound.times, scope.pushed[0]), 0)) for scope in scopes]
+        bounds = [time_bounds(PointFilters(all_of(self._bound.times, scope.pushed[0])).of(0)) for scope in scopes]
         times = time_range(min(first for first, _ in bounds), max(last for _, last in bounds))
         plan = AggregatePlan.of_each([each for scope in scopes for each in scope.series], Function.COUNT)
         aggregates = await self._aggregates.once(plan, times, Grid(1))

@@ -16,12 +16,13 @@ from iotdb_cluster.query.functions.scalars import SPARSE
 from iotdb_cluster.query.functions.sql_types import SqlType
 from iotdb_cluster.query.operators.evaluate import Output
 from iotdb_cluster.query.plan.pushdown import push_down
-from iotdb_cluster.query.predicates import Predicate
+from iotdb_cluster.query.predicates import Predicate, tested_positions
 from iotdb_cluster.query.remote.condition_bytes import MAX_DEPTH
 from iotdb_cluster.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, MergedSeries, Path, depth_of, parts_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query
+from iotdb_cluster.types.values import value
 
 Kinds = Mapping[Expression, SqlType]
 
@@ -111,10 +112,13 @@ class Scope:
             if len({self.series[at].data_type for at in positions}) > 1 and call.name != Function.COUNT:
                 return None
             calls.append(StoredCall(Function(call.name), positions))
-        return AggregatePlan(self.series, calls) if calls and self.pushed[1] is None else None
+        plan, (pushed, residual) = AggregatePlan(self.series, calls), self.pushed
+        # A condition on values needs rows. One pass over them serves all series.
+        needs_rows = residual is not None or (len(plan.wanted) > 1 and tested_positions(pushed))
+        return plan if calls and not needs_rows else None
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class BoundQuery:
     """A query with its series. `columns` are the selected columns, which may repeat. Rows have each of `distinct` once.
 

@@ -12,6 +12,9 @@ from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
 from iotdb_cluster.types.schema import DataType
 
+Read = tuple[str, int, int]
+"""A series, and the first and last time to read, both included."""
+
 
 @dataclass(frozen=True, slots=True)
 class ReadRequest:
@@ -76,9 +79,9 @@ class RowsPage:
 
 @dataclass(frozen=True, slots=True)
 class ExtentRequest(ReadRequest):
-    """Measure how much data some series have between two times, both included."""
+    """Measure how much data some reads would find."""
 
-    reads: Sequence[tuple[str, int, int]]
+    reads: Sequence[Read]
 
 
 @dataclass(frozen=True, slots=True)

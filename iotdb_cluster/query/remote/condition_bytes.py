@@ -35,10 +35,9 @@ def encode_condition(condition: Predicate) -> bytes:
             return _Tag.VALUE.to_bytes() + i32(position) + blob(encode_filter(test))
         case Never():
             return _Tag.NEVER.to_bytes()
-        case AllOf(terms):
-            return _Tag.ALL_OF.to_bytes() + i32(len(terms)) + b"".join(map(encode_condition, terms))
-        case AnyOf(terms):
-            return _Tag.ANY_OF.to_bytes() + i32(len(terms)) + b"".join(map(encode_condition, terms))
+        case AllOf(terms) | AnyOf(terms):
+            tag = _Tag.ALL_OF if isinstance(condition, AllOf) else _Tag.ANY_OF
+            return tag.to_bytes() + i32(len(terms)) + b"".join(map(encode_condition, terms))
 
 
 def decode_condition(data: bytes, data_types: Sequence[DataType]) -> Predicate:

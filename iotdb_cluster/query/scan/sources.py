@@ -1,6 +1,7 @@
 """Opens series: in a store of this node, or by calls to another member of their data group."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import Value
@@ -9,8 +10,7 @@ from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.operators.merge import RowSource
-from iotdb_cluster.query.predicates import Predicate, filter_of
+from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.remote.calls import RowsPage, RowsRequest
 from iotdb_cluster.query.result_bytes import unpacked_rows
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
@@ -21,13 +21,14 @@ from iotdb_cluster.timeseries.read.group_reader import GroupReader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node
+from iotdb_cluster.types.schema import DataType
 
 
 class LocalRows:
     """The points of a series in a store of this node, as rows."""
 
-    def __init__(self, data_types: DataTypes, reader: SeriesReader) -> None:
-        self.data_types = data_types
+    def __init__(self, data_type: DataType, reader: SeriesReader) -> None:
+        self.data_types: DataTypes = (data_type,)
         self._reader = reader
 
     async def next_rows(self, max_rows: int) -> Rows:
@@ -40,40 +41,6 @@ class LocalRows:
         self._reader.close()
 
 
-class RemoteReaders:
-    """The readers that one query has open on other nodes. They are closed together."""
-
-    def __init__(self, node: NodeParts, context: QueryContext) -> None:
-        self.context = context
-        self._node = node
-        self._asked: set[tuple[GroupId, Node]] = set()
-
-    async def open(self, request: RowsRequest) -> tuple[Node, RowsPage]:
-        """Open a reader. Returns its first page and its member, because only this member has the next pages."""
-
-        async def ask(member: Node, asked: RowsRequest) -> RowsPage:
-            was_asked = (asked.group, member) in self._asked
-            self._asked.add((asked.group, member))
-            page = await self._node.calls.open_rows(member, asked)
-            if page.reader is None and not was_asked:
-                # The first page has all rows, so the member keeps no reader open.
-                self._asked.discard((asked.group, member))
-            return page
-
-        return await self._node.ask_remote_member(ask, request, self.context)
-
-    async def next_rows(self, at: Node, group: GroupId, reader: int, max_rows: int) -> RowsPage:
-        """The next page."""
-        self.context.check()
-        return await self._node.calls.next_rows(at, group, reader, max_rows, self.context.left_ms)
-
-    def close(self) -> None:
-        """End the query on all members that may have a reader open."""
-        asked, self._asked = self._asked, set()
-        for group, member in sorted(asked, key=lambda pair: (pair[0], pair[1].identifier)):
-            self._node.calls.end_query(member, group, self.context.id)
-
-
 class RemoteRows:
     """Rows of series of one data group, read by calls to a member on another node.
 
@@ -82,55 +49,36 @@ class RemoteRows:
     """
 
     def __init__(
-        self,
-        node: NodeParts,
-        readers: RemoteReaders,
-        series: Sequence[KnownSeries],
-        *,
-        wanted: int,
-        condition: Predicate | None,
-        limit: int | None,
+        self, sources: "Sources", series: Sequence[KnownSeries], wanted: int, test: Predicate | None, limit: int | None
     ) -> None:
         self.data_types: DataTypes = tuple([each.data_type for each in series[:wanted]])
-        self._node = node
-        self._readers = readers
-        self._group = series[0].group
-        self._series = series
-        self._condition = condition
-        self._limit = limit
+        self._sources = sources
+        context, me = sources.context, sources.node.context.me.identifier
+        asked = [(each.path, each.data_type) for each in series]
+        self._request = RowsRequest(
+            series[0].group, context.consistency, 0, asked, wanted, test, limit, 0, me, context.id
+        )
         self._open: tuple[Node, int] | None = None
         self._has_begun = False
 
     async def next_rows(self, max_rows: int) -> Rows:
         """The next rows; none at the end."""
+        node, context = self._sources.node, self._sources.context
         if not self._has_begun:
             self._has_begun = True
-            return self._taken(*await self._readers.open(self._request(max_rows)))
+            request = replace(self._request, max_rows=max_rows)
+            return self._taken(*await node.ask_remote_member(self._sources.open_reader, request, context))
         while self._open is not None:
+            context.check()
             member, reader = self._open
-            rows = self._taken(member, await self._readers.next_rows(member, self._group, reader, max_rows))
-            if len(rows):
+            page = await node.calls.next_rows(member, self._request.group, reader, max_rows, context.left_ms)
+            if len(rows := self._taken(member, page)):
                 return rows
         return empty_rows(self.data_types)
 
     def close(self) -> None:
-        """Ask for no more pages. `RemoteReaders.close` closes the reader on the other node."""
+        """Ask for no more pages. `Sources.close` closes the reader on the other node."""
         self._open = None
-
-    def _request(self, max_rows: int) -> RowsRequest:
-        context = self._readers.context
-        return RowsRequest(
-            group=self._group,
-            consistency=context.consistency,
-            timeout_ms=context.left_ms,
-            series=[(each.path, each.data_type) for each in self._series],
-            wanted=len(self.data_types),
-            condition=self._condition,
-            limit=self._limit,
-            max_rows=max_rows,
-            requester=self._node.context.me.identifier,
-            query_id=context.id,
-        )
 
     def _taken(self, member: Node, page: RowsPage) -> Rows:
         """Unpack the rows of a page, and keep the reader of the next page."""
@@ -142,33 +90,25 @@ class Sources:
     """Opens the series of one query and looks up their last points."""
 
     def __init__(self, node: NodeParts, context: QueryContext, members: LocalMembers) -> None:
-        self._node = node
-        self._members = members
-        self.remote = RemoteReaders(node, context)
+        self.node = node
+        self.context = context
+        self.members = members
+        self._asked: set[tuple[GroupId, Node]] = set()
+        """The members on other nodes that may have a reader of this query open."""
 
-    def open(self, series: KnownSeries, condition: Predicate | None, limit: int | None = None) -> RowSource:
-        """The points of one series that fulfil a condition. The caller needs at most `limit` of them."""
-        if self.is_local(series):
-            return self.open_local(series, filter_of(condition, 0))
-        return self.open_remote([series], wanted=1, condition=condition, limit=limit)
-
-    def open_local(self, series: KnownSeries, condition: Filter | None) -> LocalRows:
-        """A series in a store of this node."""
-        return LocalRows((series.data_type,), self.read(series, condition))
-
-    def open_remote(
-        self, series: Sequence[KnownSeries], *, wanted: int, condition: Predicate | None, limit: int | None
-    ) -> RemoteRows:
-        """Rows of series of one data group, read on another node."""
-        return RemoteRows(self._node, self.remote, series, wanted=wanted, condition=condition, limit=limit)
-
-    def is_local(self, series: KnownSeries) -> bool:
-        """True if the query reads this series on this node."""
-        return self.has_group(series.group)
-
-    def has_group(self, group: GroupId) -> bool:
+    def is_local(self, group: GroupId) -> bool:
         """True if the query reads the series of a data group on this node."""
-        return self._members.find(group) is not None
+        return self.members.find(group) is not None
+
+    async def open_reader(self, member: Node, request: RowsRequest) -> RowsPage:
+        """Open a reader on another node. Returns its first page."""
+        was_asked = (request.group, member) in self._asked
+        self._asked.add((request.group, member))
+        page = await self.node.calls.open_rows(member, request)
+        if page.reader is None and not was_asked:
+            # The first page has all rows, so the member keeps no reader open.
+            self._asked.discard((request.group, member))
+        return page
 
     def read(self, series: KnownSeries, condition: Filter | None) -> SeriesReader:
         """Open a series of this node."""
@@ -214,16 +154,18 @@ class Sources:
 
     def close(self) -> None:
         """Close the readers on other nodes."""
-        self.remote.close()
+        asked, self._asked = self._asked, set()
+        for group, member in sorted(asked, key=lambda pair: (pair[0], pair[1].identifier)):
+            self.node.calls.end_query(member, group, self.context.id)
 
     def _member(self, group: GroupId) -> DataGroupMember:
-        member = self._members.find(group)
+        member = self.members.find(group)
         if member is None:
             raise SlotMoving(f"this node gave up its replica of the data group of header {group} during the query")
         return member
 
     def _check_held(self, member: DataGroupMember, series: KnownSeries) -> None:
         """Raise `SlotMoving` if the slot of the series has moved away since the series was found."""
-        storage_group = self._node.cluster.state.storage_group_of(series.path)
+        storage_group = self.node.cluster.state.storage_group_of(series.path)
         if storage_group is not None:
             check_held(member, (slot_of(storage_group),))

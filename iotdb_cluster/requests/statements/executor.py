@@ -20,7 +20,6 @@ from iotdb_cluster.requests.statements.changes import Change
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.requests.writes import Writes
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
@@ -92,7 +91,7 @@ class Statements:
         try:
             with query.using():
                 answer = query.answer = await self._answer(statement, context, session)
-                return query.id, answer, await query.page(fetch_size or 0, self._page_max_bytes)
+                return query.id, answer, await query.page(fetch_size or 0, self._node.page_max_bytes)
         except BaseException:
             self.queries.end(query, "it failed")
             raise
@@ -106,17 +105,13 @@ class Statements:
                 query.context.check()
                 assert query.answer is not None, "a query that may be used has an answer"
                 answer = query.answer
-                pages = await query.page(fetch_size, self._page_max_bytes)
+                pages = await query.page(fetch_size, self._node.page_max_bytes)
         except RequestError:
             self.queries.end(query, "it failed")
             raise
         if not any(len(rows) for rows in pages):
             self.queries.end(query, "it came to its end")
         return answer, pages
-
-    @property
-    def _page_max_bytes(self) -> int:
-        return self._node.context.settings.frame_max_mb * MIB // 2
 
     async def _answer(self, statement: sql.Statement, context: QueryContext, session: Session) -> Answer:
         permissions = Permissions(self._node, session)

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.query.cursors import OpenQueries
@@ -129,7 +128,6 @@ class RemoteFragments:
 class FragmentService:
     def __init__(self, node: NodeParts, open_queries: OpenQueries) -> None:
         self._fragments = Fragments(node)
-        self._node = node
         self._open_queries = open_queries
 
     async def find_series(self, request: structs.FindSeriesRequest, caller: Caller) -> structs.FindSeriesAnswer:
@@ -167,13 +165,11 @@ class FragmentService:
             requester=NodeId(request.requester),
             query_id=request.queryId,
         )
-        return _rows_answer(await self._fragments.rows.open_rows(asked))
+        return _rows_answer(await self._fragments.open_rows(asked))
 
     def fetch_rows(self, request: structs.FetchRowsRequest, caller: Caller) -> structs.RowsAnswer:
-        settings, clock = self._node.context.settings, self._node.context.clock
-        deadline = Deadline.after(clock, min(max(0, request.deadline_ms), settings.query_timeout_ms))
         group = convert.group_of(request.header)
-        return _rows_answer(self._fragments.rows.next_rows(group, request.reader, request.max_rows, deadline))
+        return _rows_answer(self._fragments.next_rows(group, request.reader, request.max_rows, request.deadline_ms))
 
     def running_queries(self, user: str, query_id: str, kill: bool, caller: Caller) -> Sequence[structs.RunningQuery]:
         found = self._open_queries.running(user, query_id, kill=kill)

@@ -5,6 +5,7 @@ from typing import Any
 
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.scan.catalog import CatalogReader
+from iotdb_cluster.query.scan.row_scan import scan_rows
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import Catalog, KnownSeries
 from tests.sim.cluster.node import SimNode
@@ -30,7 +31,7 @@ class PointQuery:
 
     def count(self, series: KnownSeries) -> int:
         """The number of points of a series."""
-        return len(self._run(self._sources.open(series, None).next_rows(1_000)))
+        return len(self._run(scan_rows(self._sources, [series], None, [0]).next_rows()))
 
     def _run(self, work: Coroutine[Any, Any, Any]) -> Any:
         over: list[Any] = []
