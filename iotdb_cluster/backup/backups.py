@@ -1,6 +1,7 @@
 """Makes and verifies the generations of a backup."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
@@ -22,12 +23,19 @@ def back_up(
         )
     copies = (source.use(path, partial(_copy, archive, progress)) for path in source.state.storage_groups)
     found = {each.path: each for each in copies if each is not None}
+    dropped = [path for path, each in found.items() if not each.content.storage_groups and source.has_dropped(path)]
+    for path in dropped:
+        progress.say(f"{path} was dropped meanwhile, so it is not in this generation")
+        del found[path]
+    state = replace(
+        source.state, storage_groups=tuple(path for path in source.state.storage_groups if path not in dropped)
+    )
     contents = {path: archived(each.content) for path, each in found.items()}
     for path, content in contents.items():
         # A bucket has no lock, so another run may have pruned them.
         if _lacking(archive, path, content.files):
             raise CommandRefused(f"files of {path} have vanished from {archive.place.name}: run one backup at a time")
-    generation = Generation(archive.next_name(now), source.state, contents, {path: found[path].node for path in found})
+    generation = Generation(archive.next_name(now), state, contents, {path: found[path].node for path in found})
     archive.save(generation)
     return generation
 

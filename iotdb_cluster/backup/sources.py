@@ -61,6 +61,9 @@ class Source(Protocol):
     def use(self, path: str, work: Callable[[Database], T]) -> T | None:
         """Call `work` with a database, again if its replica fails meanwhile. None if the source lacks it."""
 
+    def has_dropped(self, path: str) -> bool:
+        """True if a database of `state` is gone by now."""
+
 
 class Calls(Protocol):
     """The administrator's calls at the client ports of a cluster. All of them may be repeated."""
@@ -137,6 +140,9 @@ class RunningCluster:
                     self._preferred[path] = -failed.node
                 self._calls.pause(attempt / 4)
         return work(self._database(path))
+
+    def has_dropped(self, path: str) -> bool:
+        return path not in state_of(self._calls).storage_groups
 
     def _database(self, path: str) -> Database:
         offer = next((each for each in self._offers if each.serves(path)), None) or self._new_offer(path)

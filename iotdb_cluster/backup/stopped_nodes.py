@@ -1,12 +1,14 @@
 """The directories of stopped nodes as the source of a backup. Nothing in them is changed.
 
 Each log is applied to its end, because its tail may have been acknowledged. Of several replicas of a group, the one
-with the highest term and index is taken: Raft would elect it. Logs are never merged.
+with the highest term and index is taken: Raft would elect it. If it is damaged, the next one is. Logs are never merged.
 """
 
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import TypeVar
 
@@ -35,7 +37,7 @@ from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, Grou
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class _Replica:
     """`covered` is the last entry in its files, or in its meta snapshot."""
 
@@ -62,8 +64,8 @@ class _Replica:
 class _Group:
     """A replica after its whole log, with everything in files."""
 
-    header: NodeId
     node: NodeId
+    folder: str
     slots: HeldSlots
     manifest: Manifest
 
@@ -74,46 +76,58 @@ class StoppedNodes:
     def __init__(self, directories: Sequence[Path], scratch: RealDisk, say: Callable[[str], None]) -> None:
         self._scratch = scratch
         self._say = say
-        replicas = _newest_replicas(directories)
-        meta = replicas.pop(META_GROUP, None)
-        self.state = MetaState() if meta is None else _meta_state(meta)
+        self._replicas = _replicas_in(directories, say)
+        meta = self._replicas.pop(META_GROUP, None)
+        self.state = MetaState() if meta is None else _meta_state(meta[0])
         if not self.state.is_founded:
             raise CommandRefused(f"{directories[0]}: this node never belonged to a cluster, so it has no data")
-        self._groups: list[_Group] = []
-        for header, replica in sorted(replicas.items()):
-            try:
-                self._groups.append(self._replayed(NodeId(header), replica))
-            except Corruption as damage:
-                why = f"{damage.path}: {damage.what.partition(';')[0]}"
-                say(f"{replica.disk.root}: data group {header} is left out: {why}")
+        self._replayed: dict[_Replica, _Group | None] = {}
+        self._newest = {group: each for group in sorted(self._replicas) for each in islice(self._readable(group), 1)}
         # This copy of the meta log may lack databases that a data group has.
-        held = {each.path for group in self._groups for each in group.manifest.storage_groups}
+        held = {each.path for group in self._newest.values() for each in group.manifest.storage_groups}
         unknown = [path for path in held if self.state.storage_group_error(path) is None]
         self.state = replace(self.state, storage_groups=tuple(sorted({*self.state.storage_groups, *unknown})))
 
     def use(self, path: str, work: Callable[[Database], T]) -> T | None:
         """During a move, two groups hold a database. The one that has come further has its newest points."""
         slot = slot_of(path)
-        holders = [group for group in self._groups if group.slots.states.state_of(slot).is_held]
+        states = {group: each.slots.states.state_of(slot) for group, each in self._newest.items()}
+        holders = [group for group, state in states.items() if state.is_held]
         if not holders:
             return None
-        group = max(holders, key=lambda each: each.slots.states.state_of(slot).rank)
-        if self.state.table is not None and self.state.table.header_of(slot) != group.header:
+        group = max(holders, key=lambda each: states[each].rank)
+        if self.state.table is not None and self.state.table.header_of(slot) != NodeId(group):
             self._say(f"{path} was moving, or had moved, to other nodes. It lacks what was written there")
+        for each in self._readable(group):
+            content = move_content_of(each.manifest, [path])
+            # An older replica that lacks the database must not make it look empty.
+            if each is self._newest[group] or content.storage_groups:
+                try:
+                    return work(Database(path, content, each.node, partial(self._read, each)))
+                except (MalformedInput, FileNotFoundError) as damage:
+                    self._say(f"{path} of node {each.node} is left out, because a file is damaged or missing: {damage}")
+        return None
 
-        def read(file: SealedFile, offset: int) -> bytes:
-            return self._scratch.read(f"{store_folder(group.header)}/{file.folder_path}", offset, PULL_BYTES)
+    def has_dropped(self, path: str) -> bool:
+        return False
 
-        try:
-            return work(Database(path, move_content_of(group.manifest, [path]), group.node, read))
-        except (MalformedInput, FileNotFoundError) as damage:
-            self._say(f"{path} is left out, because a file of node {group.node} is damaged or missing: {damage}")
-            return None
+    def _read(self, group: _Group, file: SealedFile, offset: int) -> bytes:
+        return self._scratch.read(f"{group.folder}/{file.folder_path}", offset, PULL_BYTES)
 
-    def _replayed(self, header: NodeId, replica: _Replica) -> _Group:
-        folder, entries = store_folder(header), replica.unapplied()
+    def _readable(self, group: GroupId) -> Iterator[_Group]:
+        """The replicas of a group, newest first. Each log is applied when it is first needed."""
+        for place, replica in enumerate(self._replicas[group]):
+            if replica not in self._replayed:
+                self._replayed[replica] = None
+                with _left_out_if_damaged(replica.disk, group, self._say):
+                    self._replayed[replica] = self._replay(NodeId(group), replica, f"{place}/{group}")
+            if found := self._replayed[replica]:
+                yield found
+
+    def _replay(self, header: NodeId, replica: _Replica, folder: str) -> _Group:
+        entries = replica.unapplied()
         self._say(f"{replica.disk.root}: applying {len(entries)} log entries of data group {header}")
-        _link_files(replica.disk.root / folder, self._scratch.root / folder)
+        _link_files(replica.disk.root / store_folder(header), self._scratch.root / folder)
         settings = StoreSettings(precision=self.state.precision, format=self.state.format)
         store = GroupStore.open(self._scratch, folder, settings, lambda work: work())
         assert self.state.founding is not None, "a founded cluster has a founding"
@@ -128,11 +142,22 @@ class StoppedNodes:
             if store.memory_bytes > settings.memtable_limit_bytes:
                 _flush(store)
         _flush(store)
-        return _Group(header, replica.node, slots, store.snapshot().manifest)
+        return _Group(replica.node, folder, slots, store.snapshot().manifest)
 
 
-def _newest_replicas(directories: Sequence[Path]) -> dict[GroupId, _Replica]:
-    newest: dict[GroupId, _Replica] = {}
+@contextmanager
+def _left_out_if_damaged(disk: RealDisk, group: GroupId, say: Callable[[str], None]) -> Iterator[None]:
+    try:
+        yield
+    except Corruption as damage:
+        if group == META_GROUP:
+            raise
+        say(f"{disk.root}: data group {group} is left out: {damage.path}: {damage.what.partition(';')[0]}")
+
+
+def _replicas_in(directories: Sequence[Path], say: Callable[[str], None]) -> dict[GroupId, list[_Replica]]:
+    """The replicas of each group, newest first."""
+    found: dict[GroupId, list[_Replica]] = {}
     clusters: dict[bytes | None, Path] = {}
     for directory in directories:
         disk = RealDisk(directory, read_only=True)
@@ -148,11 +173,12 @@ def _newest_replicas(directories: Sequence[Path]) -> dict[GroupId, _Replica]:
         if identity.format < FORMAT_3:
             has_format_1(read_manifests(disk), logs)
         for group in (group for group in logs if logs[group].present):
-            replica = _Replica(disk, identity.identifier, log_of(logs[group]), _covered(disk, group))
-            # A new replica is empty until its leader fills it.
-            if replica.last > (newest[group].last if group in newest else BEFORE_FIRST):
-                newest[group] = replica
-    return newest
+            with _left_out_if_damaged(disk, group, say):
+                replica = _Replica(disk, identity.identifier, log_of(logs[group]), _covered(disk, group))
+                # A new replica is empty until its leader fills it.
+                if replica.last > BEFORE_FIRST:
+                    found.setdefault(group, []).append(replica)
+    return {group: sorted(replicas, key=lambda each: each.last, reverse=True) for group, replicas in found.items()}
 
 
 def _covered(disk: RealDisk, group: GroupId) -> EntryId:

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.backup import restores
-from iotdb_cluster.backup.sources import ClusterCalls, state_of
+from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, state_of
 from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage import disk
@@ -314,3 +314,40 @@ def test_a_damaged_file_of_a_stopped_node_costs_only_its_database(server, other,
     assert (1, True) == (done.status, "directories: root.z." in done.err)
     other.run("restore", dest)
     assert before == other.content("root.plant")
+
+
+@pytest.mark.parametrize("damaged", ["data/*/root.z/*.parquet", "data/*/root.plant/*.parquet", "data/*/manifest*"])
+def test_another_directory_replaces_one_with_a_damaged_file(server, other, dest, tmp_path, damaged):
+    fill_plant(server)
+    with server.session() as session:
+        session.insert_tablet("root.z.d", ["v"], ["DOUBLE"], range(200_000), [np.random.default_rng(1).random(200_000)])
+    server.sql("FLUSH")
+    before = server.content("root.plant")
+    server.node.stop()
+    intact = shutil.copytree(server.node.folder, tmp_path / "replica")
+    flip_a_bit(next(server.node.folder.glob(damaged)))
+
+    done = command("backup", dest, "--from-dir", server.node.folder, "--from-dir", intact)
+
+    assert (0, True) == (done.status, "is left out" in done.err), done.err
+    other.run("restore", dest)
+    assert before == other.content("root.plant")
+    assert [(200_000,)] == other.sql("SELECT count(v) FROM root.z.d")
+
+
+def test_a_database_that_is_dropped_during_a_backup_is_not_saved_as_empty(server, other, dest, monkeypatch):
+    fill_plant(server)
+    server.sql("CREATE DATABASE root.empty")
+    use = RunningCluster.use
+
+    def after_a_drop(source, path, work):
+        if path == "root.empty":
+            server.sql("DROP DATABASE root.plant")
+        return use(source, path, work)
+
+    monkeypatch.setattr(RunningCluster, "use", after_a_drop)
+    done = command("backup", dest, "--node", server.address)
+
+    assert (0, True) == (done.status, "root.plant was dropped meanwhile" in done.err)
+    other.run("restore", dest)
+    assert ["root.empty"] == [row[0] for row in other.sql("SHOW DATABASES")]
