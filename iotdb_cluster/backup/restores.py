@@ -11,7 +11,7 @@ from itertools import groupby
 
 from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of
 from iotdb_cluster.backup.progress import Progress
-from iotdb_cluster.backup.rows import final_rows, overlapping, with_values
+from iotdb_cluster.backup.rows import final_rows, overlapping
 from iotdb_cluster.backup.sources import Calls, state_of
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.errors import CommandRefused
@@ -151,4 +151,4 @@ def _blocks(database: str, rows: DeviceRows) -> Iterator[bytes]:
         return
     step = max(1, len(rows) * CALL_BYTES * 9 // (10 * len(plan)))
     for low in range(0, len(rows), step):
-        yield from _blocks(database, with_values(rows.slice(low, min(low + step, len(rows)))))
+        yield from _blocks(database, rows.slice(low, min(low + step, len(rows))).with_values())

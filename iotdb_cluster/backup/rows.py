@@ -1,7 +1,6 @@
 """The points of a database, from its data files: each once, after overwrites and deletions."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from functools import partial
 
 from iotdb_cluster.columns.blocks import DeviceRows
@@ -55,11 +54,5 @@ def final_rows(
                 yield Piece(reader.index.first_key_of(row_group), partial(read, reader, row_group))
 
     for rows in merged(map(pieces, readers), StoreSettings().rows_per_row_group_with(widest)):
-        if len(kept := with_values(rows)):
+        if len(kept := rows.with_values()):
             yield kept
-
-
-def with_values(rows: DeviceRows) -> DeviceRows:
-    """Leave out the rows and the columns without any value."""
-    columns = {key: each for key, each in rows.columns.items() if each.valid is None or each.valid.any()}
-    return replace(rows, columns=columns).where(rows.has_value())

@@ -11,14 +11,14 @@ from operator import attrgetter
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.frames import Column, Mask, Positions
+from iotdb_cluster.columns.sparse import SparseColumns, cells_of, is_sparse
 from iotdb_cluster.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
 from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
-Positions = NDArray[np.intp]
 Ends = NDArray[np.int32]
 
 ColumnKey = tuple[str, DataType]
@@ -36,7 +36,7 @@ class DeviceRows:
     """Rows of many devices. The devices are sorted and distinct; `ends` holds the end of each device's rows.
 
     If a device has several rows with one time, the last one counts. Some functions need rows that are sorted by time.
-    Arrays may be big-endian.
+    Arrays may be big-endian. `columns` are `SparseColumns` if most cells would be empty.
     """
 
     devices: tuple[str, ...]
@@ -50,6 +50,8 @@ class DeviceRows:
     @property
     def points(self) -> int:
         """The number of values."""
+        if isinstance(self.columns, SparseColumns):
+            return self.columns.points
         masks = [column.valid for column in self.columns.values() if column.valid is not None]
         full = len(self.times) * (len(self.columns) - len(masks))
         return full + sum([int(np.count_nonzero(valid)) for valid in masks])
@@ -70,37 +72,46 @@ class DeviceRows:
         kept = np.cumsum(keep, dtype=ENDS)[self.ends - 1]
         has_rows = np.diff(kept, prepend=np.int32(0)) > 0
         devices = tuple(self.devices[at] for at in np.flatnonzero(has_rows).tolist())
-        columns = {key: column.where(keep) for key, column in self.columns.items()}
+        own = self.columns
+        columns = own.where(keep) if isinstance(own, SparseColumns) else {key: own[key].where(keep) for key in own}
         return DeviceRows(devices, kept[has_rows], self.times[keep], columns)
 
     def slice(self, low: int, high: int) -> "DeviceRows":
         """Rows `low` to `high`, at least one, without copying."""
         first, last = np.searchsorted(self.ends, (low, high - 1), "right").tolist()
         ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
-        columns = {key: column.slice(low, high) for key, column in self.columns.items()}
-        return DeviceRows(self.devices[first : last + 1], ends, self.times[low:high], columns)
+        return DeviceRows(self.devices[first : last + 1], ends, self.times[low:high], _sliced(self.columns, low, high))
 
     def copied(self) -> "DeviceRows":
-        """The same rows in memory of their own. A slice keeps all the rows that it was taken from."""
-        columns = {key: column.copied() for key, column in self.columns.items()}
+        """The same rows in memory of their own, unless sparse. A slice keeps all the rows that it was taken from."""
+        own = self.columns
+        columns = own if isinstance(own, SparseColumns) else {key: own[key].copied() for key in own}
         return DeviceRows(self.devices, self.ends.copy(), self.times.copy(), columns)
 
     def with_values(self) -> "DeviceRows":
         """Drop rows without any value, and columns without any value."""
-        if any(column.valid is None for column in self.columns.values()):
-            return self
-        columns = {key: column for key, column in self.columns.items() if column.valid is not None}
-        columns = {key: column for key, column in columns.items() if column.valid.any()}  # type: ignore[union-attr]
-        return DeviceRows(self.devices, self.ends, self.times, columns).where(self.has_value())
+        rows, own = self.where(self.has_value()), self.columns
+        if isinstance(own, SparseColumns):
+            return rows
+        filled = [key for key, column in own.items() if column.valid is None or column.valid.any()]
+        return replace(rows, columns={key: rows.columns[key] for key in filled})
 
     def has_value(self) -> Mask:
         """True for each row with a value in at least one column."""
-        masks = [column.valid for column in self.columns.values()]
-        anywhere = np.full(len(self), any(mask is None for mask in masks))
-        for mask in masks:
-            if mask is not None:
-                anywhere |= mask
+        anywhere = np.zeros(len(self), np.bool_)
+        if isinstance(self.columns, SparseColumns):
+            for cells in self.columns.cells.values():
+                anywhere[cells.rows] = True
+        else:
+            for column in self.columns.values():
+                anywhere |= True if column.valid is None else column.valid
         return anywhere
+
+
+def _sliced(columns: Mapping[ColumnKey, Column], low: int, high: int) -> Mapping[ColumnKey, Column]:
+    if isinstance(columns, SparseColumns):
+        return columns.slice(low, high)
+    return {key: column.slice(low, high) for key, column in columns.items()}
 
 
 def counts_of(ends: Ends) -> NDArray[np.int32]:
@@ -285,12 +296,16 @@ class MergedOrder:
         return tuple(sorted({key for part in self._parts for key in part.columns}))
 
     @cached_property
+    def is_sparse(self) -> bool:
+        return is_sparse(sum([part.points for part in self._parts]), len(self), len(self.keys))
+
+    @cached_property
     def _part_of(self) -> NDArray[np.int32]:
         """The part of each row."""
         return np.repeat(np.arange(len(self._parts), dtype=np.int32), np.diff(self._starts))
 
     def rows(self, low: int, high: int, keys: Iterable[ColumnKey] | None = None) -> DeviceRows:
-        """Rows `low` to `high`, at least one, with all columns or with those of `keys`."""
+        """Rows `low` to `high`, at least one. With `keys`, other columns have no value and may be left out."""
         first, last = np.searchsorted(self.ends, (low, high - 1), "right").tolist()
         ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
         times = self.times[low:high]
@@ -304,7 +319,11 @@ class MergedOrder:
                 begin = int(self._last[low - 1]) + 1 if low else 0
                 low, high, counting = begin, int(self._last[high - 1]) + 1, self._last[low:high] - begin
             pieces, taken = self._excerpt(self._order[low:high])
-        columns = {key: _column(pieces, key, taken, counting) for key in (self.keys if keys is None else keys)}
+        columns: Mapping[ColumnKey, Column]
+        if self.is_sparse:
+            columns = _sparse_columns(pieces, taken, counting, len(times))
+        else:
+            columns = {key: _column(pieces, key, taken, counting) for key in (self.keys if keys is None else keys)}
         return DeviceRows(self.devices[first : last + 1], ends, times, columns)
 
     def _excerpt(self, taken: Positions) -> "tuple[list[_Piece], Positions]":
@@ -321,14 +340,34 @@ class MergedOrder:
 
     def _pieces(self, begins: Positions, ends: Positions) -> "list[_Piece]":
         """The pieces from `begins` to `ends`, which are positions in the joined parts. Empty ones are left out."""
-        return [
-            (self._parts[at], int(begins[at] - self._starts[at]), int(ends[at] - self._starts[at]))
-            for at in np.flatnonzero(ends > begins).tolist()
-        ]
+        pieces: list[_Piece] = []
+        for at in np.flatnonzero(ends > begins).tolist():
+            columns, start = self._parts[at].columns, self._starts[at]
+            low, high = int(begins[at] - start), int(ends[at] - start)
+            is_cut = self.is_sparse or isinstance(columns, SparseColumns)
+            pieces.append((_sliced(columns, low, high), 0, high - low) if is_cut else (columns, low, high))
+        return pieces
 
 
-_Piece = tuple[DeviceRows, int, int]
-"""Consecutive rows of a part: the part, the first row and the end."""
+_Piece = tuple[Mapping[ColumnKey, Column], int, int]
+"""Consecutive rows of a part: its columns, the first row and the end. For sparse rows, the columns are cut already."""
+
+
+def _sparse_columns(
+    pieces: Sequence[_Piece], taken: Positions | None, counting: Positions | None, count: int
+) -> SparseColumns:
+    """As `_column`, for all columns at once. They have `count` rows."""
+    ends = np.cumsum([rows for _, _, rows in pieces])
+    targets = np.arange(ends[-1])
+    if taken is not None:
+        targets[:] = -1
+        targets[taken] = np.arange(count) if counting is None else counting.searchsorted(np.arange(len(taken)))
+    parts = (
+        (data_type, cells.moved(targets[end - rows : end]))
+        for (columns, _, rows), end in zip(pieces, ends, strict=True)
+        for data_type, cells in cells_of(columns, rows)
+    )
+    return SparseColumns.of(count, parts)
 
 
 def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, counting: Positions | None) -> Column:
@@ -350,7 +389,7 @@ def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, c
 
 def _joined_column(pieces: Sequence[_Piece], key: ColumnKey) -> tuple[Values, Mask | None]:
     """The values of one column in all pieces, and the rows with a value; None if all rows have one."""
-    found = [(part.columns.get(key), low, high) for part, low, high in pieces]
+    found = [(columns.get(key), low, high) for columns, low, high in pieces]
     values = [blank(high - low, key[1]) if column is None else column.values[low:high] for column, low, high in found]
     if key[1] is DataType.BOOLEAN:
         values = [native(each, key[1]) for each in values]

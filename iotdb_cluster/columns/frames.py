@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.columns.values import TIME, Times, Value, Values, python_value
 
 Mask = NDArray[np.bool_]
+Positions = NDArray[np.intp]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +56,10 @@ class Column:
     def present(self, times: Times) -> Points:
         """The rows with a value, as points."""
         return Points(times, self.values) if self.valid is None else Points(times[self.valid], self.values[self.valid])
+
+    def values_before(self, rows: Positions) -> Positions:
+        """How many values come before each of these rows."""
+        return rows if self.valid is None else np.append(0, self.valid.cumsum())[rows]
 
     def slice(self, low: int, high: int) -> "Column":
         """Rows `low` to `high`, without copying."""

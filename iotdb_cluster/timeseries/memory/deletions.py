@@ -2,13 +2,14 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import groupby
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.types.paths import WILDCARD, Pattern, nodes_of, split_series
 
@@ -127,7 +128,7 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
     later = [deletion for deletion in deletions if deletion.number > clean]
     if not later or not len(rows):
         return rows
-    valid: dict[ColumnKey, Mask] = {}
+    gone: list[tuple[str | None, int, Mask]] = []
     first, last = int(rows.times.min()), int(rows.times.max())
     for deletion in later:
         if not deletion.hides_in(clean, first, last):
@@ -135,17 +136,20 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
         for begin, end, measurement in matching_devices(rows.devices, Pattern.parse(deletion.path)):
             low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
             times = rows.times[low:high]
-            gone = (times >= deletion.since) & (times <= deletion.until)
-            if gone.any():
-                for key, column in rows.columns.items():
-                    if measurement in (WILDCARD, key[0]):
-                        if key not in valid:
-                            valid[key] = np.ones(len(rows), np.bool_) if column.valid is None else column.valid.copy()
-                        valid[key][low:high] &= ~gone
-    if not valid:
+            if (is_gone := (times >= deletion.since) & (times <= deletion.until)).any():
+                gone.append((None if measurement == WILDCARD else measurement, low, is_gone))
+    if not gone:
         return rows
-    columns = {key: Column(column.values, valid.get(key, column.valid)) for key, column in rows.columns.items()}
-    return DeviceRows(rows.devices, rows.ends, rows.times, columns).with_values()
+    if isinstance(rows.columns, SparseColumns):
+        return replace(rows, columns=rows.columns.without(gone)).with_values()
+    columns = dict(rows.columns)
+    for key, column in rows.columns.items():
+        if own := [(low, is_gone) for name, low, is_gone in gone if name in (None, key[0])]:
+            valid = np.ones(len(rows), np.bool_) if column.valid is None else column.valid.copy()
+            for low, is_gone in own:
+                valid[low : low + len(is_gone)] &= ~is_gone
+            columns[key] = Column(column.values, valid)
+    return replace(rows, columns=columns).with_values()
 
 
 def matching_devices(devices: Sequence[str], pattern: Pattern) -> Iterator[tuple[int, int, str]]:

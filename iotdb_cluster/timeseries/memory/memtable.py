@@ -5,16 +5,19 @@ than joining the blocks would have, they are joined for all readers.
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from operator import itemgetter
+from sys import intern
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column, Points, selection_of_latest
+from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
 from iotdb_cluster.columns.values import (
     CONVERTERS,
     NATIVE,
@@ -23,7 +26,6 @@ from iotdb_cluster.columns.values import (
     Value,
     Values,
     array_of,
-    blank,
     native,
     python_value,
 )
@@ -39,10 +41,12 @@ _TEXT_BYTES = 90
 """A `bytes` object without its content, and the list slots that refer to it."""
 _BLOCK_BYTES = 1000
 _COLUMN_BYTES = 300
+_CELL_BYTES = 40
+"""A value of sparse rows with its row, its column, and its share of their index."""
 
 JOINED_CELLS = 1 << 20
 JOINED_CELLS_PER_POINT = 4
-"""Blocks with different columns are joined up to so many cells, or so many for each point. Most could be empty."""
+"""Dense blocks with different columns are joined up to so many cells, or so many for each point."""
 
 POINTS_PER_VISIT = 20
 """Searching one block for one series takes as long as joining about this many points."""
@@ -142,16 +146,11 @@ class SeriesMemory:
         times: list[Times] = []
         values: list[Values] = []
         for block, low, high, column in self._places(blocks):
-            found, here = block.rows.times[low:high], column.values[low:high]
-            keep = None if column.valid is None else column.valid[low:high]
-            if self.deletions:
-                alive = times_within(found, spans_left(self.deletions, block.clean))
-                if alive is not None:
-                    keep = alive if keep is None else keep & alive
-            if keep is not None and not keep.all():
-                found, here = found[keep], here[keep]
-            times.append(found)
-            values.append(native(here, self.data_type))
+            points = column.slice(low, high).present(block.rows.times[low:high])
+            alive = times_within(points.times, spans_left(self.deletions, block.clean)) if self.deletions else None
+            points = points if alive is None else points.where(alive)
+            times.append(points.times)
+            values.append(native(points.values, self.data_type))
         if rows:
             waiting = self._waiting(rows)
             times.append(waiting.times)
@@ -236,6 +235,8 @@ class MemoryTable:
             # As a block of its own, a row would take ten times as much memory.
             return self.add_row(_single_row(rows), clean)
         grown = 0 if self._row_devices.isdisjoint(rows.devices) else self.settle()
+        if is_sparse(rows.points, len(rows), len(rows.columns)):
+            rows = replace(rows, columns=SparseColumns.of(len(rows), cells_of(rows.columns, len(rows))))
         return grown + self._append(rows, clean)
 
     def settle(self) -> int:
@@ -250,7 +251,7 @@ class MemoryTable:
     def _append(self, rows: DeviceRows, clean: int) -> int:
         block = MemoryBlock(rows, clean)
         self.blocks.append(block)
-        self._points_since_join += len(rows) * len(rows.columns)
+        self._points_since_join += block.points
         return block.size_bytes
 
     def view(self, device: str, measurement: str, data_type: DataType, deletions: tuple[Deletion, ...]) -> SeriesMemory:
@@ -301,13 +302,14 @@ class MemoryTable:
         newest = self.blocks[-1]
         total, points, keys = len(newest.rows), newest.points, set(newest.rows.columns)
         first = len(self.blocks) - 1
+        has_sparse = any(isinstance(block.rows.columns, SparseColumns) for block in self.blocks)
         # An older block waits until the newer ones have half its size. So each row is joined only a few times.
         while first and len(self.blocks[first - 1].rows) <= 2 * total:
             older = self.blocks[first - 1]
             total += len(older.rows)
             points += older.points
             keys.update(older.rows.columns)
-            if len(keys) * total > max(JOINED_CELLS, JOINED_CELLS_PER_POINT * points):
+            if not has_sparse and len(keys) * total > max(JOINED_CELLS, JOINED_CELLS_PER_POINT * points):
                 break
             first -= 1
         return self.blocks[first:] if first < len(self.blocks) - 1 else []
@@ -343,30 +345,28 @@ def arrays_of_rows(rows: Sequence[Row]) -> DeviceRows:
         else:
             devices.append(row[0])
             ends.append(at)
-    shapes = list({id(row[2]): row[2] for row in rows}.values())
-    columns: dict[ColumnKey, Column] = {}
-    if len(shapes) == 1:
-        for key, values in zip(shapes[0].keys, zip(*(row[3] for row in rows), strict=True), strict=True):
-            columns[key] = Column(array_of(values, key[1]))
-    else:
-        for shape in shapes:
-            places = [at for at, row in enumerate(rows) if row[2] is shape]
-            _scatter(columns, len(rows), shape, places, [rows[at][3] for at in places])
     times = np.array([row[1] for row in rows], dtype=TIME)
-    return DeviceRows(tuple(devices), np.array(ends, ENDS), times, columns)
+    return DeviceRows(tuple(devices), np.array(ends, ENDS), times, _columns_of(rows))
 
 
-def _scatter(
-    columns: dict[ColumnKey, Column], count: int, shape: RowShape, places: list[int], rows: Sequence[tuple[Value, ...]]
-) -> None:
-    """Put the values of some rows at their positions. New columns have no value elsewhere."""
-    for key, values in zip(shape.keys, zip(*rows, strict=True), strict=True):
-        column = columns.get(key)
-        if column is None:
-            column = columns[key] = Column(blank(count, key[1]), np.zeros(count, np.bool_))
-        assert column.valid is not None
-        column.values[places] = array_of(values, key[1])
-        column.valid[places] = True
+def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
+    shape = rows[0][2]
+    if all(row[2] is shape for row in rows):
+        by_column = zip(shape.keys, zip(*(row[3] for row in rows), strict=True), strict=True)
+        return {key: Column(array_of(values, key[1])) for key, values in by_column}
+    by_type: defaultdict[DataType, list[tuple[str, int, Value]]] = defaultdict(list)
+    for at, (_, _, shape, row) in enumerate(rows):
+        for (name, data_type), value in zip(shape.keys, row, strict=True):
+            by_type[data_type].append((name, at, value))
+    parts: list[tuple[DataType, Cells]] = []
+    for data_type, own in by_type.items():
+        names, places, values = zip(*own, strict=True)
+        each = np.arange(len(own), dtype=np.int32)
+        parts.append((data_type, Cells(tuple(map(intern, names)), np.array(places), each, array_of(values, data_type))))
+    columns = SparseColumns.of(len(rows), parts)
+    if is_sparse(columns.points, len(rows), len(columns)):
+        return columns
+    return {key: Column(column.values, column.valid) for key, column in columns.items()}
 
 
 def _place_of(device: str, devices: tuple[str, ...]) -> int | None:
@@ -382,11 +382,12 @@ def _at_time(points: Points, time: int) -> Value | None:
 def _size_of(rows: DeviceRows) -> int:
     """The approximate size of rows in memory."""
     count = len(rows)
-    size: int = _BLOCK_BYTES + 8 * count + _COLUMN_BYTES * len(rows.columns)
-    for column in rows.columns.values():
-        size += column.values.nbytes
-        if column.valid is not None:
-            size += count
-        if column.values.dtype.hasobject:
-            size += sum(map(len, column.values)) + _TEXT_BYTES * count
-    return size
+    size: int = _BLOCK_BYTES + 8 * count
+    if isinstance(rows.columns, SparseColumns):
+        arrays = [cells.values for cells in rows.columns.cells.values()]
+        size += _CELL_BYTES * rows.points
+    else:
+        arrays = [column.values for column in rows.columns.values()]
+        masks = sum([column.valid is not None for column in rows.columns.values()])
+        size += _COLUMN_BYTES * len(arrays) + sum([each.nbytes for each in arrays]) + count * masks
+    return size + sum([sum(map(len, each)) + _TEXT_BYTES * len(each) for each in arrays if each.dtype.hasobject])

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 import numpy as np
 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.timeseries.parquet.format import Signature
 
 COLUMNS_MAX = 256
@@ -41,6 +42,12 @@ def columns_by_device(parts: Iterable[DeviceRows]) -> DeviceColumns:
     """The columns in which each device of these parts has values."""
     found: dict[str, set[ColumnKey]] = {}
     for part in parts:
+        if isinstance(part.columns, SparseColumns):
+            for data_type, cells in part.columns.cells.items():
+                places = part.ends.searchsorted(cells.rows, "right")
+                for at, column in set(zip(places.tolist(), cells.columns.tolist(), strict=True)):
+                    found.setdefault(part.devices[at], set()).add((cells.names[column], data_type))
+            continue
         begins = part.ends - part.counts
         for key, column in part.columns.items():
             devices: Iterable[str] = part.devices
