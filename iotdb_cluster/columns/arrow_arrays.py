@@ -12,11 +12,13 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.sparse import Cells
 from iotdb_cluster.columns.values import NATIVE, TIME, Times, Values
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
 _OFFSET = np.dtype(np.int32)
+CELL_FIELDS = ("measurement", "value")
 
 ARROW: dict[DataType, Any] = {
     DataType.BOOLEAN: pa.bool_(),
@@ -64,7 +66,30 @@ def devices_to_arrow(names: Sequence[str], positions: Values) -> Any:
 
 def column_from_arrow(chunked: Any, data_type: DataType | None) -> Column:
     """Convert a column that was read from a file. `data_type` is None for times."""
-    array = chunked.chunk(0) if chunked.num_chunks == 1 else pa.concat_arrays(chunked.chunks)
+    return _column(_whole(chunked), data_type)
+
+
+def cells_to_arrow(cells: Cells, rows: int, data_type: DataType, *, binary: bool) -> Any:
+    """A list for each of so many rows, with the column number and the value of its cells. Raise `NotUtf8`."""
+    starts = column_to_arrow(Column(cells.rows.searchsorted(np.arange(rows + 1)).astype(_OFFSET)), DataType.INT32)
+    numbers = column_to_arrow(Column(cells.columns), DataType.INT32)
+    values = column_to_arrow(Column(cells.values), data_type, binary=binary)
+    return pa.ListArray.from_arrays(starts, pa.StructArray.from_arrays([numbers, values], CELL_FIELDS))
+
+
+def cells_from_arrow(chunked: Any, names: Sequence[str], data_type: DataType) -> Cells:
+    """The counterpart of `cells_to_arrow`. The column numbers are positions in `names`."""
+    lists = _whole(chunked)
+    rows = np.repeat(np.arange(len(lists)), np.diff(_column(lists.offsets, DataType.INT32).values))
+    numbers, values = map(lists.values.field, CELL_FIELDS)
+    return Cells(names, rows, _column(numbers, DataType.INT32).values, _column(values, data_type).values)
+
+
+def _whole(chunked: Any) -> Any:
+    return chunked.chunk(0) if chunked.num_chunks == 1 else pa.concat_arrays(chunked.chunks)
+
+
+def _column(array: Any, data_type: DataType | None) -> Column:
     rows, offset = len(array), array.offset
     buffers = array.buffers()
     valid = None if array.null_count == 0 else _unpacked(buffers[0], rows, offset)

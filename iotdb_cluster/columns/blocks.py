@@ -26,6 +26,8 @@ ColumnKey = tuple[str, DataType]
 
 ENDS = np.dtype(np.int32)
 
+_BLOCK_BYTES = 1000
+
 _LAYOUT_OF = attrgetter("dtype", "strides")
 _JOINED_AT_ONCE = 1 << 20
 """Copying so many values keeps other threads waiting for a few milliseconds."""
@@ -55,6 +57,13 @@ class DeviceRows:
         masks = [column.valid for column in self.columns.values() if column.valid is not None]
         full = len(self.times) * (len(self.columns) - len(masks))
         return full + sum([int(np.count_nonzero(valid)) for valid in masks])
+
+    @property
+    def size_bytes(self) -> int:
+        """The approximate size in memory."""
+        own = self.columns
+        values = own.size_bytes if isinstance(own, SparseColumns) else sum([each.size_bytes for each in own.values()])
+        return _BLOCK_BYTES + 8 * len(self) + values
 
     @property
     def counts(self) -> NDArray[np.int32]:

@@ -11,6 +11,10 @@ from iotdb_cluster.columns.values import TIME, Times, Value, Values, python_valu
 Mask = NDArray[np.bool_]
 Positions = NDArray[np.intp]
 
+_COLUMN_BYTES = 300
+_TEXT_BYTES = 90
+"""A `bytes` object without its content, and the list slots that refer to it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Points:
@@ -53,13 +57,21 @@ class Column:
     values: Values
     valid: Mask | None = None
 
+    @property
+    def size_bytes(self) -> int:
+        """The approximate size in memory."""
+        size = _COLUMN_BYTES + self.values.nbytes + (0 if self.valid is None else len(self.valid))
+        if self.values.dtype.hasobject:
+            size += sum(map(len, self.values)) + _TEXT_BYTES * len(self.values)
+        return size
+
     def present(self, times: Times) -> Points:
         """The rows with a value, as points."""
         return Points(times, self.values) if self.valid is None else Points(times[self.valid], self.values[self.valid])
 
     def values_before(self, rows: Positions) -> Positions:
         """How many values come before each of these rows."""
-        return rows if self.valid is None else np.append(0, self.valid.cumsum())[rows]
+        return rows if self.valid is None else self.valid.nonzero()[0].searchsorted(rows)
 
     def slice(self, low: int, high: int) -> "Column":
         """Rows `low` to `high`, without copying."""

@@ -43,14 +43,14 @@ class Runs:
 
     def statistics(self, times: Times, column: Column, names: Sequence[str]) -> RunStatistics:
         """The points of a column in each run, with the named partial aggregates. No run may be empty."""
-        runs, filled, values = self, np.arange(len(self._begins)), column.values
-        if column.valid is not None:
-            (rows,) = column.valid.nonzero()
-            begins, ends = rows.searchsorted(self._begins), rows.searchsorted(self._ends)
+        runs, filled, points = self, np.arange(len(self._begins)), column.present(times)
+        if len(points) < len(times):
+            begins, ends = column.values_before(np.array([self._begins, self._ends]))
             (filled,) = (ends > begins).nonzero()
             if not len(filled):
-                return RunStatistics(filled, filled, filled, filled, dict.fromkeys(names, values[:0]))
-            runs, times, values = Runs(begins[filled], ends[filled]), times[rows], values[rows] if names else values
+                return RunStatistics(filled, filled, filled, filled, dict.fromkeys(names, points.values[:0]))
+            runs = Runs(begins[filled], ends[filled])
+        times, values = points.times, points.values
         partials = {name: runs.reduced(name, values) for name in names}
         return RunStatistics(filled, runs._ends - runs._begins, times[runs._begins], times[runs._ends - 1], partials)
 

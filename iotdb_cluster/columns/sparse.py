@@ -12,13 +12,18 @@ from iotdb_cluster.columns.frames import Column, Mask, Points, Positions, select
 from iotdb_cluster.columns.values import Times, Values, blank, native
 from iotdb_cluster.types.schema import DataType
 
+COLUMNS_MAX = 256
+"""Devices share a file up to so many columns. Each row group of a wider one is short, and pays for each column."""
+CELLS_PER_POINT, WIDE_CELLS_PER_POINT = 32, 4
+"""With more cells for each point, rows are sparse. The second number is for more than `COLUMNS_MAX` columns."""
+
+_CELL_BYTES = 32
+"""The row and the column of a value, and its share of their index."""
+
 
 def is_sparse(points: int, rows: int, columns: int) -> bool:
-    """True if a cell for each row and column would cost too much.
-
-    Empty cells are cheap in a narrow file. A wide one has short row groups, and pays for each column in each of them.
-    """
-    return rows * columns > points * (4 if columns > 256 else 32)
+    """True if a cell for each row and column would cost too much."""
+    return rows * columns > points * (CELLS_PER_POINT if columns <= COLUMNS_MAX else WIDE_CELLS_PER_POINT)
 
 
 @dataclass(frozen=True)
@@ -107,11 +112,21 @@ class SparseColumns(Mapping[tuple[str, DataType], Column]):
             by_type.setdefault(data_type, []).append(cells)
         return cls(count, {data_type: _joined(own) for data_type, own in by_type.items()})
 
+    @property
+    def size_bytes(self) -> int:
+        """The approximate size in memory."""
+        return _CELL_BYTES * self.points + sum([Column(each.values).size_bytes for each in self.cells.values()])
+
     def __getitem__(self, key: tuple[str, DataType]) -> Column:
-        cells = self.cells.get(key[1])
-        if cells is None or not len(at := cells.positions_of(key[0])):
+        if key[1] not in self.cells or not len(self.cells[key[1]].positions_of(key[0])):
             raise KeyError(key)
-        return SparseColumn(self.count, key[1], cells.rows[at], cells.values[at])
+        return self.column(*key)
+
+    def column(self, name: str, data_type: DataType) -> Column:
+        """A column of one of the types in `cells`. It may have no value."""
+        cells = self.cells[data_type]
+        at = cells.positions_of(name)
+        return SparseColumn(self.count, data_type, cells.rows[at], cells.values[at])
 
     def __iter__(self) -> Iterator[tuple[str, DataType]]:
         return ((cells.names[at], data_type) for data_type, cells in self.cells.items() for at in cells.used)
@@ -160,5 +175,5 @@ def _joined(parts: Sequence[Cells]) -> Cells:
     places = {name: at for at, name in enumerate(names)}
     rows, values = np.concatenate([part.rows for part in parts]), np.concatenate([part.values for part in parts])
     cells = Cells(names, rows, np.concatenate([part.columns_in(places) for part in parts]), values)
-    latest = selection_of_latest(rows * len(names) + cells.columns)
+    latest = selection_of_latest(cells.rows * len(names) + cells.columns)
     return cells if latest is None else cells.where(latest)

@@ -37,12 +37,6 @@ ROWS_PER_BLOCK = 512
 
 _ROW_BYTES = 160
 _VALUE_BYTES = 40
-_TEXT_BYTES = 90
-"""A `bytes` object without its content, and the list slots that refer to it."""
-_BLOCK_BYTES = 1000
-_COLUMN_BYTES = 300
-_CELL_BYTES = 40
-"""A value of sparse rows with its row, its column, and its share of their index."""
 
 JOINED_CELLS = 1 << 20
 JOINED_CELLS_PER_POINT = 4
@@ -87,7 +81,7 @@ class MemoryBlock:
         self._latest: int | None = None
         self.latest_before = latest_before
         self.points = rows.points
-        self.size_bytes: int = _size_of(rows)
+        self.size_bytes = rows.size_bytes
 
     @property
     def latest(self) -> int:
@@ -377,17 +371,3 @@ def _place_of(device: str, devices: tuple[str, ...]) -> int | None:
 def _at_time(points: Points, time: int) -> Value | None:
     at = int(np.searchsorted(points.times, time))
     return python_value(points.values, at) if at < len(points) and points.times[at] == time else None
-
-
-def _size_of(rows: DeviceRows) -> int:
-    """The approximate size of rows in memory."""
-    count = len(rows)
-    size: int = _BLOCK_BYTES + 8 * count
-    if isinstance(rows.columns, SparseColumns):
-        arrays = [cells.values for cells in rows.columns.cells.values()]
-        size += _CELL_BYTES * rows.points
-    else:
-        arrays = [column.values for column in rows.columns.values()]
-        masks = sum([column.valid is not None for column in rows.columns.values()])
-        size += _COLUMN_BYTES * len(arrays) + sum([each.nbytes for each in arrays]) + count * masks
-    return size + sum([sum(map(len, each)) + _TEXT_BYTES * len(each) for each in arrays if each.dtype.hasobject])

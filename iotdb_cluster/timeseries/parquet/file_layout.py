@@ -5,11 +5,8 @@ from collections.abc import Iterable, Mapping
 import numpy as np
 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.columns.sparse import SparseColumns
+from iotdb_cluster.columns.sparse import COLUMNS_MAX, SparseColumns
 from iotdb_cluster.timeseries.parquet.format import Signature
-
-COLUMNS_MAX = 256
-"""People open the files, too, and each row group has a part for each column."""
 
 DeviceColumns = Mapping[str, Iterable[ColumnKey]]
 """The columns in which each device has values."""

@@ -4,6 +4,9 @@ Columns: `device` (string), `time` (UTC, in the unit of the cluster), then one f
 upper and lower case in names, so a column gets a number as suffix if its name is not distinct. The footer says which
 measurement each column holds. TEXT is a string column, or a binary column if the file has a value that is not valid
 UTF-8.
+
+A sparse file has the same rows, but a column for each type instead. There, each row has a list of its values, each with
+the position of its measurement in the footer. So an empty cell takes no space.
 """
 
 import json
@@ -18,7 +21,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from iotdb_cluster.columns.arrow_arrays import ARROW, time_type
+from iotdb_cluster.columns.arrow_arrays import ARROW, CELL_FIELDS, time_type
 from iotdb_cluster.columns.compact_ints import CompactInts
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
@@ -27,7 +30,7 @@ from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
 SEALED_FORMAT = "iotdb-cluster sealed"
-SEALED_VERSION = 2
+SEALED_VERSION, SPARSE_VERSION = 2, 3
 FIXED_COLUMNS = ("device", "time")
 COMPRESSION = "lz4"
 
@@ -100,6 +103,8 @@ class FileIndex:
     """For each row group: the position of its first part, the end of its parts, and their first and last time."""
     fills: tuple[str, ...]
     """Fill patterns. Each has a `Fill` for each measurement's column."""
+    is_sparse: bool = False
+    """True if the file has a column for each type. Then the positions in `columns` only number the measurements."""
     statistics_rows: int | None = None
     """Parts with at least so many rows have statistics. None for a file from before format 4."""
     deleted: dict[int, float] = field(default_factory=dict, compare=False)
@@ -166,14 +171,21 @@ def column_names(measurements: Sequence[str]) -> list[str]:
     return names
 
 
-def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precision) -> Any:
+def columns_by_type(types: Iterable[DataType]) -> Signature:
+    """The columns of a sparse file whose measurements have these types."""
+    return tuple((data_type.name, data_type) for data_type in sorted(set(types)))
+
+
+def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precision, *, is_sparse: bool) -> Any:
     """The Arrow schema of a file. TEXT measurements in `binary` get a binary column."""
     fields = [
         pa.field("device", pa.dictionary(pa.int32(), pa.string()), nullable=False),
         pa.field("time", time_type(precision), nullable=False),
     ]
     for name, (measurement, data_type) in zip(column_names([m for m, _ in signature]), signature, strict=True):
-        fields.append(pa.field(name, pa.binary() if measurement in binary else ARROW[data_type]))
+        kind = pa.binary() if measurement in binary else ARROW[data_type]
+        cell = zip(CELL_FIELDS, (pa.int32(), kind), strict=True)
+        fields.append(pa.field(name, pa.list_(pa.struct(cell)) if is_sparse else kind))
     return pa.schema(fields)
 
 
@@ -182,10 +194,13 @@ def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: froz
 
     The type of a column decides its encoding. Numbers of `repeating` measurements get a dictionary, like texts.
     """
-    names = schema.names
     encodings = {"time": "DELTA_BINARY_PACKED"}
     dictionaries = ["device"]
-    for name, (measurement, data_type) in zip(names[2:], signature, strict=True):
+    for column, (measurement, data_type) in zip(list(schema)[2:], signature, strict=True):
+        name = column.name
+        if pa.types.is_list(column.type):
+            numbers, name = (f"{name}.list.element.{each}" for each in CELL_FIELDS)
+            encodings[numbers] = "DELTA_BINARY_PACKED"
         if data_type is DataType.TEXT or measurement in repeating:
             dictionaries.append(name)
         elif data_type in _DELTA_TYPES:
@@ -205,14 +220,12 @@ def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: froz
     )
 
 
-def footer_texts(
-    signature: Signature, devices: Sequence[str], parts: Times, fills: Sequence[str], origin: Mapping[str, object]
-) -> dict[str, str]:
+def footer_texts(index: FileIndex, parts: Times, origin: Mapping[str, object]) -> dict[str, str]:
     """Our data for the footer: format, columns, the parts of each device, and the origin of the file."""
     return {
-        FORMAT_KEY: f"{SEALED_FORMAT} {SEALED_VERSION}",
-        COLUMNS_KEY: json.dumps([[measurement, int(data_type)] for measurement, data_type in signature]),
-        PARTS_KEY: json.dumps({"devices": list(devices), "fills": list(fills), "parts": parts.tolist()}),
+        FORMAT_KEY: f"{SEALED_FORMAT} {SPARSE_VERSION if index.is_sparse else SEALED_VERSION}",
+        COLUMNS_KEY: json.dumps([[name, int(data_type)] for name, (_, data_type) in index.columns.items()]),
+        PARTS_KEY: json.dumps({"devices": index.devices, "fills": index.fills, "parts": parts.tolist()}),
         ORIGIN_KEY: json.dumps(dict(origin), sort_keys=True),
     }
 
@@ -222,9 +235,10 @@ def read_index(metadata: Any) -> FileIndex:
     texts = metadata.metadata or {}
     try:
         stated = texts[FORMAT_KEY.encode()].decode()
-        if stated != f"{SEALED_FORMAT} {SEALED_VERSION}":
-            is_later = int(stated.removeprefix(SEALED_FORMAT)) > SEALED_VERSION
-            raise (UnknownVersion if is_later else MalformedInput)(f"a data file of the format {stated!r}")
+        version = int(stated.removeprefix(SEALED_FORMAT))
+        if version not in (SEALED_VERSION, SPARSE_VERSION):
+            refusal = UnknownVersion if version > SPARSE_VERSION else MalformedInput
+            raise refusal(f"a data file of the format {stated!r}")
         columns = json.loads(texts[COLUMNS_KEY.encode()])
         # The numbers are last. numpy reads them five times as fast as `json`.
         names, _, table = texts[PARTS_KEY.encode()].rpartition(b', "parts": ')
@@ -238,6 +252,7 @@ def read_index(metadata: Any) -> FileIndex:
             raise MalformedInput("fill patterns that do not suit the columns or parts")
         statistics = texts.get(STATISTICS_KEY.encode())
         index = make_index(placed["devices"], signature, parts, row_groups, fills)
+        index = replace(index, is_sparse=version == SPARSE_VERSION)
         return index if statistics is None else replace(index, statistics_rows=int(statistics.partition(b" ")[0]))
     except (KeyError, ValueError, TypeError, IndexError) as error:
         raise MalformedInput(f"the footer is not of a sealed file: {error!r}") from error

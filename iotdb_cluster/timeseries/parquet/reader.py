@@ -13,13 +13,22 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.columns.arrow_arrays import column_from_arrow
+from iotdb_cluster.columns.arrow_arrays import cells_from_arrow, column_from_arrow
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column, Mask, Points
 from iotdb_cluster.columns.runs import Positions, RunStatistics
+from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import NUMBERS, Times
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, StorageFailure, UnknownVersion
-from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, STATISTICS_KEY, FileIndex, Fill, Part, read_index
+from iotdb_cluster.timeseries.parquet.format import (
+    FIXED_COLUMNS,
+    STATISTICS_KEY,
+    FileIndex,
+    Fill,
+    Part,
+    columns_by_type,
+    read_index,
+)
 from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedFile
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.statistics import read_table, statistics_in
@@ -136,13 +145,6 @@ class ReadCache:
                 self._bytes -= self._kept.popitem(last=False)[1][1]
 
 
-def _size_of(column: Column) -> int:
-    size = column.values.nbytes + (0 if column.valid is None else column.valid.nbytes)
-    if column.values.dtype == object:
-        size += sum(map(len, column.values)) + 40 * len(column.values)
-    return size
-
-
 @dataclass(frozen=True, slots=True)
 class FileAccess:
     """The open files and caches that all readers of a folder share."""
@@ -168,6 +170,9 @@ class FileReader:
     def column(self, part: Part, measurement: str, *, keep: bool = False) -> Column:
         """The column of a measurement in a part. With `keep`, the whole column stays in the cache."""
         position, data_type = self.index.columns[measurement]
+        if self.index.is_sparse:
+            column = self._sparse(part.row_group).column(measurement, data_type)
+            return column.slice(part.first_row, part.first_row + part.rows)
         return self._sliced(part, position, data_type, keep=keep)
 
     def is_filled(self, part: Part, measurement: str) -> bool:
@@ -197,18 +202,30 @@ class FileReader:
         return self.column(part, measurement).present(self.times(part, keep=True))
 
     def rows(self, row_group: int, columns: Iterable[ColumnKey]) -> DeviceRows:
-        """Read a whole row group with those of the columns that the file has."""
-        own = self.index.columns
-        here = sorted((own[key[0]][0], key) for key in columns if own.get(key[0], (0, None))[1] is key[1])
-        # The table has its columns in the order of the file, and the times are in column 1.
-        table = self._read(row_group, [1, *(position for position, _ in here)])
-        times = column_from_arrow(table.column(0), None).values
-        found = {key: column_from_arrow(table.column(at), key[1]) for at, (_, key) in enumerate(here, 1)}
+        """Read a whole row group with those of the columns that the file has. A sparse file gives all of its own."""
         devices, ends = self.index.rows_in(row_group)
-        return DeviceRows(devices, ends.astype(ENDS), times, found)
+        own = self.index.columns
+        here = [] if self.index.is_sparse else [key for key in columns if own.get(key[0], (0, None))[1] is key[1]]
+        times, *values = self.whole_columns(row_group, [None, *here], keep=False)
+        found = self._sparse(row_group) if self.index.is_sparse else dict(zip(here, values, strict=True))
+        return DeviceRows(devices, ends.astype(ENDS), times.values, found)
+
+    def _sparse(self, row_group: int) -> SparseColumns:
+        """All values in a row group of a sparse file. They stay cached, because a query often reads several series."""
+        found: SparseColumns | None = self._access.cache.get((self._path, row_group))
+        if found is None:
+            types, names = [of for _, of in columns_by_type(self.index.types)], tuple(self.index.columns)
+            table = self._read(row_group, [len(FIXED_COLUMNS) + leaf for leaf in range(2 * len(types))])
+            cells = {of: cells_from_arrow(lists, names, of) for of, lists in zip(types, table.columns, strict=True)}
+            found = SparseColumns(len(table), cells)
+            self._access.cache.put((self._path, row_group), found, found.size_bytes)
+        return found
 
     def whole_columns(self, row_group: int, keys: Sequence[ColumnKey | None], *, keep: bool) -> list[Column]:
         """Columns of a whole row group, or its times for None. With `keep`, they stay in the cache."""
+        if self.index.is_sparse and any(keys):
+            values, (times,) = self._sparse(row_group), self.whole_columns(row_group, [None], keep=keep)
+            return [times if key is None else values.column(*key) for key in keys]
         positions = [1 if key is None else self.index.columns[key[0]][0] for key in keys]
         found = [self._access.cache.get((self._path, row_group, position)) for position in positions]
         missing = [at for at, column in enumerate(found) if column is None]
@@ -236,7 +253,7 @@ class FileReader:
         return column.slice(low, high)
 
     def _keep(self, row_group: int, position: int, column: Column) -> None:
-        self._access.cache.put((self._path, row_group, position), column, _size_of(column))
+        self._access.cache.put((self._path, row_group, position), column, column.size_bytes)
 
     def _decoded(self, row_group: int, position: int, data_type: DataType | None) -> list[Column]:
         """Decode a column. If it has few rows, also decode the next ones, because a query often reads several."""

@@ -7,19 +7,26 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
-from numpy.typing import NDArray
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.columns.arrow_arrays import NotUtf8, column_to_arrow, devices_to_arrow, times_to_arrow
-from iotdb_cluster.columns.blocks import DeviceRows, Ends
+from iotdb_cluster.columns.arrow_arrays import (
+    NotUtf8,
+    cells_to_arrow,
+    column_to_arrow,
+    devices_to_arrow,
+    times_to_arrow,
+)
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, Ends, joined
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.values import TIME, Times, blank
+from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
+from iotdb_cluster.columns.values import TIME, Times, Values, blank
 from iotdb_cluster.timeseries.parquet.format import (
     STATISTICS_KEY,
     FileIndex,
     Fill,
     Signature,
     arrow_schema,
+    columns_by_type,
     footer_texts,
     make_index,
     parquet_writer,
@@ -35,6 +42,10 @@ from iotdb_cluster.types.schema import DataType
 TEMPORARY_SUFFIX = ".tmp"
 _GROUP_MAX_BYTES = 64 * 1024 * 1024
 _BUFFER_BYTES = 1024 * 1024
+_NO_PART_ROWS = 1 << 30
+"""No part has so many rows. So a sparse file has no statistics, which could outweigh its points."""
+SPARSE_GROUP_BYTES = 4 * 1024 * 1024
+"""The memory of a row group of a sparse file: about 100,000 numbers. A reader of one series decodes them all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,13 +70,17 @@ class FilePlan:
 
 
 SortedRows = Callable[[], Iterable[DeviceRows]]
-"""Returns rows sorted by device and time, each time once. Each piece becomes a row group. May be called twice."""
+"""Returns rows sorted by device and time, each time once. May be called several times."""
 
 
 class _BinaryNeeded(Exception):
     def __init__(self, measurement: str) -> None:
         super().__init__(measurement)
         self.measurement = measurement
+
+
+class _MayBeSparse(Exception):
+    """The rows so far are sparse."""
 
 
 class Checksums:
@@ -113,14 +128,46 @@ def row_groups(ends: Ends, row_target: int) -> Iterator[tuple[int, int]]:
 def write_sealed(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[SealedFile, FileIndex] | None:
     """Write a file and make it durable. Without rows, write no file and return None.
 
+    Each piece becomes a row group, unless the rows are sparse as a whole. They are counted only if the first ones are.
+
     If the disk fails, raise `StorageFailure`. The incomplete file keeps its temporary name.
     """
     binary: frozenset[str] = frozenset()
+    sparse: bool | None = None if plan.format >= FORMAT_4 else False
     while True:
         try:
-            return _Writer(disk, plan, binary).run(rows())
+            if sparse:
+                return _SparseWriter(disk, plan, binary).run(_gathered(rows()))
+            return _Writer(disk, plan, binary).run(_while_dense(rows(), plan) if sparse is None else rows())
+        except _MayBeSparse:
+            points, count = np.sum([(piece.points, len(piece)) for piece in rows()], axis=0).tolist()
+            sparse = is_sparse(points, count, len(plan.signature))
         except _BinaryNeeded as error:
             binary |= {error.measurement}
+
+
+def _while_dense(pieces: Iterable[DeviceRows], plan: FilePlan) -> Iterator[DeviceRows]:
+    points = rows = 0
+    for piece in pieces:
+        points, rows = points + piece.points, rows + len(piece)
+        if is_sparse(points, rows, len(plan.signature)):
+            raise _MayBeSparse
+        yield piece
+        del piece  # frees its rows before the next ones are read
+
+
+def _gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
+    """Join pieces to the row groups of a sparse file."""
+    waiting: list[DeviceRows] = []
+    size = 0
+    for piece in pieces:
+        waiting.append(piece)
+        size += piece.size_bytes
+        if size >= SPARSE_GROUP_BYTES:
+            yield joined(waiting)
+            waiting, size = [], 0
+    if waiting:
+        yield joined(waiting)
 
 
 class _Sink:
@@ -154,11 +201,14 @@ class _Sink:
 class _Writer:
     """One attempt to write a file."""
 
+    IS_SPARSE = False
+
     def __init__(self, disk: Disk, plan: FilePlan, binary: frozenset[str]) -> None:
         self._disk = disk
         self._plan = plan
         self._binary = binary
-        self._schema = arrow_schema(plan.signature, binary, plan.precision)
+        self._stored = columns_by_type(of for _, of in plan.signature) if self.IS_SPARSE else plan.signature
+        self._schema = arrow_schema(self._stored, binary, plan.precision, is_sparse=self.IS_SPARSE)
         self._sink = _Sink()
         # pyarrow writes hundreds of small pieces. Without a buffer, it would wait for the interpreter lock for each.
         self._buffer = pa.BufferedOutputStream(pa.PythonFile(self._sink, "w"), _BUFFER_BYTES)
@@ -169,7 +219,7 @@ class _Writer:
         self._parts: list[Times] = []
         self._fills: dict[str, int] = {}
         self._groups: list[int] = []
-        self._statistics = StatisticsWriter(plan.signature, plan.statistics_rows)
+        self._statistics = StatisticsWriter(plan.signature, _NO_PART_ROWS if self.IS_SPARSE else plan.statistics_rows)
 
     def run(self, pieces: Iterable[DeviceRows]) -> tuple[SealedFile, FileIndex] | None:
         try:
@@ -186,10 +236,11 @@ class _Writer:
     @staticmethod
     def _most_rows(piece: DeviceRows) -> int:
         """The greatest number of rows in one row group. Long texts reduce it."""
-        widest = 0
-        for (_, data_type), column in piece.columns.items():
-            if data_type is DataType.TEXT:
-                widest += max(map(len, column.values), default=0)
+        if isinstance(piece.columns, SparseColumns) and DataType.TEXT in piece.columns.cells:
+            texts = piece.columns.cells[DataType.TEXT]
+            widest = int(np.bincount(texts.rows, list(map(len, texts.values))).max(initial=0))
+        else:
+            widest = sum(max(map(len, piece.columns[key].values)) for key in piece.columns if key[1] is DataType.TEXT)
         return max(1, _GROUP_MAX_BYTES // max(1, widest))
 
     def _write(self, rows: DeviceRows) -> None:
@@ -197,20 +248,25 @@ class _Writer:
         if self._parquet is None:
             path = self._plan.path + TEMPORARY_SUFFIX
             self._file = self._disk.append(path, truncate_to=0) if self._disk.exists(path) else self._disk.append(path)
-            repeating = frozenset(name for name, data_type in rows.columns if _repeats(data_type, rows, name))
-            self._parquet = parquet_writer(self._buffer, self._schema, self._plan.signature, repeating)
+            self._parquet = parquet_writer(self._buffer, self._schema, self._stored, self._repeating(rows))
         if self._devices and self._devices[-1] == rows.devices[0]:
             self._devices.pop()
         first = len(self._devices)
         self._devices += rows.devices
-        columns = [rows.columns.get(key) for key in self._plan.signature]
-        self._parts.append(self._parts_of(rows, first, columns))
+        self._parts.append(self._parts_of(rows, first))
         self._groups.append(len(rows))
         self._statistics.add(rows)
-        self._parquet.write_table(self._table(rows, columns), row_group_size=len(rows))
+        at = np.repeat(np.arange(len(rows.devices), dtype=np.int32), rows.counts)
+        arrays = [devices_to_arrow(rows.devices, at), times_to_arrow(rows.times, self._plan.precision)]
+        for key in self._stored:
+            try:
+                arrays.append(self._array(rows, key, binary=key[0] in self._binary))
+            except NotUtf8:
+                raise _BinaryNeeded(key[0]) from None
+        self._parquet.write_table(pa.Table.from_arrays(arrays, schema=self._schema), row_group_size=len(rows))
         self._drain()
 
-    def _parts_of(self, rows: DeviceRows, first: int, columns: list[Column | None]) -> Times:
+    def _parts_of(self, rows: DeviceRows, first: int) -> Times:
         """One part for each device: row group, device, rows, first time, last time, fill."""
         ends, counts = rows.ends, rows.counts
         begins = ends - counts
@@ -219,36 +275,29 @@ class _Writer:
         parts[:, 1] = np.arange(first, first + len(ends))
         parts[:, 2] = counts
         parts[:, 3], parts[:, 4] = rows.times[begins], rows.times[ends - 1]
-        parts[:, 5] = self._fill_of(columns, begins, counts)
+        parts[:, 5] = self._fill_of(rows)
         return parts
 
-    def _fill_of(self, columns: list[Column | None], begins: Ends, counts: Ends) -> "int | NDArray[np.int64]":
+    def _fill_of(self, rows: DeviceRows) -> int | list[int]:
         """The position of each device's fill pattern."""
-        if all(column is not None and column.valid is None for column in columns):
-            return self._fills.setdefault(Fill.ALL * len(columns), len(self._fills))
-        fills = np.full((len(begins), len(columns)), ord(Fill.ALL), np.uint8)
-        for at, column in enumerate(columns):
-            if column is None:
-                fills[:, at] = ord(Fill.NONE)
-            elif column.valid is not None:
-                present = np.add.reduceat(column.valid, begins, dtype=np.int64)
-                fills[present < counts, at] = ord(Fill.SOME)
-                fills[present == 0, at] = ord(Fill.NONE)
-        different, which = np.unique(fills, axis=0, return_inverse=True)
-        numbers = [self._fills.setdefault(row.tobytes().decode(), len(self._fills)) for row in different]
-        return np.array(numbers)[which.reshape(-1)]
+        counts, bounds = rows.counts, np.append(0, rows.ends)
+        if rows.points == len(rows) * len(self._plan.signature):
+            return self._fills.setdefault(Fill.ALL * len(self._plan.signature), len(self._fills))
+        present = np.zeros((len(self._plan.signature), len(bounds)), np.int32)
+        for at, column in enumerate(map(rows.columns.get, self._plan.signature)):
+            if column is not None:
+                present[at] = column.values_before(bounds)
+        present = np.diff(present)
+        fills = np.select([present == 0, present < counts], [ord(Fill.NONE), ord(Fill.SOME)], ord(Fill.ALL))
+        return [self._fills.setdefault(each.tobytes().decode(), len(self._fills)) for each in fills.T.astype(np.uint8)]
 
-    def _table(self, rows: DeviceRows, columns: list[Column | None]) -> Any:
-        at = np.repeat(np.arange(len(rows.devices), dtype=np.int32), rows.counts)
-        arrays = [devices_to_arrow(rows.devices, at), times_to_arrow(rows.times, self._plan.precision)]
-        for (measurement, data_type), column in zip(self._plan.signature, columns, strict=True):
-            if column is None:
-                column = Column(blank(len(rows), data_type), np.zeros(len(rows), np.bool_))
-            try:
-                arrays.append(column_to_arrow(column, data_type, binary=measurement in self._binary))
-            except NotUtf8:
-                raise _BinaryNeeded(measurement) from None
-        return pa.Table.from_arrays(arrays, schema=self._schema)
+    def _repeating(self, rows: DeviceRows) -> frozenset[str]:
+        """The columns that get a dictionary."""
+        return frozenset(key[0] for key, column in rows.columns.items() if _repeats(key[1], column.values))
+
+    def _array(self, rows: DeviceRows, key: ColumnKey, *, binary: bool) -> Any:
+        column = rows.columns.get(key) or Column(blank(len(rows), key[1]), np.zeros(len(rows), np.bool_))
+        return column_to_arrow(column, key[1], binary=binary)
 
     def _drain(self) -> None:
         self._buffer.flush()
@@ -259,8 +308,8 @@ class _Writer:
     def _finish(self) -> tuple[SealedFile, FileIndex]:
         plan = self._plan
         parts, fills = np.concatenate(self._parts), tuple(self._fills)
-        self._parquet.add_key_value_metadata(footer_texts(plan.signature, self._devices, parts, fills, plan.origin))
-        index = make_index(self._devices, plan.signature, parts, self._groups, fills)
+        index = replace(make_index(self._devices, plan.signature, parts, self._groups, fills), is_sparse=self.IS_SPARSE)
+        self._parquet.add_key_value_metadata(footer_texts(index, parts, plan.origin))
         if plan.format >= FORMAT_4:
             self._parquet.add_key_value_metadata({STATISTICS_KEY: self._statistics.text()})
             index = replace(index, statistics_rows=self._statistics.least_rows)
@@ -288,14 +337,29 @@ class _Writer:
         return sealed, index
 
 
-def _repeats(data_type: DataType, rows: DeviceRows, name: str) -> bool:
+class _SparseWriter(_Writer):
+    """One attempt to write a file with a column for each type."""
+
+    IS_SPARSE = True
+
+    def _repeating(self, rows: DeviceRows) -> frozenset[str]:
+        return frozenset(of.name for of, cells in cells_of(rows.columns, len(rows)) if _repeats(of, cells.values))
+
+    def _array(self, rows: DeviceRows, key: ColumnKey, *, binary: bool) -> Any:
+        data_type = key[1]
+        none = Cells((), np.empty(0, np.intp), np.empty(0, np.int32), blank(0, data_type))
+        cells = dict(cells_of(rows.columns, len(rows))).get(data_type, none)
+        places = {name: at for at, (name, of) in enumerate(self._plan.signature) if of is data_type}
+        return cells_to_arrow(replace(cells, columns=cells.columns_in(places)), len(rows), data_type, binary=binary)
+
+
+def _repeats(data_type: DataType, values: Values) -> bool:
     """True for decimal numbers with few different values, such as those of simple sensors.
 
     A dictionary then needs less than half the space, and is faster to read.
     """
     if data_type not in (DataType.FLOAT, DataType.DOUBLE):
         return False
-    values = rows.columns[name, data_type].values
     # Faster than `np.unique`, which hashes the values.
     sample = np.sort(values[:: len(values) // _SAMPLE_VALUES + 1])
     return 4 * (1 + int(np.count_nonzero(sample[1:] != sample[:-1]))) < len(sample)

@@ -1,0 +1,177 @@
+"""Rows with few of many measurements: they cost by the point, and a store holds what the model holds."""
+
+import io
+from collections import Counter
+from random import Random
+from typing import Any
+
+import pyarrow.parquet as pq
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from iotdb_cluster.backup.rows import final_rows
+from iotdb_cluster.columns import sparse
+from iotdb_cluster.columns.blocks import block_of
+from iotdb_cluster.timeseries.jobs.check import damage_in
+from iotdb_cluster.timeseries.parquet import writer
+from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
+from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, DeletePlan, InsertPlan
+from iotdb_cluster.types.schema import DataType, Measurement
+from tests.timeseries.conftest import FOLDER
+from tests.timeseries.test_timeseries_against_model import SPECIAL, TIMES, World
+from tests.timeseries.timeseries_model import as_text, block, comparable, read_all, rows_in, tablet
+
+D = DataType.DOUBLE
+WIDE = "root.a.e"
+NAMES = [f"w{number}" for number in range(12)]
+
+
+def layouts(disk: Any) -> Counter[str]:
+    files = [pq.read_metadata(io.BytesIO(disk.read(name))) for name in disk.files if name.endswith(".parquet")]
+    return Counter("sparse" if each.metadata[b"iotdb_cluster.format"].endswith(b"3") else "dense" for each in files)
+
+
+class TurningWorld(World):
+    """One device has many series. For a while it writes all of them in each row, then only one or two."""
+
+    is_dense = True
+
+    def tablet(self) -> None:
+        if self.random.random() < 0.25:
+            self.is_dense = not self.is_dense
+        self.write(CreateSeriesPlan("root.a", (WIDE,), tuple(Measurement(name, self.any_type()) for name in NAMES)))
+        if self.is_dense:
+            super().tablet()
+            return
+        rows = [(WIDE, self.random.choice(TIMES), self.few_cells()) for _ in range(self.random.randint(2, 30))]
+        if self.known(WIDE) and self.random.random() < 0.5:
+            self.write(block("root.a", rows))
+            return
+        for _, time, cells in rows:
+            texts = tuple(as_text(value, data_type) for (_, data_type), value in cells.items())
+            self.write(InsertPlan(time, WIDE, tuple(name for name, _ in cells), texts))
+
+    def any_type(self) -> DataType:
+        return self.random.choice(list(DataType))
+
+    def few_cells(self) -> dict[tuple[str, DataType], Any]:
+        paths = self.random.choices(self.known(WIDE), k=self.random.randint(1, 2)) if self.known(WIDE) else []
+        keys = [(path.rpartition(".")[2], self.model.types[path]) for path in paths]
+        return {key: self.values(key[1], 1)[0] for key in keys}
+
+    def go_on(self) -> None:
+        super().go_on()
+        self.happened += layouts(self.disk)
+
+    def check_files_alone(self) -> None:
+        """What `check`, a restore and `publish` find in the files."""
+        while self.job is not None:
+            self.go_on()
+        self.begin_seal()
+        while self.job is not None:
+            self.go_on()
+        assert [] == list(damage_in(self.disk, FOLDER))
+        manifest = self.store.snapshot().manifest
+        found: dict[str, list[tuple[int, Any]]] = {path: [] for path in self.model.points}
+        for group in manifest.storage_groups:
+            for rows in final_rows(self.disk, FOLDER, group.files, manifest.deletions):
+                for device, time, cells in rows_in(BlockPlan(group.path, block_of(rows))):
+                    for (name, _), value in cells.items():
+                        found[f"{device}.{name}"].append((time, value))
+        for path, points in self.model.points.items():
+            assert comparable(sorted(points.items())) == comparable(found[path]), path
+
+
+def played(seed: int) -> Counter[str]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sparse, "CELLS_PER_POINT", 3)
+        patch.setattr(writer, "SPARSE_GROUP_BYTES", 6_000)
+        world = TurningWorld(Random(seed))
+        world.run(steps=50)
+        world.check_files_alone()
+    return world.happened
+
+
+@pytest.mark.slow
+@settings(max_examples=settings().max_examples // 12)
+@given(seed=st.integers(0, 2**32))
+def test_a_device_that_turns_sparse_and_dense_again_holds_what_the_model_holds(seed: int) -> None:
+    played(seed)
+
+
+@pytest.mark.slow
+def test_the_turning_device_reaches_both_layouts_and_compactions() -> None:
+    happened = sum(map(played, range(3)), Counter[str]())
+    assert {"sparse", "dense", "CompactionJob", "crash"} <= set(happened), happened
+
+
+def wide_device(bench: Any, columns: int) -> list[str]:
+    names = [f"s{number}" for number in range(columns)]
+    bench.device("root.sg.d")
+    bench.write(CreateSeriesPlan("root.sg", ("root.sg.d",), tuple(Measurement(name, D) for name in names)))
+    return names
+
+
+def write_sparse(bench: Any, names: list[str], times: range) -> None:
+    """Row t has the value t for the measurement t, modulo their number."""
+    bench.write(*(InsertPlan(time, "root.sg.d", (names[time % len(names)],), (str(time),)) for time in times))
+
+
+def test_ten_times_the_measurements_take_about_the_same_space(bench_over: Any) -> None:
+    sizes = []
+    for columns in (100, 1_000):
+        bench = bench_over()
+        write_sparse(bench, wide_device(bench, columns), range(5_120))
+        in_memory = bench.store.memory_bytes
+        bench.seal()
+        sizes.append((in_memory, sum(file.size for file in bench.store.snapshot().manifest.files)))
+        assert [(time, time) for time in range(7, 5_120, columns)] == read_all(bench.store, "root.sg.d.s7")
+    assert all(wide < 2 * narrow for narrow, wide in zip(*sizes, strict=True))
+
+
+def test_a_file_is_dense_if_only_its_first_rows_are_sparse(bench: Any) -> None:
+    names = wide_device(bench, 50)
+    write_sparse(bench, names, range(200))
+    bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [0.5] * 100)), list(range(200, 300))))
+    bench.seal()
+    assert {"dense": 1} == layouts(bench.disk)
+
+
+def test_a_file_is_sparse_once_its_dense_rows_are_deleted(bench: Any) -> None:
+    names = wide_device(bench, 50)
+    write_sparse(bench, names, range(100))
+    bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [0.5] * 100)), list(range(100, 200))))
+    bench.seal()
+    bench.write(DeletePlan(200, "root.sg.d", 100))
+    bench.seal()
+    assert bench.compact()
+    assert {"sparse": 1} == layouts(bench.disk)
+    assert [(7, 7), (57, 57)] == read_all(bench.store, "root.sg.d.s7")
+
+
+def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(bench_over: Any) -> None:
+    bench = bench_over(format=FORMAT_3, compact_at_tiers=2)
+    names = wide_device(bench, 50)
+    for first in (0, 100):
+        write_sparse(bench, names, range(first, first + 100))
+        bench.seal()
+    assert {"dense": 2} == layouts(bench.disk)
+    bench.store.use_format(FORMAT_4)
+    while bench.compact():
+        pass
+    assert {"sparse"} == set(layouts(bench.disk))
+    assert [(time, time) for time in range(7, 200, 50)] == read_all(bench.store, "root.sg.d.s7")
+
+
+@pytest.mark.parametrize("data_type", DataType)
+def test_a_sparse_file_keeps_every_value_of_a_type(bench: Any, data_type: DataType) -> None:
+    names, values = [f"s{number}" for number in range(40)], SPECIAL[data_type]
+    bench.device("root.sg.d", **dict.fromkeys(names, data_type))
+    for number, name in enumerate(names):
+        times = list(range(10 * number, 10 * number + len(values)))
+        bench.write(tablet("root.sg.d", {name: (data_type, list(values))}, times))
+    bench.seal()
+    bench.reopen()
+    assert {"sparse": 1} == layouts(bench.disk)
+    assert comparable(list(enumerate(values, 70))) == comparable(read_all(bench.store, "root.sg.d.s7"))
