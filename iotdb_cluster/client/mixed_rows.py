@@ -11,8 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.device_tables import BLOCK_BYTES, DeviceColumns, TableBlock
-from iotdb_cluster.columns.blocks import ENDS, packed, packed_texts
-from iotdb_cluster.columns.frames import Positions
+from iotdb_cluster.columns.blocks import ENDS, Positions, packed, packed_texts
 from iotdb_cluster.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Properties

@@ -11,7 +11,7 @@ from operator import attrgetter
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.frames import Column, Mask, Positions
+from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.sparse import SparseColumns, cells_of, is_sparse
 from iotdb_cluster.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
@@ -19,6 +19,7 @@ from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
 from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
+Positions = NDArray[np.intp]
 Ends = NDArray[np.int32]
 
 ColumnKey = tuple[str, DataType]

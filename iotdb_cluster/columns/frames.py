@@ -9,7 +9,6 @@ from numpy.typing import NDArray
 from iotdb_cluster.columns.values import TIME, Times, Value, Values, python_value
 
 Mask = NDArray[np.bool_]
-Positions = NDArray[np.intp]
 
 _COLUMN_BYTES = 300
 _TEXT_BYTES = 90
@@ -69,7 +68,7 @@ class Column:
         """The rows with a value, as points."""
         return Points(times, self.values) if self.valid is None else Points(times[self.valid], self.values[self.valid])
 
-    def values_before(self, rows: Positions) -> Positions:
+    def values_before(self, rows: NDArray[np.intp]) -> NDArray[np.intp]:
         """How many values come before each of these rows."""
         return rows if self.valid is None else self.valid.nonzero()[0].searchsorted(rows)
 

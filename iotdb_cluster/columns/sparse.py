@@ -8,7 +8,8 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.frames import Column, Mask, Points, Positions, selection_of_latest
+from iotdb_cluster.columns.frames import Column, Mask, Points, selection_of_latest
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import Times, Values, blank, native
 from iotdb_cluster.types.schema import DataType
 

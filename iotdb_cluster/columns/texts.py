@@ -13,8 +13,8 @@ from numpy.typing import NDArray
 from pyarrow import _compute
 
 from iotdb_cluster.columns.arrow_arrays import ARROW, column_from_arrow
-from iotdb_cluster.columns.blocks import ENDS, Ends, present_of, text_buffers
-from iotdb_cluster.columns.frames import Column, Mask, Positions
+from iotdb_cluster.columns.blocks import ENDS, Ends, Positions, present_of, text_buffers
+from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.values import CONVERTERS, array_of, refused
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.block import BlockColumn, Packed

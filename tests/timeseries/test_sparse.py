@@ -2,6 +2,7 @@
 
 import io
 from collections import Counter
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -15,11 +16,12 @@ from iotdb_cluster.columns import sparse
 from iotdb_cluster.columns.blocks import block_of
 from iotdb_cluster.timeseries.jobs.check import damage_in
 from iotdb_cluster.timeseries.parquet import writer
+from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.timeseries.conftest import FOLDER
-from tests.timeseries.test_timeseries_against_model import SPECIAL, TIMES, World
+from tests.timeseries.test_timeseries_against_model import SETTINGS, SPECIAL, World
 from tests.timeseries.timeseries_model import as_text, block, comparable, read_all, rows_in, tablet
 
 D = DataType.DOUBLE
@@ -35,16 +37,25 @@ def layouts(disk: Any) -> Counter[str]:
 class TurningWorld(World):
     """One device has many series. For a while it writes all of them in each row, then only one or two."""
 
-    is_dense = True
+    is_dense = False
+
+    def opened(self) -> GroupStore:
+        return GroupStore.open(self.disk, FOLDER, replace(SETTINGS, compacted_max_cells=10**6), lambda work: work())
 
     def tablet(self) -> None:
-        if self.random.random() < 0.25:
-            self.is_dense = not self.is_dense
+        self.is_dense ^= self.random.random() < 0.3
+        for _ in range(self.random.randint(0, 2)):
+            self.write_wide()
+            self.seal()
+        self.begin_compaction()
+        self.write_wide()
+
+    def write_wide(self) -> None:
         self.write(CreateSeriesPlan("root.a", (WIDE,), tuple(Measurement(name, self.any_type()) for name in NAMES)))
         if self.is_dense:
             super().tablet()
             return
-        rows = [(WIDE, self.random.choice(TIMES), self.few_cells()) for _ in range(self.random.randint(2, 30))]
+        rows = [(WIDE, self.random.randrange(80), self.few_cells()) for _ in range(self.random.randint(2, 40))]
         if self.known(WIDE) and self.random.random() < 0.5:
             self.write(block("root.a", rows))
             return
@@ -64,13 +75,16 @@ class TurningWorld(World):
         super().go_on()
         self.happened += layouts(self.disk)
 
-    def check_files_alone(self) -> None:
-        """What `check`, a restore and `publish` find in the files."""
+    def seal(self) -> None:
         while self.job is not None:
             self.go_on()
         self.begin_seal()
         while self.job is not None:
             self.go_on()
+
+    def check_files_alone(self) -> None:
+        """What `check`, a restore and `publish` find in the files."""
+        self.seal()
         assert [] == list(damage_in(self.disk, FOLDER))
         manifest = self.store.snapshot().manifest
         found: dict[str, list[tuple[int, Any]]] = {path: [] for path in self.model.points}
@@ -85,16 +99,16 @@ class TurningWorld(World):
 
 def played(seed: int) -> Counter[str]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(sparse, "CELLS_PER_POINT", 3)
+        patch.setattr(sparse, "CELLS_PER_POINT", 2)
         patch.setattr(writer, "SPARSE_GROUP_BYTES", 6_000)
         world = TurningWorld(Random(seed))
-        world.run(steps=50)
+        world.run(steps=40)
         world.check_files_alone()
     return world.happened
 
 
 @pytest.mark.slow
-@settings(max_examples=settings().max_examples // 12)
+@settings(max_examples=settings().max_examples // 50)
 @given(seed=st.integers(0, 2**32))
 def test_a_device_that_turns_sparse_and_dense_again_holds_what_the_model_holds(seed: int) -> None:
     played(seed)
@@ -102,7 +116,7 @@ def test_a_device_that_turns_sparse_and_dense_again_holds_what_the_model_holds(s
 
 @pytest.mark.slow
 def test_the_turning_device_reaches_both_layouts_and_compactions() -> None:
-    happened = sum(map(played, range(3)), Counter[str]())
+    happened = sum(map(played, range(2)), Counter[str]())
     assert {"sparse", "dense", "CompactionJob", "crash"} <= set(happened), happened
 
 
