@@ -147,3 +147,13 @@ def test_every_node_lists_the_same_schema(trio, devices, monkeypatch, can_list):
     series, _, _, children, count, _ = [[row[1] for row in rows] for _, _, rows in first]
     assert {f"{device}.t" for device in devices} <= set(series)
     assert ([devices[0]], [2]) == (children, count)
+
+
+@pytest.mark.parametrize("rest", ["", "WHERE time < 20", "LIMIT 7 OFFSET 3"])
+def test_select_last_in_parts_has_the_same_rows(trio, devices, monkeypatch, rest):
+    asked = [f"SELECT LAST d.* FROM root.* {rest}"]
+    at_once = at_every_node(trio, asked)
+    monkeypatch.setattr("iotdb_cluster.query.scan.catalog.PART_SERIES", 5)
+    monkeypatch.setattr("iotdb_cluster.query.plan.scope_binder.MAX_MATCHES", 5)
+    assert at_once == at_every_node(trio, asked)
+    assert len(at_once[0][0][2]) >= 7

@@ -81,6 +81,12 @@ class Binder:
         """The patterns whose series the catalog must have."""
         return self._shape.patterns
 
+    @property
+    def may_bind_in_parts(self) -> bool:
+        """True for SELECT LAST of one pattern, whose rows do not depend on each other."""
+        query = self._query
+        return query.last and query.series_limit is None and not query.series_offset and len(self.patterns) == 1
+
     def device_patterns(self, catalog: Catalog) -> Sequence[str]:
         """More such patterns. If paths match below, the devices of a query are only known from the first ones."""
         query, paths = self._shape.query, [path for path in self._shape.other_paths if not is_full(path)]

@@ -31,7 +31,7 @@ async def explain(bound: BoundQuery, sources: Sources) -> Answer:
     calendar = AggregatePlanner(bound, sources).calendar
     times = bound.times if calendar is None else time_range(*calendar.span, bound.times)
     reads: dict[GroupId, set[Read]] = {}
-    for scope in bound.scopes:
+    for scope in (*bound.scopes, *bound.later_scopes):
         filters = PointFilters(all_of(times, scope.pushed[0]))
         for position, series in enumerate(scope.series):
             reads.setdefault(series.group, set()).add((series.path, *time_bounds(filters.of(position))))

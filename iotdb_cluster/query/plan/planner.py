@@ -1,8 +1,8 @@
 """Plans a SELECT: a chain of operators for each scope, and operators over all scopes."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 
 from iotdb_cluster.columns.filters import time_bounds
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
@@ -26,7 +26,7 @@ from iotdb_cluster.query.plan.binder import Binder
 from iotdb_cluster.query.plan.explain import explain
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.query.predicates import PointFilters, all_of, time_range
-from iotdb_cluster.query.rows import DataTypes, empty_rows
+from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.scan.reverse_scan import ReverseScan, RowSpan
 from iotdb_cluster.query.scan.sources import Sources
@@ -35,6 +35,8 @@ from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
 from iotdb_cluster.types.schema import DataType
+
+MayRead = Callable[[str], bool] | None
 
 _SCOPES_TOGETHER = 1_000
 """So many devices are measured at once. Calls to other nodes take a limited number of series."""
@@ -55,20 +57,39 @@ class QueryPlanner:
         self._catalog = CatalogReader(node, context)
         self._sources = Sources(node, context, self._catalog.members)
 
-    async def bound(self, query: Query, may_read: Callable[[str], bool] | None = None) -> BoundQuery:
-        """Find the series of the query and bind it to them. Without `may_read`, all series count."""
+    async def bound(
+        self, query: Query, may_read: MayRead = None, require: Callable[[Iterable[str]], None] = lambda paths: None
+    ) -> BoundQuery:
+        """Find the series of the query and bind it to them. Without `may_read`, all series count.
+
+        `require` gets the series that will be read, and raises an error to refuse them.
+        """
         binder = Binder(query, self._rules)
-        catalog = await self._matching(binder.patterns, may_read)
+
+        def bind(catalog: Catalog) -> BoundQuery:
+            self._context.check()
+            bound = binder.bind(catalog)
+            require(series.path for scope in bound.scopes for series in scope.series)
+            return bound
+
+        if binder.may_bind_in_parts:
+            parts = await self._catalog.in_parts(binder.patterns[0], self._rules)
+            readable = (_readable(part, may_read) for part in parts)
+            bounds = (bind(part) for part in readable if any(part.values()))
+            if (first := next(bounds, None)) is None:
+                return bind({binder.patterns[0]: ()})
+            later = (scope for bound in bounds for scope in bound.scopes)
+            return BoundQuery(query, first.columns, first.distinct, first.scopes, first.times, later)
+        catalog = _readable(await self._catalog.matching(binder.patterns, self._rules), may_read)
         if more := binder.device_patterns(catalog):
-            catalog = {**catalog, **await self._matching(more, may_read)}
+            catalog = {**catalog, **_readable(await self._catalog.matching(more, self._rules), may_read)}
         if query.tags:
             with_tags = self._node.cluster.state.tag_keys.with_tags
             catalog = {
                 pattern: [KnownSeries(with_tags(each.schema), each.group) for each in found]
                 for pattern, found in catalog.items()
             }
-        self._context.check()
-        return binder.bind(catalog)
+        return bind(catalog)
 
     async def explain(self, bound: BoundQuery) -> Answer:
         """What the query would read, and where."""
@@ -87,11 +108,11 @@ class QueryPlanner:
         operation = "AGGREGATION" if is_total else "GROUPBY" if query.grouping else "FILL" if query.fill_at else "QUERY"
         return Answer(bound.columns, operation, pages, not is_total, query.aligned, self._sources.close)
 
-    async def _matching(self, patterns: Sequence[str], may_read: Callable[[str], bool] | None) -> Catalog:
-        catalog = await self._catalog.matching(patterns, self._rules)
-        if may_read is None:
-            return catalog
-        return {name: [each for each in found if may_read(each.path)] for name, found in catalog.items()}
+
+def _readable(catalog: Catalog, may_read: MayRead) -> Catalog:
+    if may_read is None:
+        return catalog
+    return {name: [each for each in found if may_read(each.path)] for name, found in catalog.items()}
 
 
 class _Plan:
@@ -113,11 +134,14 @@ class _Plan:
 
     def last_points(self) -> RowStream:
         """SELECT LAST."""
-        query, (scope,) = self._query, self._bound.scopes
-        plan, condition = scope.stored or AggregatePlan((), ()), all_of(self._bound.times, scope.pushed[0])
-        stream: RowStream = Computed(
-            (DataType.TEXT,) * 3, [partial(last_point_rows, self._aggregates, plan, condition, scope.rules)]
-        )
+        query, bound = self._query, self._bound
+
+        async def rows_of(scope: Scope) -> Rows:
+            plan, condition = scope.stored or AggregatePlan((), ()), all_of(bound.times, scope.pushed[0])
+            return await last_point_rows(self._aggregates, plan, condition, scope.rules)
+
+        steps = (partial(rows_of, scope) for scope in chain(bound.scopes, bound.later_scopes))
+        stream = Computed((DataType.TEXT,) * 3, steps)
         keys: list[SortColumn] = []
         for key in query.order:
             name = str(key.by) if isinstance(key.by, SortBy) else text_of(key.by)

@@ -4,7 +4,7 @@ A scope is the whole query, one device of ALIGN BY DEVICE, the series with the s
 of DISABLE ALIGN. Clients repeat their statements, so scopes are cached, and with them all that follows from them.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -131,6 +131,8 @@ class BoundQuery:
     distinct: tuple[OutputColumn, ...]
     scopes: tuple[Scope, ...]
     times: Predicate | None = None
+    later_scopes: Iterable[Scope] = ()
+    """SELECT LAST of many series has more scopes. Each is bound when it is taken."""
 
     @property
     def series(self) -> list[KnownSeries]:

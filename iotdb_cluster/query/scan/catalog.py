@@ -3,6 +3,7 @@
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import chain, islice
 from typing import TypeVar
@@ -21,7 +22,7 @@ from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, only_owned, owner_of, storage_groups_met
 from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries
 from iotdb_cluster.sql.rules import CURRENT, Rules
-from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
+from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, listed, total
 from iotdb_cluster.timeseries.schema.tree import SchemaTree, measurement_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.formats import FORMAT_4
@@ -30,6 +31,8 @@ from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.node_patterns import NodePattern
 from iotdb_cluster.types.paths import Pattern, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
+
+PART_SERIES = 5_000
 
 T = TypeVar("T")
 Found = dict[str, dict[GroupId, Sequence[KnownSeries]]]
@@ -85,6 +88,9 @@ _KNOWN: BoundedCache[tuple[str, GroupId], tuple[Sequence[TimeseriesSchema], tupl
 _KNOWN = BoundedCache(4 * BOUND_MATCHES)
 """The last matches of patterns. A repeated statement gets the same objects, which are quickly compared."""
 
+_HAD_FEW: BoundedCache[Listing, bool] = BoundedCache(1_000)
+"""True if the last matches were one part. To count them first would make a small statement a third slower."""
+
 
 class CatalogReader:
     """Finds series for one query.
@@ -118,6 +124,18 @@ class CatalogReader:
             return take(chain(first, rows))
 
         return await self._until_open(taken)
+
+    async def in_parts(self, pattern: str, rules: Rules) -> Iterable[Catalog]:
+        """The matches of a pattern, at most `PART_SERIES` at a time."""
+        listing = Listing(pattern, rules.matches_below, Kind.SERIES, rules.in_creation_order)
+        if _HAD_FEW.get(listing) or await self.listed(replace(listing, summed_level=0), total) <= PART_SERIES:
+            catalog = await self.matching([pattern], rules)
+            if _HAD_FEW.put(listing, len(catalog[pattern]) <= PART_SERIES):
+                return [catalog]
+        rows, state = await self.listed(listing, iter), self._node.cluster.ready_state()
+        group_of = lru_cache(1)(lambda device: owner_of(state, state.storage_group_of(device) or device))
+        series = (KnownSeries(row.schema, group_of(split_series(row.path)[0])) for row in rows if row.schema)
+        return ({pattern: part} for part in iter(lambda: list(islice(series, PART_SERIES)), []))
 
     async def _until_open(self, read: Callable[[], Awaitable[T]]) -> T:
         attempts = 0

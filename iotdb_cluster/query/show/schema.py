@@ -23,7 +23,7 @@ from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowTarget, TimeFilter
 from iotdb_cluster.sql.times import LEAST_TIME
 from iotdb_cluster.sql.tree import Item, Query
-from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
+from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
@@ -113,12 +113,12 @@ class SchemaListing:
             case ShowTarget.DATABASES:
                 count = len(await self._databases())
             case ShowTarget.DEVICES:
-                count = await self._devices(_total)
+                count = await self._devices(total)
             case ShowTarget.NODES:
                 assert level is not None, "COUNT NODES has a level"
                 count = await self._count_nodes(level)
             case _ if level is None:
-                count = await self._series(_total)
+                count = await self._series(total)
             case _:
                 counts = await self._series(partial(_totals, level))
                 # Only a measurement that is called root needs quotes.
@@ -269,10 +269,6 @@ class SchemaListing:
             raise RequestError(
                 f"{self._text(self._pattern)} is not a node above a series", code=StatusCode.SQL_PARSE_ERROR
             )
-
-
-def _total(rows: Iterable[Listed]) -> int:
-    return sum(row.matches for row in rows)
 
 
 def _totals(level: int, rows: Iterable[Listed]) -> Counter[str]:

@@ -1,6 +1,7 @@
 """Executes the SQL statements of sessions: queries, and changes of data and accounts."""
 
 from collections.abc import Sequence
+from functools import partial
 
 from iotdb_cluster.errors import RequestError, SqlTreeRefused, StatusCode
 from iotdb_cluster.query.answer import Answer
@@ -141,9 +142,10 @@ class Statements:
         hides = rules.hides_unreadable and not permissions.is_unlimited
         # A refusal names a series, so series that the user may not see are left out in every dialect.
         found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible((READ_TIMESERIES, *SHOW_SCHEMA))
-        bound = await planner.bound(query, found)
-        if not rules.hides_unreadable:
-            permissions.require(READ_TIMESERIES, (series.path for each in bound.scopes for series in each.series))
+        if rules.hides_unreadable:
+            bound = await planner.bound(query, found)
+        else:
+            bound = await planner.bound(query, found, partial(permissions.require, READ_TIMESERIES))
         if isinstance(statement, ExplainQuery):
             return await planner.explain(bound)
         if query.into:

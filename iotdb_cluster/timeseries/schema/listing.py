@@ -61,6 +61,10 @@ def listed(tree: SchemaTree, lock: AbstractContextManager[object], database: str
     return _Walk(tree, lock, listing).at(database, len(nodes) - 1, reduce(Places.after, nodes, start), 0)
 
 
+def total(rows: Iterable[Listed]) -> int:
+    return sum(row.matches for row in rows)
+
+
 class _Walk:
     def __init__(self, tree: SchemaTree, lock: AbstractContextManager[object], listing: Listing) -> None:
         self._tree = tree
