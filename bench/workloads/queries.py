@@ -2,6 +2,8 @@
 
 import itertools
 import statistics
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -22,6 +24,7 @@ TIMES = BEGIN_MS + STEP_MS * np.arange(ROWS)
 HOURS = f"GROUP BY ([{BEGIN_MS}, {BEGIN_MS + 24 * HOUR_MS}), 1h)"
 MINUTES = f"GROUP BY ([{BEGIN_MS}, {BEGIN_MS + HOUR_MS}), 1m)"
 ROUNDS, SMALL_REPEATS, DASHBOARD_REPEATS = 4, 100, 21
+OFFICIAL_CLIENT = ("apache-iotdb==2.0.11", "thrift", "tzlocal")
 TIGHT_LIMIT_MB = 16
 """A limit on the memory of a query that is a quarter of the points' size."""
 
@@ -117,7 +120,12 @@ def _least_cpu(run: Run, cases: list[Case]) -> None:
 
 
 def dashboard(run: Run) -> None:
-    """The time until the official client (`pip install apache-iotdb`) has a DataFrame, for repeated queries."""
+    """The time until IoTDB's Python client has a DataFrame, for repeated queries."""
+    # Not into the environment, where the client's package `tests` would hide ours.
+    packages = str(run.systems[0].directory.with_name("client"))
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
+    subprocess.run([*pip, "--target", packages, *OFFICIAL_CLIENT], check=True)
+    sys.path.append(packages)
     from iotdb.Session import Session
     from iotdb.utils.IoTDBConstants import TSDataType
     from iotdb.utils.NumpyTablet import NumpyTablet

@@ -4,11 +4,12 @@ The entries that create missing series come before the insert, in the same batch
 the log alone.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import cast
 
 from iotdb_cluster.columns.blocks import packed_texts
+from iotdb_cluster.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
 from iotdb_cluster.errors import (
     PathNotFound,
@@ -21,7 +22,6 @@ from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.payloads.entries import decode_close_file
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.timeseries.schema.shapes import check_tablet_types
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds, device_kinds
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn
@@ -43,7 +43,6 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
     TakeChangesPlan,
 )
-from iotdb_cluster.types.schema import WIDTH_BYTES, Measurement
 from iotdb_cluster.types.values import value
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
@@ -141,7 +140,7 @@ class Planner:
     storage_group_of: Callable[[str], str | None]
     auto_create: bool
     known_series: Callable[[tuple[str, ...]], DeviceKinds] = lambda devices: device_kinds([{}] * len(devices))
-    has_series: Callable[[InsertPlan | TabletPlan | BlockPlan], bool] = lambda _: False
+    has_series: Callable[[InsertPlan | BlockPlan], bool] = lambda _: False
     """True if each value of an insert has its series. Then there is nothing to plan."""
     entry_max_bytes: int = 1 << 31
 
@@ -163,6 +162,9 @@ class Planner:
                     raise full
                 if isinstance(plan, BlockPlan):
                     prepared.results.append(self._add_block(plan, data, prepared))
+                    continue
+                if isinstance(plan, TabletPlan):
+                    prepared.results.append(self._add_tablet(plan, prepared))
                     continue
                 self._add_requirements(plan, prepared)
                 prepared.results.append(prepared.add(plan, data))
@@ -197,11 +199,28 @@ class Planner:
             plan = cast(BlockPlan, decode_plan(data))
         return PlannedBlock(prepared.add(plan, data), found)
 
+    def _add_tablet(self, tablet: TabletPlan, prepared: Prepared) -> int:
+        """Add a tablet of 2020 as a block.
+
+        It travels to the leader in its own form, because a block cannot tell leaders of earlier releases to refuse it
+        as a whole.
+        """
+        block = block_of_tablet(tablet)
+        storage_group = self._open_storage_group(block.devices[0], prepared)
+        if not block.rows:  # A block has rows. This plan changes nothing.
+            return prepared.add(CreateSeriesPlan(storage_group, block.devices, ()))
+        data = encode_plan(BlockPlan(storage_group, block))
+        plan = cast(BlockPlan, decode_plan(data))
+        if not self.has_series(plan):
+            self._add_missing_series(block, prepared)
+        return prepared.add(plan, data)
+
     def _add_requirements(self, plan: Plan, prepared: Prepared) -> None:
         """Check a plan and add the entries that must come before it."""
         match plan:
-            case InsertPlan() | TabletPlan():
-                self._add_missing_series(plan, prepared)
+            case InsertPlan() if not self.has_series(plan):
+                # The row goes into the log as it came. Its block only finds the missing series.
+                self._add_missing_series(_block_of_row(plan), prepared)
             case CreateTimeseriesPlan():
                 paths.check_series(plan.path)
                 self._open_storage_group(plan.path, prepared)
@@ -222,35 +241,34 @@ class Planner:
             case SetStorageGroupPlan() | SetTtlPlan():
                 raise Unsupported(f"{type(plan).__name__} goes to the meta group, not to a data group")
 
-    def _add_missing_series(self, plan: InsertPlan | TabletPlan, prepared: Prepared) -> None:
-        """Add the entries that create the missing series of a row or tablet, or refuse it as a whole.
-
-        The plan itself goes into the log as it came. Only a block with its columns is planned.
-        """
-        if self.has_series(plan):
-            return
-        device = plan.device
-        if not device:
-            raise ValueRefused("the insert has no device")
+    def _add_missing_series(self, block: Block, prepared: Prepared) -> None:
+        """Add the entries that create the missing series of a row or tablet, or refuse it as a whole."""
+        (device,) = block.devices
         paths.check_device(device)
-        known = self.known_series((device,))
-        columns = _columns_of(plan, known.kinds[0])
-        block = Block((device,), (1).to_bytes(4, "little"), bytes(8), tuple(columns))
-        found = BlockPlanner(BlockPlan(self.storage_group_of(device) or "", block), known, auto_create=self.auto_create)
-        checked = found.prepare()
+        known = self.known_series(block.devices)
+        for column in block.columns:
+            series, given = known.kinds[0].get(column.name), column.data_type
+            if series is not None and given is not None and given is not series.data_type:
+                raise ValueRefused(
+                    f"{device}.{column.name} is {series.data_type.name}, the tablet has {given.name} values"
+                )
+        plan = BlockPlan(self.storage_group_of(device) or "", block)
+        checked = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
         if checked.refusals:
             raise checked.refusals[0][0]
         self._open_storage_group(device, prepared)
         for creation in checked.creations:
             prepared.add(creation)
 
-    def _open_storage_group(self, path: str, prepared: Prepared) -> None:
+    def _open_storage_group(self, path: str, prepared: Prepared) -> str:
+        """Return the storage group of a path. Add its entry if this data group does not hold it yet."""
         storage_group = self.storage_group_of(path)
         if storage_group is None:
             raise StorageGroupUnknown(f"no storage group is a prefix of {path}: create it first")
         if storage_group not in prepared.storage_groups and not self.holds_storage_group(storage_group):
             prepared.storage_groups.add(storage_group)
             prepared.add(SetStorageGroupPlan(storage_group))
+        return storage_group
 
 
 def check_first(data: bytes) -> None:
@@ -268,23 +286,14 @@ def check_first(data: bytes) -> None:
         raise result
 
 
-def _columns_of(plan: InsertPlan | TabletPlan, known: Mapping[str, Measurement]) -> list[BlockColumn]:
-    """One row of columns: the texts of a row, or blanks of the types of a tablet. Raises `ValueRefused`."""
-    names = [name for name in plan.measurements if name is not None]
-    if not plan.measurements:
-        raise ValueRefused(f"{plan.device}: the row has no measurements")
-    if len(names) < len(plan.measurements):
-        raise ValueRefused(f"{plan.device}: a measurement has no name")
-    if isinstance(plan, TabletPlan):
-        types = dict(zip(names, plan.data_types, strict=True))
-        types |= {name: known[name].data_type for name in names if name in known}
-        check_tablet_types(plan, [(name, types[name]) for name in names])
-        return [BlockColumn(name, each, bytes(WIDTH_BYTES.get(each, 4))) for name, each in types.items()]
+def _block_of_row(plan: InsertPlan) -> Block:
+    """Raises `ValueRefused`."""
+    device, names = names_of(plan)
     if len(plan.values) != len(names):
-        raise ValueRefused(f"{plan.device}: {len(names)} measurements, but {len(plan.values)} values")
-    texts: dict[str, bytes] = {}
+        raise ValueRefused(f"{device}: {len(names)} measurements, but {len(plan.values)} values")
+    columns: dict[str, BlockColumn] = {}
     for name, text in zip(names, plan.values, strict=True):
         if text is None:
             raise ValueRefused(f"{name}: no value")
-        texts.setdefault(name, text.encode())
-    return [BlockColumn(name, None, packed_texts([text])) for name, text in texts.items()]
+        columns.setdefault(name, BlockColumn(name, None, packed_texts([text.encode()])))
+    return Block((device,), (1).to_bytes(4, "little"), bytes(8), tuple(columns.values()))

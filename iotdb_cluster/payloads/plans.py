@@ -4,10 +4,10 @@ import struct
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from iotdb_cluster.columns.tablets import split_columns
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.blocks import encode_block, read_block
-from iotdb_cluster.payloads.reader import PayloadReader, i32, i64, nullable_text, text
-from iotdb_cluster.types.block import Packed
+from iotdb_cluster.payloads.reader import PayloadReader, i32, i64, nullable_text, read_all, text
 from iotdb_cluster.types.paths import stored_node, stored_path
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
@@ -27,12 +27,9 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
     TakeChangesPlan,
 )
-from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding, Measurement, Properties
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 
 _WHAT = "plan"
-_I32 = struct.Struct(">i")
-_INSERT_HEAD = struct.Struct(">Bqi")
-_DATA_TYPES = {int(data_type): data_type for data_type in DataType}
 _NO_TTL = -1
 
 
@@ -76,16 +73,9 @@ def encode_plan(plan: Plan) -> bytes:
 def decode_plan(data: bytes) -> Plan:
     """Decode a plan that takes up all of `data`; raises `MalformedInput`.
 
-    Times and columns of fixed width are views of `data`.
+    Times and columns are views of `data`.
     """
-    if data[:1] == _INSERT:
-        row = _quick_insert(data)
-        if row is not None:
-            return row
-    reader = PayloadReader(data, _WHAT)
-    plan = read_plan(reader)
-    reader.expect_end()
-    return plan
+    return read_all(read_plan, _WHAT, data)
 
 
 def read_plan(reader: PayloadReader) -> Plan:
@@ -139,11 +129,8 @@ def _kind(kind: PlanKind) -> bytes:
     return kind.to_bytes()
 
 
-_INSERT = _kind(PlanKind.INSERT)
-
-
 def _encode_insert(plan: InsertPlan) -> bytes:
-    parts = [_INSERT, i64(plan.time), nullable_text(plan.device)]
+    parts = [_kind(PlanKind.INSERT), i64(plan.time), nullable_text(plan.device)]
     for texts in (plan.measurements, plan.values):
         parts.append(i32(len(texts)))
         parts += map(nullable_text, texts)
@@ -177,45 +164,11 @@ def _props(props: Properties) -> bytes:
     return i32(len(props)) + b"".join([text(part) for pair in props for part in pair])
 
 
-def _quick_insert(data: bytes) -> InsertPlan | None:
-    """Decode a row without nulls and empty texts, as most rows are. None for others: `_read_insert` decodes them.
-
-    All lengths are positive, so offsets only grow. If the last one is the end of the data, all were inside it.
-    """
-    try:
-        _, time, length = _INSERT_HEAD.unpack_from(data)
-        at = _INSERT_HEAD.size + length
-        if length <= 0 or at > len(data):
-            return None
-        device = data[_INSERT_HEAD.size : at].decode()
-        lists: list[tuple[str, ...]] = []
-        for _ in range(2):
-            (count,) = _I32.unpack_from(data, at)
-            at += 4
-            if not 0 <= count <= len(data):
-                return None
-            texts = []
-            for _ in range(count):
-                (length,) = _I32.unpack_from(data, at)
-                if length <= 0:
-                    return None
-                at += 4 + length
-                texts.append(data[at - length : at].decode())
-            lists.append(tuple(texts))
-    except (struct.error, UnicodeDecodeError):
-        return None
-    return InsertPlan(time, device, *lists) if at == len(data) else None
-
-
 def _read_insert(reader: PayloadReader) -> InsertPlan:
     time = reader.i64()
     (device,) = reader.texts(1)
     measurements = reader.texts(reader.count(4))
     return InsertPlan(time, device, measurements, reader.texts(reader.count(4)))
-
-
-def _read_delete(reader: PayloadReader) -> DeletePlan:
-    return DeletePlan(reader.i64(), reader.text())
 
 
 def _read_delete_between(reader: PayloadReader) -> DeletePlan:
@@ -226,35 +179,11 @@ def _read_delete_between(reader: PayloadReader) -> DeletePlan:
 def _read_tablet(reader: PayloadReader) -> TabletPlan:
     (device,) = reader.texts(1)
     measurements = reader.texts(reader.count(4))
-    ordinals = reader.i16s(len(measurements))
-    data_types = tuple([_DATA_TYPES[n] if n in _DATA_TYPES else reader.ordinal(DataType, n) for n in ordinals])
+    data_types = tuple([reader.ordinal(DataType, number) for number in reader.i16s(len(measurements))])
     rows = reader.count(8)
     times = reader.view(8 * rows)
-    columns = tuple(_read_column(reader, data_type, rows) for data_type in data_types)
+    columns, reader.at = split_columns(reader.data, reader.at, measurements, data_types, rows)
     return TabletPlan(device, measurements, data_types, rows, times, columns)
-
-
-def _read_column(reader: PayloadReader, data_type: DataType, rows: int) -> Packed:
-    """The encoded values of a column."""
-    if data_type is not DataType.TEXT:
-        return reader.view(rows * WIDTH_BYTES[data_type])
-    start = reader.at
-    for _ in range(rows):
-        reader.blob()
-    return reader.data[start : reader.at]
-
-
-def _read_set_storage_group(reader: PayloadReader) -> SetStorageGroupPlan:
-    return SetStorageGroupPlan(reader.text())
-
-
-def _read_create_timeseries(reader: PayloadReader) -> CreateTimeseriesPlan:
-    return CreateTimeseriesPlan(
-        reader.text(),
-        reader.ordinal(DataType, reader.u8()),
-        reader.ordinal(Encoding, reader.u8()),
-        reader.ordinal(Compression, reader.u8()),
-    )
 
 
 def _read_create_series(reader: PayloadReader) -> CreateSeriesPlan:
@@ -265,21 +194,17 @@ def _read_create_series(reader: PayloadReader) -> CreateSeriesPlan:
 
 
 def _read_measurement(reader: PayloadReader) -> Measurement:
-    return Measurement(
-        reader.text(),
-        reader.ordinal(DataType, reader.u8()),
-        reader.ordinal(Encoding, reader.u8()),
-        reader.ordinal(Compression, reader.u8()),
-        _read_props(reader),
-    )
+    return Measurement(reader.text(), *_read_storage(reader), _read_props(reader))
+
+
+def _read_storage(reader: PayloadReader) -> tuple[DataType, Encoding, Compression]:
+    """How the values of a series are stored."""
+    data_type = reader.ordinal(DataType, reader.u8())
+    return data_type, reader.ordinal(Encoding, reader.u8()), reader.ordinal(Compression, reader.u8())
 
 
 def _read_props(reader: PayloadReader) -> Properties:
     return tuple((reader.text(), reader.text()) for _ in range(reader.count(8)))
-
-
-def _read_change_properties(reader: PayloadReader) -> ChangePropertiesPlan:
-    return ChangePropertiesPlan(reader.text(), _read_props(reader), _read_props(reader))
 
 
 def _read_set_ttl(reader: PayloadReader) -> SetTtlPlan:
@@ -300,10 +225,10 @@ def read_path_times(reader: PayloadReader) -> tuple[tuple[str, int], ...]:
 
 _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.INSERT: _read_insert,
-    PlanKind.DELETE: _read_delete,
+    PlanKind.DELETE: lambda reader: DeletePlan(reader.i64(), reader.text()),
     PlanKind.BATCHINSERT: _read_tablet,
-    PlanKind.SET_STORAGE_GROUP: _read_set_storage_group,
-    PlanKind.CREATE_TIMESERIES: _read_create_timeseries,
+    PlanKind.SET_STORAGE_GROUP: lambda reader: SetStorageGroupPlan(reader.text()),
+    PlanKind.CREATE_TIMESERIES: lambda reader: CreateTimeseriesPlan(reader.text(), *_read_storage(reader)),
     PlanKind.DELETE_TIMESERIES: lambda reader: DeleteTimeseriesPlan(reader.text()),
     PlanKind.DELETE_STORAGE_GROUP: lambda reader: DeleteStorageGroupPlan(reader.text()),
     PlanKind.SET_TTL: _read_set_ttl,
@@ -313,5 +238,7 @@ _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.BLOCK: read_block,
     PlanKind.CREATE_SERIES: _read_create_series,
     PlanKind.DELETE_BETWEEN: _read_delete_between,
-    PlanKind.CHANGE_PROPERTIES: _read_change_properties,
+    PlanKind.CHANGE_PROPERTIES: lambda reader: ChangePropertiesPlan(
+        reader.text(), _read_props(reader), _read_props(reader)
+    ),
 }

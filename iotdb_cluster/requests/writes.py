@@ -1,9 +1,9 @@
 """Rows, deletes, storage groups and times to live: to the groups that own them."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
-
-import structlog
+from typing import cast
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.expiry import agreed_time_ns, expired_until
@@ -22,7 +22,7 @@ from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import PathKeys, encode_path_keys
 from iotdb_cluster.metagroup.view import ClusterView
-from iotdb_cluster.payloads.plans import decode_plan, encode_plan, target_of
+from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.requests.ingest.layout import RowBlocks
@@ -44,8 +44,9 @@ from iotdb_cluster.types.plans import (
 )
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
-log = structlog.get_logger()
+_Delete = DeletePlan | DeleteTimeseriesPlan
 
+_DELETES_AT_ONCE = 1_000
 _INSERTS = frozenset({PlanKind.INSERT, PlanKind.BATCHINSERT})
 _PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.DELETE_TIMESERIES})
 
@@ -68,7 +69,7 @@ class Writes:
         elif kind == PlanKind.DELETE_STORAGE_GROUP:
             await self._delete_storage_group(path, plan, deadline)
         elif kind in _PATTERN_KINDS:
-            await self._delete_matches(path, plan, deadline)
+            await self._delete([cast(_Delete, decode_plan(plan))], deadline)
         else:
             # CREATE TIMESERIES changes the schema, which needs its storage group. An insert may create what it needs.
             may_make = kind != PlanKind.CREATE_TIMESERIES or self._context.settings.enable_auto_create_schema
@@ -110,7 +111,10 @@ class Writes:
         plans = [encode_plan(SetStorageGroupPlan(path))]
         if state.storage_group_error(path) is None and self._would_separate(database):
             plans.insert(0, _tag_keys_plan((database, ())))
-        for outcome in await self._reach.leader(META_GROUP, plans, deadline):
+        await self._to_meta_group(plans, deadline)
+
+    async def _to_meta_group(self, plans: Sequence[bytes], deadline: Deadline) -> None:
+        for outcome in await self._reach.leader(META_GROUP, plans, deadline) if plans else ():
             if outcome is not None:
                 raise outcome
 
@@ -132,9 +136,7 @@ class Writes:
         for path, keys in claims:
             if (path, len(keys)) not in owners:
                 new.setdefault((path, len(keys)), _tag_keys_plan((path, keys)))
-        for outcome in await self._reach.leader(META_GROUP, list(new.values()), deadline) if new else ():
-            if outcome is not None:
-                raise outcome
+        await self._to_meta_group(list(new.values()), deadline)
         await self._cluster.catch_up(deadline)
 
     async def _delete_storage_group(self, path: str, plan: bytes, deadline: Deadline) -> None:
@@ -161,13 +163,14 @@ class Writes:
             raise
 
     async def _delete_content(self, path: str, plan: bytes, deadline: Deadline) -> None:
-        async def attempt() -> None:
-            await self._reach.one(self._cluster.group_of_storage_group(path), plan, deadline)
+        with suppress(MetadataRefused):  # A data group hears of a storage group with its first series only.
+            await self._to_owner(path, plan, deadline)
 
-        try:
-            await self._reach.until_open(attempt, deadline)
-        except MetadataRefused:
-            return  # a data group hears of a storage group with its first series only
+    async def _to_owner(self, storage_group: str, plan: bytes, deadline: Deadline) -> None:
+        async def attempt() -> None:
+            await self._reach.one(self._cluster.group_of_storage_group(storage_group), plan, deadline)
+
+        await self._reach.until_open(attempt, deadline)
 
     # -- deletes -----------------------------------------------------------------------------------------------------
 
@@ -178,42 +181,21 @@ class Writes:
 
         A pattern without a match is ignored beside others that have one. Raises `PathNotFound` when none has.
         """
-        await self._delete_each([DeletePlan(last, pattern, first) for pattern in _checked(patterns)], deadline)
+        await self._delete([DeletePlan(last, pattern, first) for pattern in _checked(patterns)], deadline)
 
     async def delete_series(self, patterns: Sequence[str], deadline: Deadline) -> None:
         """Delete the series that the patterns match, with their points; as `delete_points`."""
-        await self._delete_each([DeleteTimeseriesPlan(pattern) for pattern in _checked(patterns)], deadline)
+        await self._delete([DeleteTimeseriesPlan(pattern) for pattern in _checked(patterns)], deadline)
 
-    async def _delete_each(self, plans: Sequence[DeletePlan | DeleteTimeseriesPlan], deadline: Deadline) -> None:
-        missed: list[PathNotFound] = []
-        for done, plan in enumerate(plans):
-            data = encode_plan(plan)
-            try:
-                await self.execute(target_of(data)[0], plan.path, data, deadline)
-            except PathNotFound as miss:
-                missed.append(miss)
-            except NoLeader as refusal:
-                if done > len(missed):
-                    raise _partial(refusal) from refusal
-                raise
-        if missed and len(missed) == len(plans):
-            raise missed[0]
-
-    async def _delete_matches(self, pattern: str, plan: bytes, deadline: Deadline) -> None:
-        """Bring a plan over a pattern to every group with a storage group that can hold a match."""
-        state = self._cluster.ready_state()
-        if state.storage_group_of(pattern) is None:
+    async def _delete(self, plans: Sequence[_Delete], deadline: Deadline) -> None:
+        """Bring plans over patterns to every group with a storage group that can hold a match."""
+        if any(self._cluster.ready_state().storage_group_of(plan.path) is None for plan in plans):
             # It can meet several storage groups, and this node may not have heard yet of one that was written to.
             await self._cluster.catch_up(deadline)
-            state = self._cluster.ready_state()
-        matched = paths.Pattern.parse(pattern)
-        left = {
-            each: _narrowed_plan(plan, each)
-            for each in state.storage_groups
-            if matched.may_match_below(paths.nodes_of(each))
-        }
+        storage_groups = sorted(self._cluster.ready_state().storage_groups)
+        left = dict(enumerate([part for plan in plans for part in _narrowed(plan, storage_groups)]))
         if not left:
-            raise PathNotFound(f"{pattern} matches no storage group")
+            raise PathNotFound(f"{plans[0].path} matches no storage group")
         missed: list[PathNotFound] = []
         done = 0
 
@@ -221,14 +203,15 @@ class Writes:
             """Send what is left, group by group. Raises `SlotMoving` if nothing of a group was taken."""
             nonlocal done
             while left:
-                group = min(map(self._cluster.group_of_storage_group, left))
-                asked = [each for each in sorted(left) if self._cluster.group_of_storage_group(each) == group]
-                outcomes = await self._reach.leader(group, [left[each] for each in asked], deadline)
+                group_of = {at: self._cluster.group_of_storage_group(each) for at, (each, _) in left.items()}
+                group = min(group_of.values())
+                asked = [at for at in left if group_of[at] == group][:_DELETES_AT_ONCE]
+                outcomes = await self._reach.leader(group, [left[at][1] for at in asked], deadline)
                 moving = [outcome for outcome in outcomes if isinstance(outcome, SlotMoving)]
-                for storage_group, outcome in zip(asked, outcomes, strict=True):
+                for at, outcome in zip(asked, outcomes, strict=True):
                     if isinstance(outcome, SlotMoving):
                         continue
-                    del left[storage_group]
+                    del left[at]
                     done += 1
                     if isinstance(outcome, PathNotFound):
                         missed.append(outcome)
@@ -243,7 +226,7 @@ class Writes:
             if done > len(missed):
                 raise _partial(refusal) from refusal
             raise
-        # A storage group in which nothing matches is no error as long as another one had a match.
+        # A part without a match is no error as long as another one had a match.
         if len(missed) == done:
             raise missed[0]
 
@@ -265,17 +248,9 @@ class Writes:
         except StorageGroupUnknown:
             # Nothing was written to it yet. Its first rows must not be older than its time to live, either.
             if ttl_ms is not None:
-                await self._open_storage_group(storage_group, deadline)
+                no_series = encode_plan(CreateSeriesPlan(storage_group, (storage_group,), ()))
+                await self._to_owner(storage_group, no_series, deadline)
                 await self.execute(PlanKind.EXPIRE, storage_group, expire, deadline)
-
-    async def _open_storage_group(self, storage_group: str, deadline: Deadline) -> None:
-        """Tell its data group of a storage group without series."""
-        no_series = encode_plan(CreateSeriesPlan(storage_group, (storage_group,), ()))
-
-        async def attempt() -> None:
-            await self._reach.one(self._cluster.group_of_storage_group(storage_group), no_series, deadline)
-
-        await self._reach.until_open(attempt, deadline)
 
 
 def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequence[str]) -> InsertPlan:
@@ -312,9 +287,9 @@ def _partial(refusal: NoLeader) -> OutcomeUnknown:
     return OutcomeUnknown(f"carried out in part: {refusal.message}")
 
 
-def _narrowed_plan(plan: bytes, storage_group: str) -> bytes:
-    """A delete by a pattern, narrowed to one storage group, so that each group can repeat its own part."""
-    found = decode_plan(plan)
-    assert isinstance(found, DeletePlan | DeleteTimeseriesPlan)
-    below = paths.nodes_of(found.path)[len(paths.nodes_of(storage_group)) :]
-    return encode_plan(replace(found, path=".".join((storage_group, *below))))
+def _narrowed(plan: _Delete, storage_groups: Sequence[str]) -> Iterator[tuple[str, bytes]]:
+    """A delete for each storage group that can hold a match, so that each data group can repeat its own part."""
+    pattern, nodes = paths.Pattern.parse(plan.path), paths.nodes_of(plan.path)
+    for each in storage_groups:
+        if pattern.may_match_below(own := paths.nodes_of(each)):
+            yield each, encode_plan(replace(plan, path=".".join((each, *nodes[len(own) :]))))

@@ -7,11 +7,9 @@ from typing import assert_never
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS, DeviceRows, counts_of, joined, rows_of
-from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.values import PACKED_TIME, unpacked_column
+from iotdb_cluster.columns.blocks import DeviceRows, counts_of, joined, rows_of
+from iotdb_cluster.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.errors import (
-    MalformedInput,
     MetadataRefused,
     OutOfTtl,
     PathExists,
@@ -37,8 +35,6 @@ from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.read.storage_group import GroupView, Indexed, SeriesView, StorageGroup
 from iotdb_cluster.timeseries.schema.file import SchemaJournal
 from iotdb_cluster.timeseries.schema.shapes import (
-    Refusal,
-    check_tablet_types,
     first_refused,
     row_shape,
     rows_without_series,
@@ -121,7 +117,8 @@ class Content:
             case InsertPlan():
                 self._insert(plan)
             case TabletPlan():
-                self._insert_tablet(plan)
+                # Only logs of earlier releases have tablets. They have no gaps, so a wrong type refuses all rows.
+                self._insert_block(BlockPlan(self._device(plan).storage_group, block_of_tablet(plan)))
             case DeletePlan():
                 for owner in self._delete(plan):
                     owner.marks = owner.marks.after_change(Span(plan.first, plan.time, plan.path))
@@ -280,10 +277,10 @@ class Content:
                 else:
                     self.frozen_bytes += grown
 
-    def has_series(self, plan: InsertPlan | TabletPlan | BlockPlan) -> bool:
+    def has_series(self, plan: InsertPlan | BlockPlan) -> bool:
         """True if each value of an insert has its series. For any thread, without a lock.
 
-        The values of a tablet or block must have the types of their series, too.
+        The values of a block must have the types of their series, too.
         """
         if isinstance(plan, BlockPlan):
             block = plan.block
@@ -295,9 +292,6 @@ class Content:
         if device is None:
             return False
         known = device.template.measurements
-        if isinstance(plan, TabletPlan):
-            pairs = zip(plan.measurements, plan.data_types, strict=True)
-            return all(name and name in known and known[name].data_type is data_type for name, data_type in pairs)
         is_cached = device.template.row_shapes.get(plan.measurements) is not None
         return is_cached or all(name in known for name in plan.measurements)
 
@@ -309,14 +303,11 @@ class Content:
             raise StorageGroupUnknown(f"{path} is not a storage group of this data group")
         return self.groups[path]
 
-    def _device(self, path: str | None, measurements: tuple[str | None, ...]) -> Device:
-        if path is None:
-            raise ValueRefused("the row has no device")
-        if not measurements:
-            raise ValueRefused(f"{path}: the row has no measurements")
+    def _device(self, plan: InsertPlan | TabletPlan) -> Device:
+        path, measurements = names_of(plan)
         device = self.schema.devices.get(path)
         if device is None:
-            raise self.schema.refusal_of(path, str(measurements[0]))
+            raise self.schema.refusal_of(path, measurements[0])
         return device
 
     def _shape(self, device: Device, measurements: Measurements) -> RowShape:
@@ -324,7 +315,7 @@ class Content:
         return shapes.get(measurements) or shapes.put(measurements, row_shape(self.schema, device, measurements))
 
     def _insert(self, plan: InsertPlan) -> None:
-        device = self._device(plan.device, plan.measurements)
+        device = self._device(plan)
         shape = self._shape(device, plan.measurements)
         values = plan.values
         if len(values) != len(shape.converters):
@@ -347,26 +338,6 @@ class Content:
         with self.lock:
             self.active_bytes += group.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
 
-    def _insert_tablet(self, plan: TabletPlan) -> None:
-        device = self._device(plan.device, plan.measurements)
-        shape = self._shape(device, plan.measurements)
-        check_tablet_types(plan, shape.keys)
-        rows = plan.rows
-        if rows < 0 or len(plan.times) != 8 * rows:
-            raise MalformedInput(f"{plan.device}: {len(plan.times)} bytes of times for {rows} rows")
-        if len(plan.columns) != len(shape.keys):
-            raise ValueRefused(f"{plan.device}: {len(shape.keys)} measurements, {len(plan.columns)} columns")
-        columns = {
-            key: Column(unpacked_column(data, key[1], rows, key[0]))
-            for data, key in zip(plan.columns, shape.keys, strict=True)
-        }
-        if rows == 0:
-            return
-        times = np.frombuffer(plan.times, PACKED_TIME)
-        group = self.groups[device.storage_group]
-        found = DeviceRows((device.path,), np.array([rows], ENDS), times, columns)
-        self._write(group, found, [])
-
     def _insert_block(self, plan: BlockPlan) -> None:
         """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
         group = self._group(plan.storage_group)
@@ -375,10 +346,7 @@ class Content:
                 raise ValueRefused(f"{column.name}: texts that the leader did not convert")
         rows, layout = rows_of(plan.block), self._checked(plan.block)
         rows = DeviceRows(layout.devices, rows.ends, rows.times, rows.columns)
-        self._write(group, rows, rows_without_series(self.schema, plan.block, rows, layout))
-
-    def _write(self, group: StorageGroup, rows: DeviceRows, refusals: list[Refusal]) -> None:
-        """Write all rows but the refused and the expired ones. Raise `RowsNotWritten` for these."""
+        refusals = rows_without_series(self.schema, plan.block, rows, layout)
         marks = group.marks
         until = np.repeat([*map(marks.expired_for, rows.devices)], counts_of(rows.ends)) if marks.expired else None
         is_limited = until is not None or group.expired != NOTHING_DELETED

@@ -20,7 +20,7 @@ from iotdb_cluster.timeseries.state import Content
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.paths import Pattern
-from iotdb_cluster.types.plans import BlockPlan, InsertPlan, TabletPlan
+from iotdb_cluster.types.plans import BlockPlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 _MATCHED_MAX = 64
@@ -100,7 +100,7 @@ class StoreReads:
         """See `SchemaTree.kinds_of`."""
         return self._content.schema.kinds_of(devices)
 
-    def has_series(self, plan: InsertPlan | TabletPlan | BlockPlan) -> bool:
+    def has_series(self, plan: InsertPlan | BlockPlan) -> bool:
         """See `Content.has_series`."""
         return self._content.has_series(plan)
 

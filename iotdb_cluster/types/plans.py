@@ -73,7 +73,7 @@ class DeletePlan:
 
 @value
 class TabletPlan:
-    """Many rows of one device, by column (BATCHINSERT).
+    """Many rows of one device, by column (BATCHINSERT). The leader makes a block of it.
 
     `times` is `rows` big-endian i64; each column is `rows` values of its type, packed as on the wire.
     """

@@ -1,5 +1,6 @@
 """What a leader enters into its log for a plan."""
 
+import struct
 from dataclasses import replace
 
 import pytest
@@ -28,6 +29,7 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
 )
 from iotdb_cluster.types.schema import DataType, Measurement
+from tests.timeseries.timeseries_model import rows_in
 
 DEVICE = "root.sg.d"
 KNOWN = {"b": DataType.BOOLEAN, "i": DataType.INT32}
@@ -121,6 +123,17 @@ def test_a_tablet_creates_series_of_the_types_it_gives():
     wrong = TabletPlan(DEVICE, ("x", "i"), (DataType.FLOAT, DataType.FLOAT), 1, bytes(8), (bytes(4), bytes(4)))
     plans, own = prepared(wrong)
     assert ([], ValueRefused) == (plans, type(own[0]))
+
+
+def test_a_tablet_goes_into_the_log_as_a_block():
+    times, first, last = struct.pack(">2q", 5, 6), struct.pack(">2i", 1, 2), struct.pack(">2i", 3, 4)
+    (plan,), _ = prepared(TabletPlan(DEVICE, ("i", "i"), (DataType.INT32,) * 2, 2, times, (first, last)))
+    assert [(DEVICE, 5, {("i", DataType.INT32): 3}), (DEVICE, 6, {("i", DataType.INT32): 4})] == list(rows_in(plan))
+
+
+def test_a_tablet_without_rows_succeeds_and_creates_no_series():
+    plans, own = prepared(TabletPlan(DEVICE, ("x",), (DataType.INT32,), 0, b"", (b"",)))
+    assert ([CreateSeriesPlan("root.sg", (DEVICE,), ())], [0]) == (plans, own)
 
 
 def test_a_storage_group_is_opened_once_in_front_of_the_first_series():

@@ -234,7 +234,7 @@ def test_a_tablet_of_no_rows_does_nothing(session, sg):
         (["s"], [DataType.INT32], 2, times(1), bytes(8), "8 bytes of times for 2 rows"),
         (["s"], [DataType.INT32], -1, b"", b"", "-1 rows"),
         (["s"], [DataType.INT32], 2**31 - 1, times(1), bytes(4), "2147483647 rows"),
-        (["s"], [6], 1, times(1), bytes(4), "6 is not a data type"),
+        (["s"], [6], 1, times(1), bytes(4), "unknown data type 6"),
         (["s"], [], 1, times(1), bytes(4), "1 measurements and 0 types"),
         (["s"], [DataType.INT32] * 2, 1, times(1), bytes(8), "1 measurements and 2 types"),
         (["t"], [DataType.TEXT], 1, times(1), struct.pack(">i", -1), "-1 bytes"),

@@ -58,12 +58,12 @@ BAD: dict[str, tuple[Callable[[bytes], object], bytes, str]] = {
     "a tablet whose column is short": (
         decode_plan,
         b"\2" + string("d") + i32(1) + string("s") + struct.pack(">h", 4) + i32(2) + bytes(16) + bytes(15),
-        "16 bytes wanted",
+        "15 bytes, too few for 2 DOUBLE",
     ),
     "a tablet whose text is longer than the rest": (
         decode_plan,
         b"\2" + string("d") + i32(1) + string("s") + struct.pack(">h", 5) + i32(1) + bytes(8) + HUGE,
-        "2147483647 bytes wanted",
+        "4 bytes, too few for 1 TEXT",
     ),
     "an unknown encoding": (decode_plan, b"\4" + string("root.a.s") + b"\1\x08\0", "unknown Encoding 8"),
     "an unknown compressor": (decode_plan, b"\4" + string("root.a.s") + b"\1\0\x0a", "unknown Compression 10"),

@@ -14,10 +14,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.columns.blocks import rows_of
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
 from iotdb_cluster.services.current import encoded_tablets
 from iotdb_cluster.services.current.encoded_tablets import plain_tablet
-from iotdb_cluster.services.current.tablets import Tablet, blocks_of_tablets
+from iotdb_cluster.services.current.tablets import blocks_of_tablets
 
 RECORDED = json.loads((Path(__file__).parents[1] / "golden" / "java_tablets.json").read_text())
 ENCODED = [name for name in RECORDED if not name.startswith("off")]

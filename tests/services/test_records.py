@@ -11,13 +11,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest import records
 from iotdb_cluster.requests.ingest.layout import RowBlocks, layout_of_texts
 from iotdb_cluster.requests.ingest.records import block_of_record, blocks_of_records
 from iotdb_cluster.services import row_names
 from iotdb_cluster.services.current.record_batches import RecordBatch, current_codec
-from iotdb_cluster.services.current.tablets import Tablet, blocks_of_tablets
+from iotdb_cluster.services.current.tablets import blocks_of_tablets
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES

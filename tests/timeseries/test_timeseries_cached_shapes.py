@@ -20,15 +20,12 @@ from iotdb_cluster.types.plans import (
     DeleteTimeseriesPlan,
     InsertPlan,
     SetStorageGroupPlan,
-    TabletPlan,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
 from tests.timeseries.timeseries_model import block
 
 ROW = InsertPlan(1, "root.g.d", ("once",), ("1.5",))
-TABLET = TabletPlan("root.g.d", ("once",), (DataType.DOUBLE,), 1, bytes(8), (bytes(8),))
 BLOCK = block("root.g", [("root.g.d", 1, {("once", DataType.DOUBLE): 1.5})])
-OTHER_TYPE = TabletPlan("root.g.d", ("once",), (DataType.INT64,), 1, bytes(8), (bytes(8),))
 BLOCK_OF_OTHER_TYPE = block("root.g", [("root.g.d", 1, {("once", DataType.INT64): 1})])
 
 
@@ -51,19 +48,16 @@ def apply(tmp_path):
     disk.close()
 
 
-@pytest.mark.parametrize("plan", [ROW, TABLET, BLOCK], ids=["row", "tablet", "block"])
+@pytest.mark.parametrize("plan", [ROW, BLOCK], ids=["row", "block"])
 def test_an_insert_of_existing_series_is_known_before_and_after_it_is_applied(apply, plan):
     assert apply.store.has_series(plan)
     apply(plan)
     assert apply.store.has_series(plan)
 
 
-@pytest.mark.parametrize(
-    ("plan", "other"), [(TABLET, OTHER_TYPE), (BLOCK, BLOCK_OF_OTHER_TYPE)], ids=["tablet", "block"]
-)
-def test_an_insert_of_other_types_is_not_known(apply, plan, other):
-    apply(plan)
-    assert not apply.store.has_series(other)
+def test_an_insert_of_other_types_is_not_known(apply):
+    apply(BLOCK)
+    assert not apply.store.has_series(BLOCK_OF_OTHER_TYPE)
 
 
 def test_a_block_with_texts_is_not_known_even_if_their_column_is_empty(apply):
@@ -77,7 +71,7 @@ def test_a_block_whose_series_are_missing_is_not_known(apply):
     assert not apply.store.has_series(BLOCK_OF_OTHER_TYPE)
 
 
-@pytest.mark.parametrize("plan", [ROW, TABLET, BLOCK], ids=["row", "tablet", "block"])
+@pytest.mark.parametrize("plan", [ROW, BLOCK], ids=["row", "block"])
 def test_nothing_is_known_of_a_series_that_went(apply, plan):
     apply(plan, DeleteTimeseriesPlan("root.g.d.once"))
     assert not apply.store.has_series(plan)

@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.columns.values import converted
-from iotdb_cluster.errors import MalformedInput, PathNotFound, StorageGroupUnknown, ValueRefused
+from iotdb_cluster.errors import MalformedInput, PathNotFound, RowsNotWritten, StorageGroupUnknown, ValueRefused
+from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.types.plans import InsertPlan, SetStorageGroupPlan, TabletPlan
 from iotdb_cluster.types.schema import DataType
 from tests.timeseries.timeseries_model import read_all, tablet
@@ -139,24 +140,25 @@ def tablet_with(**changes: Any) -> TabletPlan:
         ({"rows": 3}, MalformedInput),
         ({"rows": -1}, MalformedInput),
         ({"times": b"\0" * 15}, MalformedInput),
-        ({"columns": (b"\0" * 8,)}, ValueRefused),
+        ({"columns": (b"\0" * 8,)}, MalformedInput),
         ({"columns": (b"\0" * 7, b"\0" * 8)}, MalformedInput),
         ({"columns": (b"\0" * 12, b"\0" * 8)}, MalformedInput),
         ({"columns": (b"\0" * 8, b"\0\0\0\1")}, MalformedInput),
         ({"columns": (b"\0" * 8, b"\0\0\0\0\0\0\0\0\0")}, MalformedInput),
         ({"columns": (b"\0" * 8, b"\xff\xff\xff\xff\0\0\0\0")}, MalformedInput),
         ({"columns": (b"\0" * 8, b"\0\0\0\0\x7f\xff\xff\xff")}, MalformedInput),
-        ({"data_types": (L, T)}, ValueRefused),
-        ({"data_types": (I,)}, ValueRefused),
+        ({"data_types": (F, T)}, RowsNotWritten),
+        ({"data_types": (I,)}, MalformedInput),
         ({"measurements": ("a", None)}, ValueRefused),
-        ({"measurements": ("a", "nothing")}, PathNotFound),
+        ({"measurements": ("a", "nothing")}, RowsNotWritten),
+        ({"measurements": ("a", "a")}, ValueRefused),
         ({"device": None}, ValueRefused),
     ],
 )
-def test_a_tablet_that_is_not_in_order_is_refused_whole(bench: Any, changes: Any, error: type[Exception]) -> None:
+def test_a_bad_tablet_in_an_old_log_is_refused_whole(bench: Any, changes: Any, error: type[Exception]) -> None:
     bench.device("root.sg.d", a=I, t=T)
     with pytest.raises(error):
-        bench.write(tablet_with(**changes))
+        bench.write(decode_plan(encode_plan(tablet_with(**changes))))
     assert [] == read_all(bench.store, "root.sg.d.a")
     bench.write(tablet_with())
     assert [(1, b"x"), (2, b"yz")] == read_all(bench.store, "root.sg.d.t")

@@ -121,6 +121,12 @@ class RowLayout:
         blocks = [_filled(each, self.rules, times, data, starts, lengths) for each in self.blocks]
         return RowBlocks(len(times), blocks, self.refusals)
 
+    def filled_with(self, times: Sequence[int], values: Sequence[bytes]) -> RowBlocks:
+        """The same for a list of the values of all rows."""
+        lengths = np.fromiter(map(len, values), np.int64, len(values))
+        data = np.frombuffer(b"".join(values), np.uint8)
+        return self.filled(np.array(times, TIME), data, np.cumsum(lengths) - lengths, lengths)
+
 
 @dataclass(frozen=True)
 class RowNames:
@@ -359,6 +365,13 @@ def _texts(layout: _ColumnLayout, data: NDArray[np.uint8], starts: Positions, le
     return found
 
 
+def check_lengths(**lists: Sequence[object]) -> None:
+    """Raise `MalformedInput` unless parallel lists have the same length."""
+    if len({len(each) for each in lists.values()}) > 1:
+        given = ", ".join(f"{len(each)} {name}" for name, each in lists.items())
+        raise MalformedInput(f"lists of different lengths: {given}")
+
+
 def blocks_of_rows(
     devices: Sequence[str], times: Sequence[int], measurements: Sequence[Sequence[str]], values: Sequence[Sequence[str]]
 ) -> RowBlocks:
@@ -369,11 +382,8 @@ def blocks_of_rows(
     for row in np.flatnonzero(counts != names.counts).tolist():
         kind_of[row] = len(kinds)
         kinds.append(MalformedInput(f"{len(measurements[row])} measurements and {len(values[row])} values"))
-    texts = [text.encode() for row in values for text in row]
-    lengths = np.fromiter(map(len, texts), np.int64, len(texts))
-    data = np.frombuffer(b"".join(texts), np.uint8)
     layout = layout_of(devices, counts, kind_of, kinds, V2020_WRITES)
-    return layout.filled(np.array(times, TIME), data, np.cumsum(lengths) - lengths, lengths)
+    return layout.filled_with(times, [text.encode() for row in values for text in row])
 
 
 def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.columns.values import TIME, array_of
+from iotdb_cluster.columns.values import array_of
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
@@ -87,10 +87,7 @@ def blocks_of_literals(rows: Sequence[LiteralRow]) -> RowBlocks:
     kinds: dict[tuple[RowColumn, ...], int] = {}
     kind_of = [kinds.setdefault(row.columns, len(kinds)) for row in rows]
     layout = layout_of([row.device for row in rows], counts, kind_of, list(kinds), CURRENT_WRITES)
-    values = [value for row in rows for value in row.values]
-    lengths = np.fromiter(map(len, values), np.int64, len(values))
-    data = np.frombuffer(b"".join(values), np.uint8)
-    return layout.filled(np.array([row.time for row in rows], TIME), data, np.cumsum(lengths) - lengths, lengths)
+    return layout.filled_with([row.time for row in rows], [value for row in rows for value in row.values])
 
 
 def _type_of_new(constants: Sequence[Constant]) -> SqlType:

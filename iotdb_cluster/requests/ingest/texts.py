@@ -1,65 +1,60 @@
 """Converts rows of texts from current clients to typed values. A new series gets the type that fits its text."""
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
 from iotdb_cluster.columns.values import Value, array_of, converted
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
 from iotdb_cluster.query.scan.catalog import CatalogReader
+from iotdb_cluster.requests.ingest.layout import RowBlocks
+from iotdb_cluster.requests.ingest.records import blocks_of_records
 from iotdb_cluster.types.datetimes import date_number
-from iotdb_cluster.types.paths import series_path, stored_nodes
+from iotdb_cluster.types.paths import series_path, stored_nodes, stored_path
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.types.write_rules import BLOB_TEXT, CURRENT_WRITES
 
 
-class TextRow(NamedTuple):
-    """One row; `device` has the stored form."""
+async def blocks_of_texts(
+    devices: Sequence[str],
+    times: Sequence[int],
+    measurements: Sequence[Sequence[str]],
+    texts: Sequence[Sequence[str]],
+    finder: CatalogReader,
+    *,
+    is_aligned: bool,
+) -> RowBlocks:
+    """The rows of a request whose lists have the same length. A text that does not fit its series is refused alone."""
+    devices, names = list(map(stored_path, devices)), list(map(stored_nodes, measurements))
+    paths = [[series_path(device, name) for name in own] for device, own in zip(devices, names, strict=True)]
+    types = await _types_of(paths, texts, finder)
+    kept, records, errors = list[list[str]](), list[bytes](), dict[int, RequestError]()
+    for row, (own_names, own_paths, own_texts) in enumerate(zip(names, paths, texts, strict=True)):
+        cells: list[tuple[str, bytes]] = []
+        if len(own_names) != len(own_texts):
+            errors[row] = MalformedInput(f"{len(own_names)} measurements and {len(own_texts)} values")
+        for name, path, text in () if row in errors else zip(own_names, own_paths, own_texts, strict=True):
+            try:
+                cells.append((name, bytes((types[path],)) + _packed(text, types[path], name)))
+            except ValueRefused as error:
+                errors.setdefault(row, WrongType(error.message))
+        kept.append([name for name, _ in cells])
+        records.append(b"".join([cell for _, cell in cells]))
+    rows = blocks_of_records(devices, times, kept, records, is_aligned=is_aligned)
+    return RowBlocks(rows.count, rows.blocks, [*[(error, [row]) for row, error in errors.items()], *rows.refusals])
 
-    device: str
-    time: int
-    measurements: Sequence[str]
-    values: Sequence[str]
 
-
-class TypedRow(NamedTuple):
-    """A row with its values encoded as in a record: each follows the number of its type."""
-
-    measurements: Sequence[str]
-    values: bytes
-    refusal: RequestError | None
-    """The reason if some texts were left out."""
-
-
-async def typed_rows(rows: Sequence[TextRow], finder: CatalogReader) -> list[TypedRow]:
-    """The rows with typed values. Texts that do not fit the type of their series are left out."""
-    names = [stored_nodes(row.measurements) for row in rows]
-    paths = [[series_path(row.device, name) for name in own] for row, own in zip(rows, names, strict=True)]
+async def _types_of(
+    paths: Sequence[Sequence[str]], texts: Sequence[Sequence[str]], finder: CatalogReader
+) -> Mapping[str, SqlType]:
     catalog = await finder.find(sorted({path for own in paths for path in own}))
     types = {known.path: known.schema.logical_type or known.data_type for found in catalog.values() for known in found}
     new: dict[str, list[object]] = {}
-    for row, own in zip(rows, paths, strict=True):
-        for path, text in zip(own, row.values, strict=False):
+    for own_paths, own_texts in zip(paths, texts, strict=True):
+        for path, text in zip(own_paths, own_texts, strict=False):
             if path not in types:
                 new.setdefault(path, []).append(CURRENT_WRITES.value_shown_by(text, path))
-    types |= {path: CURRENT_WRITES.type_of_new(values) for path, values in new.items()}
-    return list(map(_typed, rows, names, paths, [types] * len(rows)))
-
-
-def _typed(row: TextRow, names: Sequence[str], paths: Sequence[str], types: Mapping[str, SqlType]) -> TypedRow:
-    if len(names) != len(row.values):
-        return TypedRow((), b"", MalformedInput(f"{len(names)} measurements and {len(row.values)} values"))
-    left: list[str] = []
-    values: list[bytes] = []
-    refusal: RequestError | None = None
-    for name, text, path in zip(names, row.values, paths, strict=True):
-        try:
-            values += (bytes((types[path],)), _packed(text, types[path], name))
-            left.append(name)
-        except ValueRefused as error:
-            refusal = refusal or WrongType(error.message)
-    return TypedRow(left, b"".join(values), refusal)
+    return types | {path: CURRENT_WRITES.type_of_new(values) for path, values in new.items()}
 
 
 def _packed(text: str, kind: SqlType, name: str) -> bytes:

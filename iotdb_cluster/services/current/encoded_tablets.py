@@ -13,10 +13,9 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.tablets import Tablet, split_columns
 from iotdb_cluster.errors import MalformedInput, Unsupported
 from iotdb_cluster.requests.ingest.records import TYPES
-from iotdb_cluster.services.columns import column_end
-from iotdb_cluster.services.current.tablets import Tablet
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding
 
 GORILLA = 8
@@ -88,11 +87,11 @@ class _Columns:
 
     def read(self, data_type: DataType, encoding: int) -> bytes:
         """The next column in plain form."""
-        begin, width = self._at, WIDTH_BYTES.get(data_type, 0)
+        width = WIDTH_BYTES.get(data_type, 0)
         is_integer = data_type in (DataType.INT32, DataType.INT64)
         if encoding == Encoding.PLAIN:
-            self._at = begin + width * self._rows if width else column_end(self._data, begin, data_type, self._rows)
-            plain = self._data[begin : self._at]
+            (column,), self._at = split_columns(self._data, self._at, ["in PLAIN"], [data_type], self._rows)
+            plain = bytes(column)
         elif encoding == Encoding.TS_2DIFF and is_integer:
             plain = self._differences(width).astype(f">u{width}").tobytes()
         elif encoding == Encoding.RLE and (is_integer or data_type is DataType.BOOLEAN):

@@ -2,15 +2,13 @@
 
 from collections.abc import Sequence
 from functools import lru_cache
-from itertools import groupby
-from operator import attrgetter
-from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of, chosen_rows, packed_texts, rows_of
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of, chosen_rows, rows_of
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.values import blank, unpacked_column
+from iotdb_cluster.columns.tablets import Tablet, block_values, split_columns
+from iotdb_cluster.columns.values import blank
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest.layout import (
     PlacedBlock,
@@ -21,34 +19,12 @@ from iotdb_cluster.requests.ingest.layout import (
     stored_device,
 )
 from iotdb_cluster.requests.ingest.records import TYPES, columns_of
-from iotdb_cluster.services.columns import column_end
-from iotdb_cluster.types.block import Block, BlockColumn, Packed
-from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
-
-class Tablet(NamedTuple):
-    """A tablet as the client sent it. `types` are the numbers of types."""
-
-    device: str
-    measurements: Sequence[str]
-    types: Sequence[int]
-    rows: int
-    times: bytes
-    values: bytes
-
-
-class _Shape(NamedTuple):
-    """What follows from the measurements and types of a tablet. Clients repeat them."""
-
-    columns: Sequence[RowColumn]
-    runs: Sequence[tuple[DataType, Sequence[str]]]
-    """The names of neighbours of the same type. One operation converts them all."""
-
-
-_NUMBERS = {width: np.dtype(f"u{width}") for width in WIDTH_BYTES.values()}
-
 _KEPT_SHAPES = 64
+"""Clients repeat the measurements and types of their tablets."""
 _KEPT_SHAPE_CHARACTERS = 4_096
 """Shapes with longer names in all are not cached."""
 
@@ -60,13 +36,13 @@ def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBloc
     kinds: list[Sequence[RowColumn]] = []
     for position, tablet in enumerate(tablets):
         try:
-            block, shape = _read(tablet, is_aligned=is_aligned)
+            block, kind = _read(tablet, is_aligned=is_aligned)
         except RequestError as refusal:
             refusals.append((refusal, [position]))
             continue
         if block.rows and block.columns:
             found.append(PlacedBlock(block, np.frombuffer(position.to_bytes(8, "little") * block.rows, "<i8")))
-            kinds.append(shape.columns)
+            kinds.append(kind)
     if len(found) > 1:
         by_device: dict[str, list[int]] = {}
         for at, each in enumerate(found):
@@ -76,67 +52,38 @@ def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBloc
     return RowBlocks(len(tablets), found, refusals)
 
 
-def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, _Shape]:
+def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, Sequence[RowColumn]]:
     """Decode a tablet, without rows that have no value; raises `RequestError` if it is invalid."""
     device = stored_device(tablet.device)
-    rows, measurements, types = tablet.rows, tablet.measurements, tablet.types
-    if rows < 0 or len(tablet.times) != 8 * rows:
-        raise MalformedInput(f"{device}: {len(tablet.times)} bytes of times for {rows} rows")
-    if len(types) != len(measurements) or not TYPES.keys() >= set(types):
-        raise MalformedInput(f"{device}: the types {types} for {len(measurements)} measurements")
-    is_small = sum(map(len, measurements)) <= _KEPT_SHAPE_CHARACTERS
-    shape = (_kept_shape if is_small else _shape)(tuple(measurements), tuple(types), is_aligned)
-    values, end = _values(tablet.values, shape, rows)
-    has_bitmaps = end < len(tablet.values)
-    bits = _present(measurements, rows, tablet.values[end:]) if has_bitmaps else [None] * len(values)
+    tablet.check_counts()
+    rows, names, data = tablet.rows, tablet.measurements, tablet.values
+    is_small = sum(map(len, names)) <= _KEPT_SHAPE_CHARACTERS
+    kind, data_types = (_kept_shape if is_small else _shape)(tuple(names), tuple(tablet.types), is_aligned)
+    values, end = split_columns(data, 0, names, data_types, rows)
+    bits = _present(names, rows, data[end:]) if end < len(data) else [None] * len(values)
     columns = [
-        BlockColumn(name, data_type, own, present, props)
-        for (name, data_type, props), own, present in zip(shape.columns, values, bits, strict=True)
+        BlockColumn(name, data_type, block_values(own, data_type, rows), present, props)
+        for (name, _, props), data_type, own, present in zip(kind, data_types, values, bits, strict=True)
     ]
-    times = _little_endian(tablet.times, 8)
+    times = block_values(tablet.times, DataType.INT64, rows)
     block = Block((device,), rows.to_bytes(4, "little"), times, tuple(columns), CURRENT_WRITES)
     if rows and None not in bits:
         block = chosen_rows(block, np.flatnonzero(rows_of(block).has_value()))
-    return block, shape
+    return block, kind
 
 
-def _shape(measurements: tuple[str, ...], types: tuple[int, ...], is_aligned: bool) -> _Shape:
+def _shape(
+    measurements: tuple[str, ...], types: tuple[int, ...], is_aligned: bool
+) -> tuple[Sequence[RowColumn], Sequence[DataType]]:
+    if unknown := set(types) - TYPES.keys():
+        raise MalformedInput(f"unknown data type {min(unknown)}")
     columns = columns_of(measurements, types, is_aligned=is_aligned)
     if isinstance(columns, RequestError):
         raise columns
-    runs = groupby(columns, attrgetter("data_type"))
-    return _Shape(columns, [(data_type, [column.name for column in run]) for data_type, run in runs])
+    return columns, [TYPES[each][0] for each in types]
 
 
 _kept_shape = lru_cache(_KEPT_SHAPES)(_shape)
-
-
-def _values(data: bytes, shape: _Shape, rows: int) -> tuple[list[Packed], int]:
-    """The values of each column as a block has them, and where they end in `data`."""
-    view, end = memoryview(data), 0
-    found: list[Packed] = []
-    for data_type, names in shape.runs:
-        width = WIDTH_BYTES.get(data_type)
-        if width is None:
-            for name in names:
-                begin, end = end, column_end(data, end, data_type, rows)
-                found.append(packed_texts(unpacked_column(view[begin:end], data_type, rows, name).tolist()))
-            continue
-        size = width * rows
-        begin, end = end, end + size * len(names)
-        if end > len(data):
-            wanted = f"{rows * len(names)} {data_type.name} values of {width} bytes"
-            raise MalformedInput(f"{', '.join(names)}: {len(data) - begin} bytes for {wanted}")
-        run = _little_endian(view[begin:end], width)
-        found += [run[at * size : (at + 1) * size] for at in range(len(names))]
-    return found, end
-
-
-def _little_endian(data: Packed, width: int) -> memoryview:
-    """Convert big-endian numbers. `astype` would hand the interpreter lock to another thread."""
-    numbers = bytearray(data)
-    np.frombuffer(numbers, _NUMBERS[width]).byteswap(inplace=True)
-    return memoryview(numbers)
 
 
 def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes | None]:

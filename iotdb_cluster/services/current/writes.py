@@ -1,23 +1,28 @@
 """Rows and tablets of today's official clients."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from typing import Any
 
-from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.clients import Clients
-from iotdb_cluster.requests.ingest.layout import RowBlocks
+from iotdb_cluster.requests.ingest.layout import RowBlocks, check_lengths
 from iotdb_cluster.requests.ingest.records import block_of_record, blocks_of_records
-from iotdb_cluster.requests.ingest.texts import TextRow, typed_rows
+from iotdb_cluster.requests.ingest.texts import blocks_of_texts
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.current.encoded_tablets import plain_tablet
 from iotdb_cluster.services.current.record_batches import RecordBatch
 from iotdb_cluster.services.current.status import Statuses
-from iotdb_cluster.services.current.tablets import Tablet, blocks_of_tablets
+from iotdb_cluster.services.current.tablets import blocks_of_tablets
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.dialect import Dialect
-from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.wire import structs_v3 as structs
+
+_OfAnyDevices = structs.TSInsertRecordsReq | structs.TSInsertStringRecordsReq
+_OfOneDevice = structs.TSInsertRecordsOfOneDeviceReq | structs.TSInsertStringRecordsOfOneDeviceReq
+_Lists = tuple[Sequence[str], Sequence[int], Sequence[Sequence[str]], Sequence[Any]]
+"""The devices, times, measurements and values of rows."""
 
 
 class CurrentWriteService:
@@ -38,14 +43,14 @@ class CurrentWriteService:
         self, request: RecordBatch | structs.TSInsertRecordsReq, session: Session
     ) -> structs.TSStatus:
         """Rows of any devices."""
-        rows = request.rows if isinstance(request, RecordBatch) else _rows_of(request.prefixPaths, request)
+        rows = request.rows if isinstance(request, RecordBatch) else _records(request)
         return await self._insert(rows, session, is_about_many=True)
 
     async def insert_records_of_one_device(
         self, request: structs.TSInsertRecordsOfOneDeviceReq, session: Session
     ) -> structs.TSStatus:
         """Rows of one device."""
-        return await self._insert(_rows_of([request.prefixPath] * len(request.timestamps), request), session)
+        return await self._insert(_records(request), session)
 
     # -- rows of texts -----------------------------------------------------------------------------------------------
 
@@ -53,45 +58,24 @@ class CurrentWriteService:
         self, request: structs.TSInsertStringRecordReq, session: Session
     ) -> structs.TSStatus:
         """One row of texts."""
-        row = TextRow(request.prefixPath, request.timestamp, request.measurements, request.values)
-        return await self._insert_texts([row], session, is_aligned=bool(request.isAligned))
+        row = [request.prefixPath], [request.timestamp], [request.measurements], [request.values]
+        return await self._insert_texts(row, session, request.isAligned)
 
     async def insert_string_records(
         self, request: structs.TSInsertStringRecordsReq, session: Session
     ) -> structs.TSStatus:
         """Rows of texts, of any devices."""
-        return await self._insert_text_rows(request.prefixPaths, request, session)
+        return await self._insert_texts(_lists(request), session, request.isAligned)
 
     async def insert_string_records_of_one_device(
         self, request: structs.TSInsertStringRecordsOfOneDeviceReq, session: Session
     ) -> structs.TSStatus:
         """Rows of texts, of one device."""
-        return await self._insert_text_rows([request.prefixPath] * len(request.timestamps), request, session)
+        return await self._insert_texts(_lists(request), session, request.isAligned)
 
-    async def _insert_text_rows(
-        self,
-        devices: Sequence[str],
-        request: structs.TSInsertStringRecordsReq | structs.TSInsertStringRecordsOfOneDeviceReq,
-        session: Session,
-    ) -> structs.TSStatus:
-        times, names, values = request.timestamps, request.measurementsList, request.valuesList
-        _check_lengths(devices=devices, times=times, measurements=names, values=values)
-        rows = list(map(TextRow, devices, times, names, values))
-        return await self._insert_texts(rows, session, is_aligned=bool(request.isAligned))
-
-    async def _insert_texts(self, rows: Sequence[TextRow], session: Session, *, is_aligned: bool) -> structs.TSStatus:
-        stored = [row._replace(device=stored_path(row.device)) for row in rows]
+    async def _insert_texts(self, rows: _Lists, session: Session, is_aligned: bool | None) -> structs.TSStatus:
         finder = CatalogReader(self._clients.node, self._clients.statements.new_context(session))
-        typed = await typed_rows(stored, finder)
-        records = blocks_of_records(
-            [row.device for row in stored],
-            [row.time for row in stored],
-            [row.measurements for row in typed],
-            [row.values for row in typed],
-            is_aligned=is_aligned,
-        )
-        refused = {at: row.refusal for at, row in enumerate(typed) if row.refusal is not None}
-        return await self._insert(records, session, refused)
+        return await self._insert(await blocks_of_texts(*rows, finder, is_aligned=bool(is_aligned)), session)
 
     # -- tablets -----------------------------------------------------------------------------------------------------
 
@@ -108,7 +92,7 @@ class CurrentWriteService:
         """Tablets of any devices."""
         names, types, sizes = request.measurementsList, request.typesList, request.sizeList
         times, values = request.timestampsList, request.valuesList
-        _check_lengths(
+        check_lengths(
             devices=request.prefixPaths, measurements=names, types=types, sizes=sizes, times=times, values=values
         )
         tablets = list(map(Tablet, request.prefixPaths, names, types, sizes, times, values))
@@ -121,19 +105,9 @@ class CurrentWriteService:
         """Measures the way here: the request is read and nothing is stored."""
         return self._statuses.success
 
-    async def _insert(
-        self,
-        rows: RowBlocks,
-        session: Session,
-        refused: Mapping[int, RequestError] | None = None,
-        *,
-        is_about_many: bool = False,
-    ) -> structs.TSStatus:
-        """Write the parts of a request; `refused` has those of which something was refused before.
-
-        `is_about_many`: the client expects an answer for each part, not one for all.
-        """
-        errors = {**(refused or {}), **await self._clients.insert_rows(rows, session)}
+    async def _insert(self, rows: RowBlocks, session: Session, *, is_about_many: bool = False) -> structs.TSStatus:
+        """With `is_about_many`, the client expects an answer for each part of the request, not one for all."""
+        errors = await self._clients.insert_rows(rows, session)
         if errors:
             raise PartsRefused(errors.values(), self._statuses.of_parts(list(map(errors.get, range(rows.count)))))
         if not session.follows_redirects:
@@ -144,16 +118,12 @@ class CurrentWriteService:
         return self._statuses.redirected(leaders[0] if leaders else None)
 
 
-def _rows_of(
-    devices: Sequence[str], request: structs.TSInsertRecordsReq | structs.TSInsertRecordsOfOneDeviceReq
-) -> RowBlocks:
+def _records(request: structs.TSInsertRecordsReq | structs.TSInsertRecordsOfOneDeviceReq) -> RowBlocks:
+    return blocks_of_records(*_lists(request), is_aligned=bool(request.isAligned))
+
+
+def _lists(request: _OfAnyDevices | _OfOneDevice) -> _Lists:
     times, names, values = request.timestamps, request.measurementsList, request.valuesList
-    _check_lengths(devices=devices, times=times, measurements=names, values=values)
-    return blocks_of_records(devices, times, names, values, is_aligned=bool(request.isAligned))
-
-
-def _check_lengths(**lists: Sequence[object]) -> None:
-    """Raise `MalformedInput` unless parallel lists have the same length."""
-    if len({len(each) for each in lists.values()}) > 1:
-        given = ", ".join(f"{len(each)} {name}" for name, each in lists.items())
-        raise MalformedInput(f"lists of different lengths: {given}")
+    devices = request.prefixPaths if isinstance(request, _OfAnyDevices) else [request.prefixPath] * len(times)
+    check_lengths(devices=devices, times=times, measurements=names, values=values)
+    return devices, times, names, values

@@ -11,6 +11,7 @@ import numpy as np
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode
 from iotdb_cluster.metagroup.tag_keys import PathKeys
@@ -31,7 +32,7 @@ from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.convert import refused_rows, status, status_of_error
 from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
-from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_of
+from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.dialect import SQL, Dialect, SqlDialect
@@ -219,7 +220,9 @@ class ClientService:
     ) -> structs.TSExecuteBatchStatementResp:
         """Write many rows of one device, given as columns. Only expired rows are refused alone."""
         device, rows = self._writable(session, request), request.size
-        plan = tablet_of(device, request.measurements, request.types, rows, request.timestamps, request.values)
+        plan = tablet_plan(
+            Tablet(device, request.measurements, request.types, rows, request.timestamps, request.values)
+        )
         paths.check_device(device)
         codes = [int(StatusCode.SUCCESS_STATUS)] * rows
         try:
@@ -227,6 +230,8 @@ class ClientService:
                 await self._writes.execute(PlanKind.BATCHINSERT, device, encode_plan(plan), self._deadline())
         except RowsNotWritten as partly:
             for error, positions in partly.refusals:
+                if error.code != StatusCode.OUT_OF_TTL_ERROR:
+                    raise error from partly  # A series has changed meanwhile, which refuses all rows.
                 for row in positions:
                     codes[row] = int(error.code)
             refused = status(StatusCode.INTERNAL_SERVER_ERROR, partly.message)

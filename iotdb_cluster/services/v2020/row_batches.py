@@ -9,7 +9,7 @@ import numpy as np
 
 from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_rows, layout_of_texts
+from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_rows, check_lengths, layout_of_texts
 from iotdb_cluster.services.convert import status, status_of_error
 from iotdb_cluster.services.row_names import LIST_HEAD, RowNamesReader
 from iotdb_cluster.wire import structs
@@ -88,13 +88,12 @@ def rows_of_request(request: structs.TSInsertInBatchReq) -> RowBlocks:
     """The rows of a request that was decoded to lists. If their lengths differ, all rows are refused."""
     devices, times = request.deviceIds, request.timestamps
     names, values = request.measurementsList, request.valuesList
-    if len(devices) == len(times) == len(names) == len(values):
-        return blocks_of_rows(devices, times, names, values)
-    refusal = MalformedInput(
-        f"{len(devices)} devices, {len(names)} lists of measurements, {len(values)} of values, {len(times)} times"
-    )
-    count = max(len(devices), len(times), len(names), len(values))
-    return RowBlocks(count, (), [(refusal, range(count))])
+    try:
+        check_lengths(devices=devices, times=times, measurements=names, values=values)
+    except MalformedInput as refusal:
+        count = max(len(devices), len(times), len(names), len(values))
+        return RowBlocks(count, (), [(refusal, range(count))])
+    return blocks_of_rows(devices, times, names, values)
 
 
 _written = BinaryWriters().writer(STRUCTS["TSStatus"])

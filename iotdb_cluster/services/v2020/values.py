@@ -2,57 +2,31 @@
 
 from collections.abc import Sequence
 
+from iotdb_cluster.columns.tablets import Tablet, split_columns
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.result_bytes import packed_column, packed_rows
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.services.columns import column_end
 from iotdb_cluster.services.convert import status
-from iotdb_cluster.types.block import Packed
+from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
 
-_DATA_TYPES = {int(data_type): data_type for data_type in DataType}
 _TYPE_NAMES = {data_type: data_type.name for data_type in DataType}
 """Five times as fast as `name`, which counts if an answer has many columns."""
 
 
-def tablet_of(
-    device: str, measurements: Sequence[str], types: Sequence[int], rows: int, times: bytes, values: bytes
-) -> TabletPlan:
+def tablet_plan(tablet: Tablet) -> TabletPlan:
     """The plan of `insertBatch`; raises `MalformedInput` if counts and lengths do not match."""
-    if rows < 0:
-        raise MalformedInput(f"a batch of {rows} rows")
-    if len(types) != len(measurements):
-        raise MalformedInput(f"{len(measurements)} measurements and {len(types)} types")
-    if len(times) != 8 * rows:
-        raise MalformedInput(f"{len(times)} bytes of times for {rows} rows, {8 * rows} are needed")
-    data_types = tuple(data_type_of(ordinal) for ordinal in types)
-    columns: list[Packed] = []
-    start = 0
-    # Use views, because the bytes are copied later, into the plan.
-    view = memoryview(values)
-    for measurement, data_type in zip(measurements, data_types, strict=True):
-        end = column_end(values, start, data_type, rows)
-        if end > len(values):
-            raise MalformedInput(
-                f"the values end in column {measurement}: {len(values)} bytes, at least {end} are needed"
-            )
-        columns.append(view[start:end])
-        start = end
-    if start != len(values):
-        raise MalformedInput(f"{len(values) - start} bytes behind the last column")
-    return TabletPlan(device, stored_nodes(measurements), data_types, rows, times, tuple(columns))
-
-
-def data_type_of(ordinal: int) -> DataType:
-    """The type with this number; raises `MalformedInput`."""
-    try:
-        return _DATA_TYPES[ordinal]
-    except KeyError:
-        raise MalformedInput(f"{ordinal} is not a data type") from None
+    tablet.check_counts()
+    device, names, types, rows, times, values = tablet
+    data_types = tuple([ordinal(DataType, number, "data type") for number in types])
+    columns, end = split_columns(values, 0, names, data_types, rows)
+    if end != len(values):
+        raise MalformedInput(f"{len(values) - end} bytes behind the last column")
+    return TabletPlan(device, stored_nodes(names), data_types, rows, times, columns)
 
 
 def first_reply(query_id: int, answer: Answer, pages: Sequence[Rows]) -> structs.TSExecuteStatementResp:

@@ -1,6 +1,6 @@
-"""Checks that the series of rows, tablets and blocks exist and have the right types."""
+"""Checks that the series of rows and blocks exist and have the right types."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,7 +12,6 @@ from iotdb_cluster.timeseries.memory.memtable import RowShape, shape_of
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, SchemaTree
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.paths import series_path
-from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
 
 Refusal = tuple[RequestError, NDArray[np.intp]]
@@ -23,22 +22,12 @@ def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None
     """The shape of rows with these measurements. Raise an error if a series does not exist."""
     keys: list[ColumnKey] = []
     for measurement in measurements:
-        if measurement is None:
-            raise ValueRefused(f"{device.path}: a measurement has no name")
+        assert measurement is not None, "the caller has checked the names"
         known = device.template.measurements.get(measurement)
         if known is None:
             raise schema.refusal_of(device.path, measurement)
         keys.append((measurement, known.data_type))
     return shape_of(tuple(keys))
-
-
-def check_tablet_types(plan: TabletPlan, series: Sequence[ColumnKey]) -> None:
-    """Raise `ValueRefused` unless a tablet of 2020 has exactly the types of its series. Its values never convert."""
-    if len(plan.data_types) != len(series):
-        raise ValueRefused(f"{plan.device}: {len(series)} measurements, {len(plan.data_types)} types")
-    for (name, is_type), given in zip(series, plan.data_types, strict=True):
-        if is_type is not given:
-            raise ValueRefused(f"{plan.device}.{name} is {is_type.name}, the tablet has {given.name} values")
 
 
 def first_refused(shape: RowShape, values: tuple[str | None, ...]) -> ValueRefused:

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from struct import unpack
 
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.moves import SERVING_AFTER, GroupSlots, MoveStep
@@ -13,8 +12,7 @@ from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 from iotdb_cluster.types.paths import Pattern
-from iotdb_cluster.types.plans import BlockPlan, DeletePlan, InsertPlan, Plan, TabletPlan
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.plans import BlockPlan, DeletePlan, InsertPlan, Plan
 from tests.sim.cluster.clients import Space
 from tests.sim.cluster.oracle import Attempt, Fate, Key, Oracle
 from tests.sim.cluster.watch import GroupWatch
@@ -22,20 +20,13 @@ from tests.timeseries.timeseries_model import rows_in
 
 
 def written_cells(plan: Plan, space: Space) -> Iterator[tuple[Key, object]]:
-    """The cells that a row, a tablet or a block writes, in the order in which they count, as values are read back."""
+    """The cells that a row or a block writes, in the order in which they count, as values are read back."""
     types = dict(space.series)
     if isinstance(plan, InsertPlan):
         for name, text in zip(plan.measurements, plan.values, strict=True):
             series = f"{plan.device}.{name}"
             if series in types and text is not None:
                 yield (series, plan.time), _parsed(text)
-    elif isinstance(plan, TabletPlan):
-        times = [int.from_bytes(plan.times[8 * row : 8 * row + 8], "big", signed=True) for row in range(plan.rows)]
-        for name, data_type, column in zip(plan.measurements, plan.data_types, plan.columns, strict=True):
-            series = f"{plan.device}.{name}"
-            for time, value in zip(times, unpacked(data_type, column), strict=True):
-                yield (series, time), value
-
     elif isinstance(plan, BlockPlan):
         for device, time, cells in rows_in(plan):
             for (name, _), value in cells.items():
@@ -46,19 +37,6 @@ def _parsed(text: str) -> object:
     if text[0] == "'":
         return text[1:-1].encode()
     return float(text) if "." in text else int(text)
-
-
-def unpacked(data_type: DataType, column: bytes) -> list[object]:
-    """The values of a column that a client has packed."""
-    if data_type is not DataType.TEXT:
-        return list(unpack(f">{len(column) // 8}{'d' if data_type is DataType.DOUBLE else 'q'}", column))
-    values: list[object] = []
-    offset = 0
-    while offset < len(column):
-        length = int.from_bytes(column[offset : offset + 4], "big")
-        values.append(column[offset + 4 : offset + 4 + length])
-        offset += 4 + length
-    return values
 
 
 @dataclass(slots=True)
