@@ -11,7 +11,7 @@ from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
-from iotdb_cluster.timeseries.read.group_reader import GroupReader, group_reader
+from iotdb_cluster.timeseries.read.group_reader import GroupReader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader, value_in
 from iotdb_cluster.timeseries.read.storage_group import SeriesView
 from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
@@ -136,7 +136,7 @@ class StoreReads:
             for storage_group in crowded:
                 self._content.join_blocks(storage_group)
             views = self._content.group_views(devices, 0)
-        return [self._pinned(group_reader(view, self._access), view.pinned) for view in views]
+        return [self._pinned(GroupReader(view, self._access), view.pinned) for view in views]
 
     def _pinned(self, reader: Reader, paths: list[str]) -> Reader:
         """The reader, which releases these files when it is closed."""

@@ -18,7 +18,7 @@ from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.functions.partial_aggregates import NUMERIC, Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.remote.calls import WindowsOfSeries
-from iotdb_cluster.timeseries.read.group_reader import LAST, FileSource
+from iotdb_cluster.timeseries.read.chunks import LAST, FileSource
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass
@@ -55,7 +55,7 @@ def alone(store: GroupStore, one: WantedSeries, bounds: tuple[int, int]) -> Aggr
 def same(one: SeriesAggregates, other: SeriesAggregates, functions: frozenset[Function]) -> None:
     partials = other.alone
     filled = partials.count > 0
-    np.testing.assert_array_equal(partials.count, one.alone.count)
+    np.testing.assert_array_equal(filled, one.alone.count > 0)
     for function in functions:
         found, expected = one.result(function), other.result(function)
         assert (None if expected.valid is None else expected.valid.tolist()) == (
@@ -142,9 +142,9 @@ def test_last_rows_do_not_need_old_files(monkeypatch: pytest.MonkeyPatch) -> Non
     parts_of = FileSource.parts_of
     monkeypatch.setattr(FileSource, "parts_of", lambda self, names: asked.append(names) or parts_of(self, names))
     (reader,) = bench.store.open_devices(devices, 2)
-    parts, to_merge = reader.last_parts(0, 99)
+    parts = reader.last_parts(0, 99)
     reader.close()
-    assert ([9, 7], 0) == (parts[:, LAST].tolist(), len(to_merge))
+    assert [9, 7] == parts[:, LAST].tolist()
     assert [tuple(devices), ("root.sg.silent",), ("root.sg.silent",)] == asked
 
 

@@ -63,18 +63,15 @@ class LocalSeries:
         left_out = set(devices)
         return [each.position for device, own in self._of_device.items() if device not in left_out for each in own]
 
-    def columns_of(self, devices: tuple[str, ...], left_out: Collection[int]) -> Sequence[ColumnOfDevices]:
-        """The columns of the devices of a reader, without the devices at some places."""
-        if left_out:
-            return self._arranged(devices, left_out)
-        return self._columns.get(devices) or self._columns.put(devices, self._arranged(devices, ()), len(devices))
+    def columns_of(self, devices: tuple[str, ...]) -> Sequence[ColumnOfDevices]:
+        """The columns of the devices of a reader."""
+        return self._columns.get(devices) or self._columns.put(devices, self._arranged(devices), len(devices))
 
-    def _arranged(self, devices: tuple[str, ...], left_out: Collection[int]) -> list[ColumnOfDevices]:
+    def _arranged(self, devices: tuple[str, ...]) -> list[ColumnOfDevices]:
         members: dict[ColumnKey, list[tuple[int, WantedSeries]]] = {}
         for place, device in enumerate(devices):
-            if place not in left_out:
-                for each in self._of_device[device]:
-                    members.setdefault((each.measurement, each.data_type), []).append((place, each))
+            for each in self._of_device[device]:
+                members.setdefault((each.measurement, each.data_type), []).append((place, each))
         return [_column_of(key, found, len(devices)) for key, found in members.items()]
 
 

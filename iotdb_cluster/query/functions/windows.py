@@ -114,6 +114,16 @@ class Grid:
         number = (first - windows.start) // windows.step
         return number if last - windows.start - number * windows.step < windows.unit else None
 
+    def windows_of(self, first: Times, last: Times) -> Positions:
+        """For pairs of times, the number of the window that contains both, or -1."""
+        windows = self.windows
+        if windows is None:
+            return np.zeros(len(first), np.int64)
+        begin, end = ((times - np.int64(windows.start)).view(np.uint64) for times in (first, last))
+        numbers = begin // np.uint64(windows.step)
+        is_inside = end - numbers * np.uint64(windows.step) < np.uint64(windows.unit)
+        return np.where(is_inside & (first >= windows.start) & (last <= windows.end), numbers.view(np.int64), -1)
+
     def runs(self, times: Times) -> tuple[Positions, Positions, Positions]:
         """Divide ascending times into runs, one for each window that contains some of them.
 

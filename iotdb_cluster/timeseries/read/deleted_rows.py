@@ -47,7 +47,7 @@ def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Index
 def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
     """About how many rows a deletion removes. Zero is exact. A row counts in part if it keeps other values."""
     parts, count = index.parts, 0.0
-    for is_matching, measurement in _matches(index.devices, Pattern.parse(deletion.path)):
+    for is_matching, measurement in matches(index.devices, Pattern.parse(deletion.path)):
         own = np.flatnonzero(np.repeat(is_matching, np.diff(index.part_starts[:])))
         # As floats, because the difference of two times may exceed 64 bits.
         first, last = parts.min_time[own].astype(float), parts.max_time[own].astype(float)
@@ -60,17 +60,17 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
 
 
 @lru_cache(64)
-def _matches(devices: tuple[str, ...], pattern: Pattern) -> tuple[tuple[Mask, str], ...]:
+def matches(devices: tuple[str, ...], pattern: Pattern) -> tuple[tuple[Mask, str], ...]:
     """The devices that match a pattern, for each matching measurement. Most files of a storage group have the same."""
     if pattern.has_wildcard:
         found = np.array([_measurement_of(pattern, device) for device in devices], object)
         return tuple((found == name, name) for name in {*found} if name is not None)
-    matches = []
+    masks = []
     for low, high, measurement in matching_devices(devices, pattern):
         is_matching = np.zeros(len(devices), np.bool_)
         is_matching[low:high] = True
-        matches.append((is_matching, measurement))
-    return tuple(matches)
+        masks.append((is_matching, measurement))
+    return tuple(masks)
 
 
 @lru_cache(1 << 16)

@@ -1,0 +1,260 @@
+"""Files and blocks in memory as sources of chunks: rows of many devices that are read together."""
+
+from bisect import bisect_left
+from collections.abc import Hashable, Iterator, Sequence
+from functools import cached_property
+from itertools import pairwise, repeat
+from operator import eq
+from typing import Any, Literal, Protocol
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.frames import Column, ranges
+from iotdb_cluster.columns.runs import Positions, RunStatistics
+from iotdb_cluster.columns.values import TIME, Times, native
+from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
+from iotdb_cluster.types.values import value
+
+SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
+"""The columns of a table of parts. A part is a run of rows of one device: where it is, and its first and last time.
+
+`NUMBER` is its position among the parts of its source. `WHOLE` is 1 if all its points count, and 0 if not.
+"""
+
+NO_PARTS = np.empty((0, 9), np.int64)
+
+
+class Source(Protocol):
+    """A file, or a block in memory. Its rows lie in chunks, sorted by device and time."""
+
+    @property
+    def clean(self) -> int:
+        """The number of the last deletion that was applied to the rows."""
+
+    @property
+    def min_time(self) -> int:
+        """The first time of all rows."""
+
+    @property
+    def max_time(self) -> int:
+        """The last time of all rows."""
+
+    def parts_of(self, devices: tuple[str, ...]) -> Positions:
+        """The parts of these sorted devices, sorted by chunk. `DEVICE` is the position among the devices."""
+
+    def times(self, chunk: int) -> Times:
+        """The times of all rows of a chunk."""
+
+    def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
+        """All rows of some columns of a chunk. None for a column that the source does not have.
+
+        With `keep`, decoded columns stay in the cache.
+        """
+
+    def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
+        """True if it is known, without reading, that all rows of these parts have a value of a column."""
+
+    def rows(self, chunk: int) -> int:
+        """The number of rows that must be decoded to read a chunk."""
+
+    def kept(self, chunk: "Chunk") -> "KeptFacts | None":
+        """The cached result over all rows of a chunk. None if some rows do not count, or if they may change."""
+
+
+class KeptFacts:
+    """Results over one chunk of a file, in the cache of its store."""
+
+    def __init__(self, cache: ReadCache, chunk: tuple[str, int]) -> None:
+        self._cache = cache
+        self._chunk = chunk
+
+    def get(self, key: Hashable) -> Any:
+        """The cached value of this key, or None."""
+        return self._cache.get((self._chunk, key))
+
+    def put(self, key: Hashable, value: Any, size: int) -> None:
+        """Keep a value of so many bytes for a while."""
+        self._cache.put((self._chunk, key), value, size)
+
+
+class FileSource:
+    """A sealed file. Its chunks are row groups."""
+
+    def __init__(self, access: FileAccess, file: SealedFile, index: FileIndex) -> None:
+        self._reader = FileReader(access, file, index)
+        self._cache = access.cache
+        self.clean, self.min_time, self.max_time = file.clean, file.min_time, file.max_time
+        self.has_statistics = self._reader.has_statistics
+
+    def parts_of(self, devices: tuple[str, ...]) -> Positions:
+        index = self._reader.index
+        starts, parts = index.part_starts, index.parts
+        if devices == index.devices:
+            found, device = np.arange(starts.at(len(devices))), np.repeat(np.arange(len(devices)), np.diff(starts[:]))
+        else:
+            own, wanted = _common(index.devices, devices)
+            if not len(own):
+                return NO_PARTS
+            firsts = starts[own]
+            counts = starts[own + 1] - firsts
+            found, device = ranges(firsts, counts), wanted.repeat(counts)
+        begins = parts.first_row[found]
+        return np.column_stack((
+            np.zeros(len(device), np.int64),
+            parts.row_group[found],
+            device,
+            begins,
+            begins + parts.rows[found],
+            found,
+            np.ones(len(device), np.int64),
+            parts.min_time[found],
+            parts.max_time[found],
+        ))  # fmt: skip
+
+    def times(self, chunk: int) -> Times:
+        return self._reader.whole_columns(chunk, [None], keep=True)[0].values
+
+    def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
+        own = self._reader.index.columns
+        here = [key for key in keys if own.get(key[0], (0, None))[1] is key[1]]
+        found = dict(zip(here, self._reader.whole_columns(chunk, here, keep=keep), strict=True))
+        return [found.get(key) for key in keys]
+
+    def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
+        index = self._reader.index
+        position, data_type = index.columns.get(key[0], (0, None))
+        at, fills = position - len(FIXED_COLUMNS), set(index.parts.fill[parts[:, NUMBER]].tolist())
+        return data_type is key[1] and all(index.fills[fill][at] == Fill.ALL for fill in fills)
+
+    def rows(self, chunk: int) -> int:
+        return self._reader.index.row_groups[chunk]
+
+    def kept(self, chunk: "Chunk") -> KeptFacts | None:
+        if len(chunk.parts) < self._reader.index.extent_of(chunk.number)[0] or not chunk.parts[:, WHOLE].all():
+            return None
+        return KeptFacts(self._cache, (self._reader.file.folder_path, chunk.number))
+
+    def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
+        """The statistics of a column in parts that have some. None if the file does not have the column."""
+        has_column = self._reader.index.columns.get(key[0], (0, None))[1] is key[1]
+        return self._reader.statistics(parts[:, NUMBER], key[0], names) if has_column else None
+
+
+class BlockSource:
+    """A block in memory. It is its only chunk."""
+
+    def __init__(self, rows: DeviceRows, clean: int) -> None:
+        self.block = rows
+        self._times = rows.times.astype(TIME, copy=False)
+        self.clean = clean
+        self.min_time, self.max_time = int(self._times.min()), int(self._times.max())
+
+    @cached_property
+    def _out_of_order(self) -> Positions:
+        """The rows behind which a row of the same device is not later."""
+        is_later = self._times[1:] > self._times[:-1]
+        is_later[self.block.ends[:-1] - 1] = True
+        return np.flatnonzero(~is_later)
+
+    def parts_of(self, devices: tuple[str, ...]) -> Positions:
+        rows = self.block
+        own, wanted = _common(rows.devices, devices)
+        ends = rows.ends.astype(np.int64)
+        begins = ends - rows.counts
+        if len(self._out_of_order):
+            first, last = np.minimum.reduceat(self._times, begins), np.maximum.reduceat(self._times, begins)
+        else:
+            first, last = self._times[begins], self._times[ends - 1]
+        zero = np.zeros(len(own), np.int64)
+        return np.column_stack((zero, zero, wanted, begins[own], ends[own], own, zero + 1, first[own], last[own]))
+
+    def unsorted(self, devices: tuple[str, ...]) -> Positions:
+        """The positions of the devices whose rows are not in order."""
+        if not len(self._out_of_order):
+            return self._out_of_order
+        places = np.unique(np.searchsorted(self.block.ends, self._out_of_order, "right"))
+        names = tuple([self.block.devices[place] for place in places.tolist()])
+        return _common(names, devices)[1]
+
+    def times(self, chunk: int) -> Times:
+        return self._times
+
+    def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
+        found = [self.block.columns.get(key) for key in keys]
+        return [
+            None if column is None else Column(native(column.values, key[1]), column.valid)
+            for key, column in zip(keys, found, strict=True)
+        ]
+
+    def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
+        column = self.block.columns.get(key)
+        return column is not None and column.valid is None
+
+    def rows(self, chunk: int) -> int:
+        return 0
+
+    def kept(self, chunk: "Chunk") -> KeptFacts | None:
+        return None
+
+
+@value
+class Chunk:
+    """Parts of some devices in one chunk of a source."""
+
+    source: Source
+    number: int
+    parts: Positions
+
+    def rows_between(self, first: int | Times, last: int | Times) -> tuple[Positions, Positions]:
+        """Where the rows of each part from its time `first` to `last` begin and end."""
+        times, ends = self.source.times(self.number), self.parts[:, END]
+        begins = searched(times, self.parts[:, BEGIN], ends, first, "left")
+        return begins, searched(times, begins, ends, last, "right")
+
+
+def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> Iterator[Chunk]:
+    """Divide a table of parts where the source or the chunk changes. With 1 for `columns`, only the source counts."""
+    if len(parts):
+        changes = np.flatnonzero((parts[1:, :columns] != parts[:-1, :columns]).any(axis=1)) + 1
+        for begin, end in pairwise([0, *changes.tolist(), len(parts)]):
+            yield Chunk(sources[parts.item(begin, SOURCE)], parts.item(begin, CHUNK), parts[begin:end])
+
+
+def _common(own: tuple[str, ...], wanted: tuple[str, ...]) -> tuple[Positions, Positions]:
+    """The positions of common devices in both sorted lists."""
+    if own == wanted:
+        every = np.arange(len(own))
+        return every, every
+    if len(own) < len(wanted):
+        wanted_at, own_at = _common(wanted, own)
+        return own_at, wanted_at
+    nearest = np.fromiter(map(bisect_left, repeat(own), wanted, repeat(0), repeat(len(own) - 1)), np.int64, len(wanted))
+    is_there = np.fromiter(map(eq, map(own.__getitem__, nearest.tolist()), wanted), np.bool_, len(wanted))
+    return nearest[is_there], np.flatnonzero(is_there)
+
+
+def searched(
+    times: Times,
+    begins: Positions,
+    ends: Positions,
+    wanted: int | Times,
+    side: Literal["left", "right"],
+) -> Positions:
+    """`np.searchsorted` in many ranges of `times` at once, each from a begin to an end, and with a wanted time."""
+    found, targets = begins.copy(), np.broadcast_to(wanted, begins.shape)
+    is_before = np.less if side == "left" else np.less_equal
+    # Most ranges lie on one side of their time.
+    (left,) = (begins < ends).nonzero()
+    left = left[is_before(times[begins[left]], targets[left])]
+    found[left] = ends[left]
+    left = left[~is_before(times[ends[left] - 1], targets[left])]
+    low, high, targets = begins[left], ends[left] - 1, targets[left]
+    for _ in range(int((high - low).max(initial=0)).bit_length()):
+        middle = (low + high) >> 1
+        is_later = is_before(times[middle], targets)
+        low, high = np.where(is_later, middle + 1, low), np.where(is_later, high, middle)
+    found[left] = low
+    return found
