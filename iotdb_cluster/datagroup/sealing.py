@@ -13,7 +13,7 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Compact, Event
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.jobs.seal import Job
+from iotdb_cluster.timeseries.jobs.seal import Job, SealJob
 from iotdb_cluster.types.identity import EntryId, LogIndex
 
 AWAITED_FACTOR = 10
@@ -23,6 +23,15 @@ AWAITED_MS = 4 * 3_600_000
 """After this time, a follower that is off counts as dead."""
 
 QUICK_SEAL_BYTES = 4 * MIB
+
+WORTH_SEAL_BYTES = MIB
+"""A seal is worth it if it removes so many bytes of files, such as those of an expired partition."""
+
+FOLD_DELAY_MS = 2_000
+"""Folds begin this long after a seal. So they do not slow down an import, and take a burst of late points at once."""
+
+FOLD_SHARE, FOLD_BURST_MS = 20, 600_000
+"""Folds may run for ten minutes without a pause, but on average for a 20th of the time."""
 
 PHASES = 3
 """The replicas of a group seal at this many different times."""
@@ -65,8 +74,10 @@ class Sealer:
         """True if the other replicas probably began their last seal at the same time, or if none has sealed yet."""
         self._filling_since_ms: int | None = None
         self._waiters: list[tuple[LogIndex, Pending[None]]] = []
-        self._may_compact = True
+        self._may_compact = self._may_fold = True
         """False after a check found nothing to compact, until the next job ends. A check reads the list of files."""
+        self._sealed_at_ms = self._folds_paid_at_ms = member.context.clock.now_ms()
+        """When the last seal ended, and when all folds so far will be within their share of the time."""
         self.needed_from: LogIndex | None = None
         """The entry up to which a repair of this replica pulls files. It needs the log from there on."""
 
@@ -86,7 +97,7 @@ class Sealer:
             return
         member = self._member
         settings, store = member.context.settings, member.store
-        store.use_format(self._cluster_format())
+        self._may_fold |= store.use_format(self._cluster_format())
         log_bytes = member.raft.log.bytes_behind(store.covered.index)
         too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
         # The log also holds the points in memory. They alone must not cause a seal before memory is full.
@@ -103,13 +114,30 @@ class Sealer:
             self._is_in_step = not is_early and store.memory_bytes <= store.memtable_limit_bytes
             # Writers may wait for this seal, so it must not wait for that of another group.
             is_urgent = self._is_requested and self._is_fence_up()
-            self._begin(store.begin_seal(member.applied, self._context_bytes()), is_urgent=is_urgent)
+            job = store.begin_seal(member.applied, self._context_bytes())
+            self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
             self._is_requested, self._filling_since_ms = False, None
-        elif self._may_compact and not self._is_fence_up():
-            compaction = store.begin_compaction(max(0, member.room.spare_bytes()), self._is_fence_up)
-            self._may_compact = compaction is not None
-            if compaction is not None:
-                self._begin(compaction)
+        elif not self._is_fence_up():
+            self._compact()
+
+    def _compact(self) -> None:
+        member, clock = self._member, self._member.context.clock
+        now_ms = clock.now_ms()
+        due_ms = max(self._sealed_at_ms + FOLD_DELAY_MS, self._folds_paid_at_ms - FOLD_SHARE * FOLD_BURST_MS)
+        may_fold = self._may_fold and now_ms >= due_ms
+        if not (self._may_compact or may_fold):
+            return
+        job = member.store.begin_compaction(max(0, member.room.spare_bytes()), self._is_fence_up, may_fold=may_fold)
+        if job is None:
+            self._may_compact, self._may_fold = False, self._may_fold and not may_fold
+            return
+
+        def finish() -> None:
+            if may_fold:
+                self._folds_paid_at_ms = max(self._folds_paid_at_ms, now_ms) + FOLD_SHARE * (clock.now_ms() - now_ms)
+            self._finish(job)
+
+        self.run(job, finish)
 
     def request(self) -> None:
         """Seal after this turn, even if no limit is reached."""
@@ -137,6 +165,7 @@ class Sealer:
 
         def done() -> None:
             self._job = None
+            self._may_compact = self._may_fold = True
             finish()
 
         def work() -> None:
@@ -185,13 +214,11 @@ class Sealer:
         room, store = self._member.room, self._member.store
         if room.free_bytes() < 2 * store.memory_bytes + MIB:
             return None
-        return 0 if room.is_short else store.memtable_limit_bytes
-
-    def _begin(self, job: Job, *, is_urgent: bool = False) -> None:
-        self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
+        return 0 if room.is_short else min(WORTH_SEAL_BYTES, store.memtable_limit_bytes)
 
     def _finish(self, job: Job) -> None:
-        self._may_compact = True
+        if isinstance(job, SealJob):
+            self._sealed_at_ms = self._member.context.clock.now_ms()
         job.finish()
         self._shorten_log()
         self._sender.send_waiting(self._member)

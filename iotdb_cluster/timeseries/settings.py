@@ -21,6 +21,10 @@ class StoreSettings:
     """Rows that are read together. A larger value speeds up reads of whole series and slows down short ranges."""
     statistics_rows: int = 512
     """A device with so many rows in a row group has statistics there. They take up to 64 bytes for each series."""
+    partition_cells: int = 1 << 25
+    """A partition of time is halved when its files have more cells. So one compaction can merge all of them."""
+    partitions_per_day: int = 1024
+    """Partitions are not shorter than this. Longer ones begin at midnight UTC, or divide a day evenly."""
     compact_at_tiers: int = 4
     """Merge seals when there are this many with about the same number of cells, or smaller ones after a larger one."""
     many_device_rows: int = 16_384

@@ -2,11 +2,13 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
+from math import inf
 
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
-from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask, choose, replaced
+from iotdb_cluster.timeseries.jobs.choice import Chooser
+from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.timeseries.jobs.leftovers import STAGED_FOLDER, remove_leftovers
 from iotdb_cluster.timeseries.jobs.migration import migrate
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of
@@ -66,11 +68,7 @@ class GroupStore(StoreReads):
         self._applied = manifest.covered
         self._job: Job | None = None
         self._is_seal_requested = False
-        self._merge_max_cells = settings.compacted_max_cells
-        """Less than in the settings after a merge was stopped, because it took too long."""
-        self._stopped_rewrites = 0
-        self._seals_until_rewrite = 0
-        """After a file was not rewritten, because it took too long, so many seals come before the next attempt."""
+        self._chooser = Chooser(settings)
         self._unneeded: set[str] = set()
         self._moves = StoreMoves(self._place)
 
@@ -175,10 +173,11 @@ class GroupStore(StoreReads):
 
     # -- jobs
 
-    def use_format(self, number: int) -> None:
-        """Write the next files in this format."""
-        if number != self._place.settings.format:
+    def use_format(self, number: int) -> bool:
+        """Write the next files in this format. True if it is another one than before."""
+        if is_new := number != self._place.settings.format:
             self._place = replace(self._place, settings=replace(self._place.settings, format=number))
+        return is_new
 
     def begin_seal(self, covered: EntryId, context: bytes) -> SealJob:
         """Begin to write everything applied so far to files. New points go to new memory tables.
@@ -195,7 +194,7 @@ class GroupStore(StoreReads):
             content.frozen_bytes, content.active_bytes = content.active_bytes, 0
             content.deletes = content.removable_bytes = 0
         self._is_seal_requested = False
-        self._seals_until_rewrite = max(0, self._seals_until_rewrite - 1)
+        self._chooser.note_seal()
         groups = tuple(
             GroupToSeal(
                 path=path,
@@ -239,9 +238,9 @@ class GroupStore(StoreReads):
         self._submit(task.forget_memory)
 
     def begin_compaction(
-        self, most_bytes: int | None = None, should_stop: Callable[[], bool] = lambda: False
+        self, most_bytes: float = inf, should_stop: Callable[[], bool] = lambda: False, *, may_fold: bool = False
     ) -> CompactionJob | None:
-        """Begin to merge files or to drop deleted points. None if it is not worth the work.
+        """Begin to merge files or to drop deleted points. None if it is not worth the work; see `Chooser`.
 
         Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
         job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit. Raise `Busy` if
@@ -250,16 +249,12 @@ class GroupStore(StoreReads):
         self._check_idle()
         content = self._content
         groups = {path: self._readable(group.files) for path, group in content.groups.items()}
-        settings = replace(self._place.settings, compacted_max_cells=self._merge_max_cells)
-        if most_bytes is not None:
-            settings = replace(settings, compacted_max_bytes=min(settings.compacted_max_bytes, most_bytes))
-        choice = choose(groups, settings, most_bytes, may_rewrite=self._seals_until_rewrite == 0)
+        settings, deletions = self._place.settings, self._manifest.deletions
+        choice = self._chooser.choose(groups, settings, deletions, most_bytes, may_fold=may_fold)
         if choice is None:
-            self._allow_larger_merges()
             return None
         owner = content.groups[choice.storage_group]
-        chosen = {file.name for file in choice.files}
-        task = CompactionTask(self._manifest, choice, tuple(entry for entry in owner.files if entry[0].name in chosen))
+        task = CompactionTask(self._manifest, choice)
         most_bytes = 2 * self.memtable_limit_bytes
         job = CompactionJob(
             self._place,
@@ -282,26 +277,16 @@ class GroupStore(StoreReads):
         newest = max((file.version for file, _ in files if file.folder_path in damaged), default=None)
         return files if newest is None else tuple(entry for entry in files if entry[0].version > newest)
 
-    def _allow_larger_merges(self) -> None:
-        self._merge_max_cells = min(2 * self._merge_max_cells, self._place.settings.compacted_max_cells)
-
     def _finish_compaction(self, task: CompactionTask, owner: StorageGroup) -> None:
-        is_rewrite = len({file.version for file in task.choice.files}) == 1
         if task.manifest is None:
-            if is_rewrite and self._content.active_bytes > self.memtable_limit_bytes:
-                self._stopped_rewrites += 1
-                self._seals_until_rewrite = 1 << min(self._stopped_rewrites, 10)
-            elif not is_rewrite:
-                self._merge_max_cells = max(1, self._merge_max_cells // 2)
+            is_memory_full = self._content.active_bytes > self.memtable_limit_bytes
+            self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)
             return
-        if is_rewrite:
-            self._stopped_rewrites = 0
-        self._allow_larger_merges()
+        self._chooser.note_done(task.choice)
         written = {file.folder_path: (file, index) for file, index in task.written}
         with self._content.lock:
             known = {file.folder_path: (file, index) for file, index in owner.files} | written
-            files = replaced((file for file, _ in owner.files), task.choice.files, (file for file, _ in task.written))
-            owner.files = tuple(known[file.folder_path] for file in files)
+            owner.files = tuple(known[each.folder_path] for each in task.files)
             self._keep_needed_deletions(task.manifest)
         self._adopt(task.manifest, written)
 

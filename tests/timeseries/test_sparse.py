@@ -59,7 +59,7 @@ class TurningWorld(World):
         if self.known(WIDE) and self.random.random() < 0.5:
             self.write(block("root.a", rows))
             return
-        for _, time, cells in rows:
+        for _, time, cells in rows if self.known(WIDE) else ():
             texts = tuple(as_text(value, data_type) for (_, data_type), value in cells.items())
             self.write(InsertPlan(time, WIDE, tuple(name for name, _ in cells), texts))
 

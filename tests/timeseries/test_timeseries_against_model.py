@@ -47,6 +47,8 @@ pytestmark = pytest.mark.slow
 SETTINGS = StoreSettings(
     rows_per_row_group=4,
     statistics_rows=2,
+    partition_cells=30,
+    partitions_per_day=86_400_000 // 4,
     compact_at_tiers=2,
     compact_at_deletions=2,
     compacted_max_cells=40,
@@ -207,7 +209,7 @@ class World:
 
     def begin_compaction(self) -> None:
         if self.job is None:
-            self.job, self.ran = self.store.begin_compaction(), False
+            self.job, self.ran = self.store.begin_compaction(may_fold=self.random.random() < 0.5), False
             self.happened["compaction" if self.job else "nothing to compact"] += 1
 
     def go_on(self) -> None:

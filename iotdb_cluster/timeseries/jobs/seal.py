@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
@@ -21,6 +22,7 @@ from iotdb_cluster.timeseries.parquet.file_layout import (
 )
 from iotdb_cluster.timeseries.parquet.format import Signature
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, StorageGroupContent, save_manifest
+from iotdb_cluster.timeseries.parquet.merging import rows_within
 from iotdb_cluster.timeseries.parquet.writer import FilePlan, row_groups, write_sealed
 from iotdb_cluster.timeseries.read.deleted_rows import checked
 from iotdb_cluster.timeseries.read.storage_group import Indexed
@@ -168,13 +170,14 @@ class SealJob(Job):
         task.manifest = manifest
 
     def _write(self, group: GroupToSeal) -> Iterator[Indexed]:
-        parts = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in group.memory.parts()]
-        keys = sorted({key for part in parts for key in part.columns})
-        if fits_one_file(keys):
-            yield from self._write_file(group.path, tuple(keys), parts)
-            return
-        for signature, devices in devices_by_file(columns_by_device(parts)):
-            yield from self._write_file(group.path, signature, [select_devices(part, devices) for part in parts])
+        blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in group.memory.parts()]
+        for parts in _by_partition([rows for rows in blocks if len(rows)], group.files, self._place.settings):
+            keys = sorted({key for part in parts for key in part.columns})
+            if fits_one_file(keys):
+                yield from self._write_file(group.path, tuple(keys), parts)
+                continue
+            for signature, devices in devices_by_file(columns_by_device(parts)):
+                yield from self._write_file(group.path, signature, [select_devices(part, devices) for part in parts])
 
     def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[Indexed]:
         plan = self._place.plan(path, self._next_file, self._task.version, self._task.base, signature)
@@ -189,6 +192,21 @@ class SealJob(Job):
         found = write_sealed(self._place.disk, plan, rows)
         if found is not None:
             yield found
+
+
+def _by_partition(
+    blocks: Sequence[DeviceRows], files: Iterable[Indexed], settings: StoreSettings
+) -> Iterator[list[DeviceRows]]:
+    """The rows of blocks, for each partition that has some."""
+    loads = [(int(rows.times.min()), int(rows.times.max()), rows.points) for rows in blocks]
+    partitions = Partitions([*map(load_of, files), *loads], settings)
+    found: dict[int, list[DeviceRows]] = {}
+    for rows, (first, last, _) in zip(blocks, loads, strict=True):
+        for number in partitions.numbers(first, last):
+            found.setdefault(number, []).append(rows)
+    for number in sorted(found):
+        if parts := [part for rows in found[number] if len(part := rows_within(rows, partitions.span(number)))]:
+            yield parts
 
 
 def save_changes(

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from iotdb_cluster.columns.blocks import DeviceRows, joined
+from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.timeseries.parquet.writer import row_groups
 
 Key = tuple[str, int]
@@ -100,6 +101,11 @@ def regrouped(pieces: Iterable[DeviceRows], row_target: int) -> Iterator[DeviceR
         waiting.clear()
         for low, high in row_groups(together.ends, row_target):
             yield together.slice(low, high)
+
+
+def rows_within(rows: DeviceRows, span: Span) -> DeviceRows:
+    """The rows from a first to a last time."""
+    return rows.where((rows.times >= span[0]) & (rows.times <= span[1]))
 
 
 def _last_key(rows: DeviceRows) -> Key:

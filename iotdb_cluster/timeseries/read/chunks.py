@@ -12,6 +12,7 @@ import numpy as np
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column, ranges
 from iotdb_cluster.columns.runs import Positions, RunStatistics
+from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times, native
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
@@ -184,6 +185,8 @@ class BlockSource:
 
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
         found = [self.block.columns.get(key) for key in keys]
+        if isinstance(self.block.columns, SparseColumns):
+            return found
         return [
             None if column is None else Column(native(column.values, key[1]), column.valid)
             for key, column in zip(keys, found, strict=True)

@@ -1,0 +1,250 @@
+"""Chooses the files that are most worth compacting.
+
+Merged files get the greatest of their versions. So a merge takes all files of its partition from its least to its
+greatest version, and none of them may cross a border. Otherwise an overwritten point would return. A file that is split
+or written again keeps its version.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import accumulate, groupby, takewhile
+
+from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, Span
+from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.types.formats import FORMAT_4
+
+_EDGE = 64
+"""In the partition that is being filled, an overlap with the last 64th of its time is left to the next merge."""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """The files of a storage group to be rewritten, oldest first, and the spans of the partitions that they cover."""
+
+    storage_group: str
+    files: tuple[Indexed, ...]
+    spans: tuple[Span, ...]
+    seals: int
+    """The number of versions among the files."""
+
+
+@dataclass(slots=True)
+class _Seal:
+    """The files of one version that have times of one partition."""
+
+    files: list[Indexed] = field(default_factory=list)
+    crosses_border: bool = False
+    size: int = 0
+    cells: int = 0
+    rows: int = 0
+    deleted: float = 0
+    """About how many of the rows are deleted."""
+    deletions: int = 0
+    """The greatest number of deletions in one of the files."""
+    left_bytes: float = 0
+    """At most about so many bytes are left without the deleted rows."""
+
+    def add(self, source: Indexed) -> None:
+        file, index = source
+        self.files.append(source)
+        self.size += file.size
+        self.cells += load_of(source)[2]
+        self.rows += file.rows
+        # Several deletions may hide the same rows.
+        deleted = [count for count in index.deleted.values() if count]
+        self.deleted += sum(deleted)
+        # The file keeps all of them in the manifest, as long as one has deleted some of its rows.
+        self.deletions = max(self.deletions, len(index.deleted) if deleted else 0)
+        self.left_bytes += file.size * (1 - max(deleted, default=0) / file.rows)
+
+
+class _Candidates:
+    """Finds work among the files of one storage group."""
+
+    def __init__(self, path: str, files: Sequence[Indexed], settings: StoreSettings) -> None:
+        self._path = path
+        self._settings = settings
+        self._partitions = Partitions(map(load_of, files), settings)
+        found: dict[int, dict[int, _Seal]] = {}
+        for file, index in reversed(files):
+            numbers = self._partitions.numbers(file.min_time, file.max_time)
+            for number in numbers:
+                seal = found.setdefault(number, {}).setdefault(file.version, _Seal())
+                seal.add((file, index))
+                seal.crosses_border |= len(numbers) > 1
+        self._seals = [list(found[number].values()) for number in sorted(found, reverse=True)]
+        """The seals of each partition. The latest partition and the newest seal come first."""
+
+    def merges(self) -> Iterator[Choice]:
+        """Runs of seals with a similar size."""
+        for seals in self._seals:
+            for crosses_border, adjacent in groupby(seals, lambda seal: seal.crosses_border):
+                if not crosses_border:
+                    yield from map(self._choice, _runs(list(adjacent), self._settings))
+
+    def rewrites(self, most_bytes: float) -> Iterator[Choice]:
+        """Seals with many deleted rows or many deletions, of which at most `most_bytes` would be left."""
+        settings = self._settings
+        for seal in (seal for seals in self._seals for seal in seals if seal.left_bytes <= most_bytes):
+            if (
+                seal.deleted > settings.compact_at_deleted * seal.rows
+                or seal.deletions >= settings.compact_at_deletions
+            ):
+                yield self._choice([seal])
+
+    def folds(self, deletions: Sequence[Deletion], most_bytes: float) -> Iterator[Choice]:
+        """Work that writes much for a small change: late or deleted points, a new border, an earlier format."""
+        settings = self._settings
+        filling = max(self._seals, key=lambda seals: seals[0].files[0][0].version, default=None)
+        for seals in self._seals:
+            fits = sum([seal.size for seal in seals]) <= settings.compacted_max_bytes
+            fits = fits and sum([seal.cells for seal in seals]) <= settings.compacted_max_cells
+            is_due = len(seals) > 1 and (seals is not filling or _reach_back(seals))
+            if (
+                is_due
+                and fits
+                and not any(seal.crosses_border for seal in seals)
+                and not _are_in_order(seals, settings)
+            ):
+                yield self._choice(seals)
+            for seal in seals:
+                is_due = seal.crosses_border or any(_is_outdated(each, deletions, settings) for each in seal.files)
+                if is_due and seal.left_bytes <= most_bytes:
+                    yield self._choice([seal])
+
+    def _choice(self, seals: Sequence[_Seal]) -> Choice:
+        files = tuple([each for seal in seals for each in seal.files][::-1])
+        numbers = self._partitions.numbers(*_span_of(files))
+        return Choice(self._path, files, tuple(map(self._partitions.span, numbers)), len(seals))
+
+
+class Chooser:
+    """Chooses the next compaction of a store. After one was stopped because it took too long, it asks for less."""
+
+    def __init__(self, settings: StoreSettings) -> None:
+        self._most_cells = self._merge_cells = settings.compacted_max_cells
+        self._stopped_rewrites = 0
+        self._seals_until_rewrite = 0
+
+    def choose(
+        self,
+        groups: Mapping[str, Sequence[Indexed]],
+        settings: StoreSettings,
+        deletions: Sequence[Deletion],
+        most_bytes: float,
+        *,
+        may_fold: bool,
+    ) -> Choice | None:
+        """First choice is the longest merge, then the rewrite that has waited longest, then any fold."""
+        size = int(min(settings.compacted_max_bytes, most_bytes))
+        settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
+        found = [_Candidates(path, groups[path], settings) for path in sorted(groups)]
+        best = max((choice for each in found for choice in each.merges()), key=lambda each: each.seals, default=None)
+        if best is None and not self._seals_until_rewrite:
+            rewrites = (choice for each in found for choice in each.rewrites(most_bytes))
+            best = min(rewrites, key=lambda choice: min(file.clean for file, _ in choice.files), default=None)
+            if best is None and may_fold:
+                best = next((choice for each in found for choice in each.folds(deletions, most_bytes)), None)
+        if best is None:
+            self._allow_larger_merges()
+        return best
+
+    def note_seal(self) -> None:
+        self._seals_until_rewrite = max(0, self._seals_until_rewrite - 1)
+
+    def note_done(self, choice: Choice) -> None:
+        if choice.seals == 1:
+            self._stopped_rewrites = 0
+        self._allow_larger_merges()
+
+    def note_stopped(self, choice: Choice, *, is_memory_full: bool) -> None:
+        """The next merge is half as large. The next rewrite waits for twice as many seals as the last one did."""
+        if choice.seals > 1:
+            self._merge_cells = max(1, self._merge_cells // 2)
+        elif is_memory_full:
+            self._stopped_rewrites += 1
+            self._seals_until_rewrite = 1 << min(self._stopped_rewrites, 10)
+
+    def _allow_larger_merges(self) -> None:
+        self._merge_cells = min(2 * self._merge_cells, self._most_cells)
+
+
+def _span_of(files: Sequence[Indexed]) -> Span:
+    return min(file.min_time for file, _ in files), max(file.max_time for file, _ in files)
+
+
+def _reach_back(seals: Sequence[_Seal]) -> bool:
+    """True if a seal begins well before the end of an older one. Devices are never quite in step."""
+    spans = [_span_of(seal.files) for seal in reversed(seals)]
+    edge = (max(last for _, last in spans) - min(spans)[0]) // _EDGE
+    ends = accumulate((last for _, last in spans), max)
+    return any(first <= end - edge for (first, _), end in zip(spans[1:], ends, strict=False))
+
+
+def _is_outdated(source: Indexed, deletions: Iterable[Deletion], settings: StoreSettings) -> bool:
+    """True if a file has an earlier format, or deleted rows. Not if these have expired, and more will follow."""
+    file, index = source
+    if index.statistics_rows is None and settings.format >= FORMAT_4:
+        return True
+    hiding = [each for each in deletions if index.deleted.get(each.number)] if index.deleted else []
+    return any(each.since != LEAST_TIME or each.until >= file.max_time for each in hiding)
+
+
+def _runs(seals: Sequence[_Seal], settings: StoreSettings) -> Iterator[list[_Seal]]:
+    """Neighbouring seals that are worth merging."""
+    small = sum(not _is_large(seal, settings) for seal in seals)
+    start = 0
+    while start < len(seals):
+        run, is_full = _similar(seals, start, settings)
+        is_worth = is_full or len(run) >= settings.compact_at_tiers
+        if is_worth and _are_in_order(run, settings):
+            run = list(takewhile(lambda seal: not _is_large(seal, settings), run)) or run[:1]
+            is_worth = small >= settings.ordered_at_tiers and len(run) >= settings.compact_at_tiers
+        if is_worth:
+            yield run
+        start += len(run)
+
+
+def _similar(seals: Sequence[_Seal], start: int, settings: StoreSettings) -> tuple[list[_Seal], bool]:
+    """The seal at `start`, and older ones up to the limits of a merge. True if one more like the first would not fit.
+
+    Each has at most half as many cells again as all newer ones together. So a file must grow a lot before its points
+    are written again. Bytes would not tell how much work that is: values that repeat need hardly any.
+    """
+    first = seals[start]
+    run, size, cells = [first], first.size, first.cells
+
+    def fits(seal: _Seal) -> bool:
+        return size + seal.size <= settings.compacted_max_bytes and cells + seal.cells <= settings.compacted_max_cells
+
+    for at in range(start + 1, len(seals)):
+        seal = seals[at]
+        if 2 * seal.cells > 3 * cells or not fits(seal):
+            break
+        run.append(seal)
+        size += seal.size
+        cells += seal.cells
+    return run, len(run) > 1 and not fits(first)
+
+
+def _is_large(seal: _Seal, settings: StoreSettings) -> bool:
+    return seal.size >= settings.large_seal_bytes or 2 * seal.cells >= settings.compacted_max_cells
+
+
+def _are_in_order(run: Sequence[_Seal], settings: StoreSettings) -> bool:
+    """True if a merge would only put files one behind the other.
+
+    Each device then has many rows in each file, and those of newer files are later.
+    """
+    files = [each for seal in reversed(run) for each in seal.files]
+    if sum(file.rows for file, _ in files) < settings.many_device_rows * sum(len(index.devices) for _, index in files):
+        return False
+    newest: dict[str, int] = {}
+    for _, index in files:
+        for device, first, last in index.time_ranges():
+            if first <= newest.get(device, LEAST_TIME):
+                return False
+            newest[device] = last
+    return True
