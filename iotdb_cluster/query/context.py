@@ -70,7 +70,7 @@ class QueryContext:
         self.zone = zone
         self.precision = precision
         self.consistency = consistency or settings.read_consistency
-        self._clock = clock
+        self.clock = clock
         self._timeout_ms = settings.query_timeout_ms
         if timeout_ms is not None and timeout_ms > 0:
             self._timeout_ms = min(timeout_ms, self._timeout_ms)
@@ -92,11 +92,11 @@ class QueryContext:
     @property
     def left_ms(self) -> int:
         """The remaining time of the current call."""
-        return self.deadline.left_ms(self._clock.now_ms())
+        return self.deadline.left_ms(self.clock.now_ms())
 
     def begin_call(self) -> None:
         """Set a new deadline: `query_timeout_ms` is a limit for each call, not for the whole query."""
-        self.deadline = Deadline.after(self._clock, self._timeout_ms)
+        self.deadline = Deadline.after(self.clock, self._timeout_ms)
 
     def end(self, why: str) -> None:
         """Make the query fail at its next check. The first reason counts."""
@@ -109,7 +109,7 @@ class QueryContext:
 
     def check(self) -> None:
         """Raise `QueryEnded` or `QueryTooLong` if the query must stop."""
-        now_ms = self._clock.now_ms()
+        now_ms = self.clock.now_ms()
         if now_ms - self._client_seen_ms >= CLIENT_CHECK_MS:
             self._client_seen_ms = now_ms
             if self.is_abandoned():

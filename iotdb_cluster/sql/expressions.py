@@ -85,10 +85,15 @@ def parts_of(expression: Expression) -> Iterator[Expression]:
             pending.extend(reversed(part.arguments))
 
 
-def paths_in(*expressions: Expression | None) -> list[str]:
-    """The paths of series in these expressions, without duplicates."""
+def every_path(*expressions: Expression | None) -> list[str]:
+    """The paths of series in these expressions, with repeats."""
     found = [part.path for each in expressions if each for part in parts_of(each) if isinstance(part, Path)]
-    return list(dict.fromkeys(path for path in found if path != END_OF_GROUP.path))
+    return [path for path in found if path != END_OF_GROUP.path]
+
+
+def paths_in(*expressions: Expression | None) -> list[str]:
+    """The paths of series in these expressions, without repeats."""
+    return list(dict.fromkeys(every_path(*expressions)))
 
 
 def merged_in(expression: Expression) -> list[MergedSeries]:

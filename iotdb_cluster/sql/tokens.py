@@ -3,13 +3,13 @@
 import re
 from collections.abc import Iterator
 from functools import cache
-from typing import NamedTuple
 
 from iotdb_cluster.sql import v2020
 from iotdb_cluster.sql.limits import MAX_TOKENS, MAX_TOKENS_OF_ROWS, MAX_WORD_CHARACTERS
 from iotdb_cluster.sql.names import WORD, name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import SHOWN_CHARACTERS, ParseError, shown
 from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.types.values import value
 
 _NAME = rf"{WORD}:@\#$\u2e80-\u9fff"
 _CURRENT = rf"""
@@ -38,7 +38,8 @@ _SYNONYMS = {"==": "=", "<>": "!=", "&": "AND", "&&": "AND", "|": "OR", "||": "O
 _OF_LIMITED_LENGTH = frozenset({"word", "quoted", "integer", "duration"})
 
 
-class Token(NamedTuple):
+@value
+class Token:
     """A token. `kind` is the name of its group in the regular expression. A path has the stored form as `text`.
 
     `key` is a word in capitals, or a sign in its usual spelling: `AND` for `&&`. It is empty for other tokens.
@@ -94,7 +95,9 @@ def _read(text: str, rules: Rules, tokens: list[Token], *, is_strict: bool) -> N
     if is_2020:
         v2020.check_characters(text)
     limit = MAX_TOKENS
-    for count, (kind, start, end) in enumerate(pieces(text, rules)):
+    for count, found in enumerate(_expression(is_2020=is_2020).finditer(text)):
+        kind = found.lastgroup or ""
+        start, end = found.span(kind)
         word, key = text[start:end], ""
         if count > limit:
             raise ParseError(f"the statement has more than {limit} parts: send it in several", start, end)

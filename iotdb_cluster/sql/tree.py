@@ -1,15 +1,16 @@
 """SELECT as a tree, in both dialects. `expressions.py` has its expressions, `statements.py` all other statements."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from iotdb_cluster.sql.expressions import Constant, Expression
 from iotdb_cluster.sql.statements import QueryStatement
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Item:
     """A selected expression, with the name after AS."""
 
@@ -165,8 +166,20 @@ class Query(QueryStatement):
     by_device: bool = False
     last: bool = False
     into: tuple[IntoDevice, ...] = ()
+    characters: int = field(default=0, compare=False)
+    """The length of its text, as a measure of its memory."""
     fill_at: Fill | None = None
     aligned: bool = True
+
+    @property
+    def control(self) -> Expression | None:
+        """The expression whose values define the groups. None if times define them."""
+        return None if isinstance(self.grouping, TimeGroups | SessionGroups | None) else self.grouping.control
+
+    @property
+    def sort_expressions(self) -> list[Expression]:
+        """The keys of ORDER BY that are expressions."""
+        return [key.by for key in self.order if not isinstance(key.by, SortBy)]
 
 
 @dataclass(frozen=True, slots=True)

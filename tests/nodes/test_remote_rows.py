@@ -7,8 +7,8 @@ import pytest
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, TimeTest, ValueTest, time_test
 from iotdb_cluster.query.remote.condition_bytes import encode_condition
+from iotdb_cluster.query.scan import sources
 from iotdb_cluster.query.scan.row_scan import SERIES_OF_A_CALL
-from iotdb_cluster.query.scan.sources import RemoteRows
 from iotdb_cluster.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
@@ -149,12 +149,7 @@ def test_a_limit_counts_the_results_of_functions_that_return_fewer_rows(trio, de
 
 
 def test_readers_return_pages_and_are_closed(trio, devices, monkeypatch):
-    original = RemoteRows.next_rows
-
-    async def few(self, max_rows):
-        return await original(self, 7)
-
-    monkeypatch.setattr(RemoteRows, "next_rows", few)
+    monkeypatch.setattr(sources, "BATCH_ROWS", 7)
     statement = f"SELECT v FROM {', '.join(devices)}"
     for node in trio:
         with logged_in(node) as session:

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from iotdb_cluster.query.scan.sources import RemoteRows
+from iotdb_cluster.query.scan import sources
 from tests.nodes.asking import ask
 from tests.nodes.current_client import FLOAT, IDL, INT32, TEXT, V0_13, CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of
@@ -71,8 +71,7 @@ def test_every_node_lists_the_queries_of_all_nodes(desk: Desk) -> None:
 
 
 def test_a_stopped_query_tells_its_client_and_frees_its_readers(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    original = RemoteRows.next_rows
-    monkeypatch.setattr(RemoteRows, "next_rows", lambda self, max_rows: original(self, 7))
+    monkeypatch.setattr(sources, "BATCH_ROWS", 7)
     clients = [desk.session(node) for node in range(3)]
     queries = [begun(client) for client in clients]
     assert any(node.kept[0] for node in desk.nodes), "the node without a replica has readers on others"

@@ -115,8 +115,8 @@ def points_read(monkeypatch):
     counts = []
     original = LocalRows.next_rows
 
-    async def counted(self, max_rows):
-        rows = await original(self, max_rows)
+    async def counted(self):
+        rows = await original(self)
         counts.append(len(rows))
         return rows
 

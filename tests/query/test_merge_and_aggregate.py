@@ -51,8 +51,8 @@ class FromMemory:
         self._points = points_of(series)
         self._batch = batch
 
-    async def next_rows(self, max_rows: int) -> Rows:
-        count = min(max_rows, self._batch)
+    async def next_rows(self) -> Rows:
+        count = self._batch
         taken = self._points.slice(0, count)
         self._points = self._points.slice(count, len(self._points))
         return Rows(taken.times, (Column(taken.values),))

@@ -63,10 +63,7 @@ class AggregateScan:
             return SeriesAggregator(begin, at, plan.series[at].data_type, plan.wanted[at], context)
 
         def one_by_one(at: int) -> Aggregator:
-            series = plan.series[at]
-            if not sources.is_local(series.group):
-                return by_rows(at)
-            read, last_point = partial(sources.read, series), partial(sources.last_point, series)
+            read, last_point = partial(sources.read, plan.series[at]), partial(sources.last_point, plan.series[at])
             return stored_aggregator(asked(at), at, windows, read, last_point, context)
 
         if not filters.are_enough(len(plan.series)):

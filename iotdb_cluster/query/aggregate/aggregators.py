@@ -71,8 +71,7 @@ class SeriesAggregator:
                     aggregates.add_part(at, piece)
                     continue
                 piece = piece.points()
-            within = piece.between(grid.first, grid.last)
-            aggregates.add(within.times, within.values)
+            aggregates.add(piece.times, piece.values)
             self._ready = piece.between(grid.last + 1, LAST_TIME) if int(piece.times[-1]) > grid.last else None
             if self._ready is not None:
                 break

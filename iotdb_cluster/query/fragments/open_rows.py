@@ -1,18 +1,15 @@
 """The reader behind `openRows`: another node reads its rows page by page."""
 
 import threading
-from collections.abc import Coroutine
-from typing import Any, TypeVar
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.readers import RemoteReader
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.pending import drive
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.operators.streams import Pages, RowStream
 from iotdb_cluster.query.rows import DataTypes, Rows
 from iotdb_cluster.types.identity import GroupId, NodeId
-
-T = TypeVar("T")
 
 
 class OpenRows(RemoteReader):
@@ -40,13 +37,13 @@ class OpenRows(RemoteReader):
         with self._using:
             if self._closing:
                 raise RequestError("the rows were closed")
-            self._context.deadline = deadline
+            self._context.deadline, clock = deadline, self._context.clock
             count = max_rows if self._left is None else min(max_rows, self._left)
-            rows = _finished(self._pages.page(count, max_bytes))
+            rows = drive(self._pages.page(count, max_bytes), clock)
             if self._left is not None:
                 self._left -= len(rows)
             # A full page usually has a next one. After a shorter page, read ahead: it saves the other node a call.
-            is_last = self._left == 0 or (len(rows) < max_rows and _finished(self._pages.read_ahead_to_end()))
+            is_last = self._left == 0 or (len(rows) < max_rows and drive(self._pages.read_ahead_to_end(), clock))
         if self._closing:
             self.close()
         return rows, is_last
@@ -60,14 +57,3 @@ class OpenRows(RemoteReader):
                 self._pages.close()
             finally:
                 self._using.release()
-
-
-def _finished(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine that never waits, because it reads only from this node. Returns its result."""
-    try:
-        coroutine.send(None)
-    except StopIteration as end:
-        value: T = end.value
-        return value
-    coroutine.close()
-    raise AssertionError("reading from this node never waits")

@@ -18,7 +18,7 @@ from iotdb_cluster.query.fragments.series_checks import SeriesChecks
 from iotdb_cluster.query.functions.partial_aggregates import SeriesAggregates, result_type
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.operators.merge import BATCH_ROWS, MergeByTime
+from iotdb_cluster.query.operators.merge import MergeByTime
 from iotdb_cluster.query.operators.streams import project
 from iotdb_cluster.query.predicates import PointFilters, tested_positions
 from iotdb_cluster.query.remote import calls
@@ -26,7 +26,7 @@ from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, encode_aggrega
 from iotdb_cluster.query.remote.listing_bytes import decode_listing, encode_rows
 from iotdb_cluster.query.result_bytes import packed_rows
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
-from iotdb_cluster.query.scan.sources import LocalRows
+from iotdb_cluster.query.scan.sources import LocalRows, batch_rows
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.sql.statements import ConsistencyLevel
 from iotdb_cluster.timeseries.read.extent import Extent
@@ -98,18 +98,19 @@ class Fragments:
         member = await self._level(request, context.deadline)
         sources: list[LocalRows] = []
         filters = PointFilters(condition)
+        # If no value is tested, `limit` rows of each series are enough.
+        count = batch_rows(None if tested_positions(condition) else request.limit)
         try:
             for position, (path, data_type) in enumerate(request.series):
                 await self._held.check(member, path, data_type, context.deadline)
-                sources.append(LocalRows(data_type, _open_series(member.store, path, data_type, filters.of(position))))
+                reader = _open_series(member.store, path, data_type, filters.of(position))
+                sources.append(LocalRows(data_type, reader, count))
                 self._held.check_still(member, path)
         except BaseException:
             for source in sources:
                 source.close()
             raise
-        # If no value is tested, `limit` rows of each series are enough.
-        batch_rows = BATCH_ROWS if tested_positions(condition) else min(BATCH_ROWS, request.limit or BATCH_ROWS)
-        stream = project(MergeByTime(sources, context, batch_rows=batch_rows), condition, range(request.wanted))
+        stream = project(MergeByTime(sources, context), condition, range(request.wanted))
         rows = OpenRows(member.group, request.requester, request.query_id, context, stream, request.limit)
         return self._page(self._node.readers.open(rows), rows, request.max_rows, context.deadline)
 
@@ -124,7 +125,7 @@ class Fragments:
         """The reader ends with its last page. It also ends with an error, because it may have lost rows by that."""
         is_last = True
         try:
-            page, is_last = rows.next_page(min(max(1, max_rows), BATCH_ROWS), self._node.page_max_bytes, deadline)
+            page, is_last = rows.next_page(batch_rows(max(1, max_rows)), self._node.page_max_bytes, deadline)
         finally:
             if is_last:
                 self._node.readers.mark_ended(reader)

@@ -14,14 +14,13 @@ import pyarrow.compute as pc
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.values import NATIVE, TIME, object_array
 from iotdb_cluster.query.functions.cast import ARROW_TYPES, cast
-from iotdb_cluster.query.functions.numbers import EXACT_IN_DOUBLE
 from iotdb_cluster.query.functions.options import ExpressionRefused, flag
 from iotdb_cluster.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
 from iotdb_cluster.query.functions.series_functions import Series
 from iotdb_cluster.query.functions.sql_types import ARITHMETIC, NUMBERS, SqlType, kind_of, stored_as, stored_type
 from iotdb_cluster.query.rows import Rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 from iotdb_cluster.types.values import value
 
 _OPERATORS = {

@@ -1,6 +1,6 @@
 """GROUP BY: divides rows into sessions, or into runs of rows with similar values."""
 
-import re
+from operator import eq, ge, gt, le, lt, ne
 
 import numpy as np
 
@@ -12,7 +12,7 @@ from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType
 from iotdb_cluster.query.functions.windows import Groups
 from iotdb_cluster.sql.tree import ConditionGroups, CountGroups, Grouping, SessionGroups, TimeGroups, VariationGroups
 
-_KEEP = re.compile(r"keep (>=|<=|>|<|=|!=) (\d+)")
+_SIGNS = {">=": ge, "<=": le, ">": gt, "<": lt, "=": eq, "!=": ne}
 
 
 def kept_rows(grouping: Grouping, control: Column | None) -> Mask | None:
@@ -58,14 +58,9 @@ def row_groups(grouping: Grouping, times: Times, control: Column | None, kind: S
 
 def satisfied(keep: str, lengths: Values) -> Mask:
     """The lengths that fulfil a rule such as `keep >= 3`."""
-    found = _KEEP.fullmatch(keep)
-    assert found is not None, "the parser writes it so"
-    number = int(found[2])
-    tests: dict[str, Mask] = {
-        ">=": lengths >= number, "<=": lengths <= number, ">": lengths > number, "<": lengths < number,
-        "=": lengths == number, "!=": lengths != number,
-    }  # fmt: skip
-    return tests[found[1]]
+    _, sign, number = keep.split()
+    found: Mask = _SIGNS[sign](lengths, int(number))
+    return found
 
 
 def _begins(is_break: Mask) -> Values:

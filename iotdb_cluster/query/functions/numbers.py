@@ -5,9 +5,6 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.values import Values
 
-EXACT_IN_DOUBLE = 2**53
-"""DOUBLE holds all integers up to this one exactly."""
-
 
 def is_nan(values: Values) -> NDArray[np.bool_]:
     """As `np.isnan`, but for values of any type."""

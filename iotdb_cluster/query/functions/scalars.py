@@ -13,6 +13,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.values import NUMBERS
 from iotdb_cluster.query.functions import sampling
 from iotdb_cluster.query.functions.cast import cast, cast_kind
 from iotdb_cluster.query.functions.options import choice, flag, option
@@ -31,7 +32,6 @@ from iotdb_cluster.types.schema import DataType, LogicalType
 Array = Any
 """An Arrow array, or a scalar where an argument is a constant."""
 
-_NUMBERS = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
 _TEXTS = frozenset({DataType.TEXT, LogicalType.STRING})
 DOUBLE, BOOLEAN, INT32, INT64, TEXT = (
     DataType.DOUBLE, DataType.BOOLEAN, DataType.INT32, DataType.INT64, DataType.TEXT,
@@ -47,7 +47,7 @@ class Scalar:
 
     run: Callable[..., Array]
     gives: Any = DOUBLE
-    takes: frozenset[Any] | None = _NUMBERS
+    takes: frozenset[Any] | None = NUMBERS
     least: int = 1
     most: int = 1
     is_whole: bool = False
@@ -239,12 +239,12 @@ SCALARS: dict[str, Scalar] = {
     "endswith": _matches(pc.ends_with, "target"),
     "in_range": Scalar(_comparison, BOOLEAN, options=("lower", "upper")),
     "on_off": Scalar(_comparison, BOOLEAN, options=("threshold",)),
-    "diff": _whole(steps_between, DOUBLE, _NUMBERS, "ignoreNull"),
-    "difference": _whole(difference, _same, _NUMBERS),
-    "non_negative_difference": _whole(difference, _same, _NUMBERS),
+    "diff": _whole(steps_between, DOUBLE, NUMBERS, "ignoreNull"),
+    "difference": _whole(difference, _same, NUMBERS),
+    "non_negative_difference": _whole(difference, _same, NUMBERS),
     "time_difference": _whole(difference, INT64, None),
-    "derivative": _whole(derivative, DOUBLE, _NUMBERS),
-    "non_negative_derivative": _whole(derivative, DOUBLE, _NUMBERS),
+    "derivative": _whole(derivative, DOUBLE, NUMBERS),
+    "non_negative_derivative": _whole(derivative, DOUBLE, NUMBERS),
     "change_points": _whole(change_points, _same, None),
     "top_k": _whole(top_or_bottom, _same, None, "k"),
     "bottom_k": _whole(top_or_bottom, _same, None, "k"),
@@ -252,12 +252,12 @@ SCALARS: dict[str, Scalar] = {
         name: _whole(runs_of_zeros, INT64, None, "min", "max")
         for name in ("zero_count", "non_zero_count", "zero_duration", "non_zero_duration")
     },
-    "m4": _whole(sampling.m4, _same, _NUMBERS, *sampling.M4_OPTIONS),
-    "equal_size_bucket_random_sample": _whole(sampling.bucket_random, _same, _NUMBERS, "proportion"),
-    "equal_size_bucket_agg_sample": _whole(sampling.bucket_aggregate, _type_of_buckets, _NUMBERS, "proportion", "type"),
-    "equal_size_bucket_m4_sample": _whole(sampling.bucket_m4, _same, _NUMBERS, "proportion"),
+    "m4": _whole(sampling.m4, _same, NUMBERS, *sampling.M4_OPTIONS),
+    "equal_size_bucket_random_sample": _whole(sampling.bucket_random, _same, NUMBERS, "proportion"),
+    "equal_size_bucket_agg_sample": _whole(sampling.bucket_aggregate, _type_of_buckets, NUMBERS, "proportion", "type"),
+    "equal_size_bucket_m4_sample": _whole(sampling.bucket_m4, _same, NUMBERS, "proportion"),
     "equal_size_bucket_outlier_sample": _whole(
-        sampling.bucket_outliers, _same, _NUMBERS, "proportion", "type", "number"
+        sampling.bucket_outliers, _same, NUMBERS, "proportion", "type", "number"
     ),
 }
 """The functions by name, in lower case."""

@@ -9,13 +9,13 @@ from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.values import CONVERTERS, NUMBERS, Times, Values
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.constants import date_number
-from iotdb_cluster.query.functions.numbers import EXACT_IN_DOUBLE, distances, subtract
+from iotdb_cluster.query.functions.numbers import distances, subtract
 from iotdb_cluster.query.operators.streams import Mapped, RowStream
 from iotdb_cluster.query.rows import Rows, empty_rows
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.tree import FillMethod, GapFill
-from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, LogicalType
 
 _FILLED_BY: dict[type, frozenset[DataType]] = {
     int: NUMBERS | {DataType.TEXT},

@@ -1,42 +1,24 @@
 """Joins several sources of rows by time, in bounded memory."""
 
 from collections.abc import Sequence
-from typing import Protocol
 
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.context import Guard
+from iotdb_cluster.query.operators.streams import RowStream
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows, join_by_time
-
-BATCH_ROWS = 65_536
-"""Rows in one read from a source. A row group of a sealed file has as many."""
-
-
-class RowSource(Protocol):
-    """Rows of one or more series, from this node or from another one. Times ascend and are unique."""
-
-    @property
-    def data_types(self) -> DataTypes:
-        """The types of the columns."""
-
-    async def next_rows(self, max_rows: int) -> Rows:
-        """The next rows. At the end there are none, also in later calls."""
-
-    def close(self) -> None:
-        """Free everything. A second call does nothing."""
 
 
 class MergeByTime:
     """Joins the rows of several sources: one row for each time, with the columns of all sources.
 
-    One batch of each source is in memory. The earliest last time of these batches is the limit of each step: up to it,
-    no source can deliver more rows.
+    The times of a source ascend and are unique. One batch of each is in memory. The earliest last time of these batches
+    is the limit of each step: up to it, no source can deliver more rows.
     """
 
-    def __init__(self, sources: Sequence[RowSource], guard: Guard, *, batch_rows: int = BATCH_ROWS) -> None:
+    def __init__(self, sources: Sequence[RowStream], guard: Guard) -> None:
         self._sources = sources
         self._types = [source.data_types for source in sources]
         self._guard = guard
-        self._batch_rows = batch_rows
         self.data_types: DataTypes = tuple([each for types in self._types for each in types])
         self._unmerged = [*map(empty_rows, self._types)]
         self._sizes = dict.fromkeys(range(len(sources)), 0)
@@ -60,7 +42,7 @@ class MergeByTime:
             source.close()
 
     async def _read(self, at: int) -> None:
-        rows = self._unmerged[at] = await self._sources[at].next_rows(self._batch_rows)
+        rows = self._unmerged[at] = await self._sources[at].next_rows()
         self._sizes[at] = rows.size_bytes
         if not len(rows):
             del self._sizes[at]

@@ -1,9 +1,10 @@
 """Binds a SELECT to the existing series, and divides it into scopes. No points are read."""
 
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.query.aggregate.select_last import COLUMNS as LAST_COLUMNS
@@ -18,7 +19,6 @@ from iotdb_cluster.query.plan.scope_binder import (
     Choices,
     ScopeBinder,
     check_matches,
-    control_of,
     has_aggregate,
     is_full,
     patterns_below,
@@ -26,13 +26,13 @@ from iotdb_cluster.query.plan.scope_binder import (
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import (
-    END_OF_GROUP,
     Call,
     Expression,
     MergedSeries,
     Path,
     PathText,
     Time,
+    every_path,
     parts_of,
     paths_in,
     text_of,
@@ -74,12 +74,9 @@ class Binder:
         is_same = where is query.where and grouping is query.grouping
         self._key = query if is_same else replace(query, where=where, grouping=grouping), rules
         self._known = _KNOWN.get(self._key)
-        self._shape = _Shape(*self._key) if self._known is None else self._known[0]
-
-    @property
-    def patterns(self) -> Sequence[str]:
+        self._shape = _shape_of(self._key[0]) if self._known is None else self._known[0]
+        self.patterns = [*self._shape.patterns]
         """The patterns whose series the catalog must have."""
-        return self._shape.patterns
 
     @property
     def may_bind_in_parts(self) -> bool:
@@ -89,8 +86,9 @@ class Binder:
 
     def device_patterns(self, catalog: Catalog) -> Sequence[str]:
         """More such patterns. If paths match below, the devices of a query are only known from the first ones."""
-        query, paths = self._shape.query, [path for path in self._shape.other_paths if not is_full(path)]
-        if not (paths and query.by_device and self._shape.rules.matches_below):
+        query, rules = self._key
+        paths = [path for path in self._shape.other_paths if not is_full(path)]
+        if not (paths and query.by_device and rules.matches_below):
             return ()
         devices = _devices_of(query, catalog)
         check_matches(len(devices) * len(paths))
@@ -101,55 +99,35 @@ class Binder:
         if self._known is not None and self._known[1] == catalog:
             found = self._known[2]
         else:
-            found = _bind(self._shape, catalog)
-            size = self._shape.size + sum(map(len, catalog.values()))
+            query, rules = self._key
+            check_matches(sum([len(catalog[each]) * uses for each, uses in self._shape.patterns.items()]))
+            found = _QueryBinder(query, catalog, rules).bound()
+            characters = query.characters or sum(map(len, self.patterns))  # Some calls have paths, but no text.
+            size = len(catalog) + characters // _CHARACTERS_PER_SERIES + sum(map(len, catalog.values()))
             if size <= BOUND_MATCHES:
                 _KNOWN.put(self._key, (self._shape, catalog, found), size)
         return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self._times)
 
 
-class _Shape:
-    """A checked query without its times."""
+class _Shape(NamedTuple):
+    """How often a checked query uses each pattern, and its paths outside of the selected items."""
 
-    def __init__(self, query: Query, rules: Rules) -> None:
-        _check(query)
-        self.query = query
-        self.rules = rules
-        keys = [key.by for key in query.order if not isinstance(key.by, SortBy)]
-        others = _parts([query.where, query.having, control_of(query.grouping), *keys])
-        selected = _parts([item.expression for item in query.items])
-        self.size = len(repr(query)) // _CHARACTERS_PER_SERIES
-        self.other_paths = _paths(others)
-        self.paths = _paths(selected) + self.other_paths
-        check_matches(len(self.paths) * len(query.prefixes))
-        found = [pattern for path in dict.fromkeys(self.paths) for pattern in patterns_below(path, query.prefixes)]
-        self.patterns = list(dict.fromkeys(found))
+    patterns: Mapping[str, int]
+    other_paths: list[str]
 
 
 _KNOWN: BoundedCache[tuple[Query, Rules], tuple[_Shape, Catalog, BoundQuery]] = BoundedCache(4 * BOUND_MATCHES)
 """Bound statements, with the series that they were bound to. The size counts series."""
-_CHARACTERS_PER_SERIES = 40
-"""So many characters of a statement's `repr` take about as much memory as a series."""
+_CHARACTERS_PER_SERIES = 4
+"""The tree of so many characters of a statement takes about as much memory as a series."""
 
 
-def _parts(expressions: Iterable[Expression | None]) -> list[Expression]:
-    return [part for each in expressions if each is not None for part in parts_of(each)]
-
-
-def _paths(parts: Sequence[Expression]) -> list[str]:
-    """The paths of series, with repeats."""
-    return [part.path for part in parts if isinstance(part, Path) and part.path != END_OF_GROUP.path]
-
-
-def _bind(shape: _Shape, catalog: Catalog) -> BoundQuery:
-    query = shape.query
-    check_matches(sum(len(catalog[each]) for path in shape.paths for each in patterns_below(path, query.prefixes)))
-    binder = _QueryBinder(query, catalog, shape.rules)
-    if query.last:
-        return binder.last_points()
-    if query.by_device:
-        return binder.by_device()
-    return binder.by_tags() if query.tags else binder.by_time()
+def _shape_of(query: Query) -> _Shape:
+    _check(query)
+    others = every_path(query.where, query.having, query.control, *query.sort_expressions)
+    paths = every_path(*[item.expression for item in query.items]) + others
+    check_matches(len(paths) * len(query.prefixes))
+    return _Shape(Counter([pattern for path in paths for pattern in patterns_below(path, query.prefixes)]), others)
 
 
 def _check(query: Query) -> None:
@@ -188,6 +166,13 @@ def _devices_of(query: Query, catalog: Catalog) -> list[str]:
 
 
 class _QueryBinder(ScopeBinder):
+    def bound(self) -> BoundQuery:
+        if self.query.last:
+            return self.last_points()
+        if self.query.by_device:
+            return self.by_device()
+        return self.by_tags() if self.query.tags else self.by_time()
+
     # ---- one row for each time
 
     def by_time(self) -> BoundQuery:

@@ -25,7 +25,7 @@ from iotdb_cluster.sql.expressions import (
     text_of,
 )
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.sql.tree import Grouping, Query, SessionGroups, SortBy, TimeGroups
+from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import DataType
 
@@ -60,7 +60,7 @@ class ScopeBinder:
         self, labels: tuple[str, ...], outputs: Sequence[Expression | None], choices: Choices, compared: Choices
     ) -> Scope:
         """A scope with these outputs. `compared` returns the series of a path in WHERE, `choices` those elsewhere."""
-        query, control = self.query, control_of(self.query.grouping)
+        query, control = self.query, self.query.control
         where = None if query.where is None else self._condition(query.where, compared)
         having = None if query.having is None else self._condition(query.having, choices)
         keys = [self._only(key, choices, "order by") for key in self.sort_keys]
@@ -173,8 +173,7 @@ class ScopeBinder:
         named: dict[Expression, Expression] = {
             Path(node_of(item.alias)): item.expression for item in query.items if item.alias is not None
         }
-        keys = [key.by for key in query.order if not isinstance(key.by, SortBy)]
-        return [key if any(map(self.matches, paths_in(key))) else named.get(key, key) for key in keys]
+        return [key if any(map(self.matches, paths_in(key))) else named.get(key, key) for key in query.sort_expressions]
 
     def _check_having(self, having: Expression) -> None:
         if not has_aggregate(having):
@@ -269,11 +268,6 @@ def _without_nulls(expression: Expression) -> Expression:
             return Constant(name == "is null", str(name == "is null").lower())
         return NULL
     return Call(name, arguments, expression.options, expression.written)
-
-
-def control_of(grouping: Grouping | None) -> Expression | None:
-    """The expression whose values define the groups. None if times define them."""
-    return None if grouping is None or isinstance(grouping, TimeGroups | SessionGroups) else grouping.control
 
 
 def patterns_below(path: str, prefixes: Sequence[str]) -> list[str]:

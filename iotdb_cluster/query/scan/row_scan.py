@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
-from iotdb_cluster.query.operators.merge import BATCH_ROWS, MergeByTime, RowSource
+from iotdb_cluster.query.operators.merge import MergeByTime
 from iotdb_cluster.query.operators.streams import RowStream, project
 from iotdb_cluster.query.predicates import PointFilters, Predicate, tested_positions, with_positions
-from iotdb_cluster.query.scan.sources import LocalRows, RemoteRows, Sources
+from iotdb_cluster.query.scan.sources import LocalRows, RemoteRows, Sources, batch_rows
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.types.identity import GroupId
 
@@ -35,11 +35,12 @@ def scan_rows(
     is_tested = filters.are_enough(len(series))
     if not order and len(remote) == 1 and (not is_tested or len(series) <= SERIES_OF_A_CALL):
         # One other group has all series, so it can test the whole condition.
-        whole = RemoteRows(sources, series, len(wanted), condition, limit)
-        return MergeByTime([whole], sources.context, batch_rows=BATCH_ROWS)
+        return MergeByTime([RemoteRows(sources, series, len(wanted), condition, limit)], sources.context)
     # If rows must be tested again, any number of them may be needed to find `limit` matches.
     limit = limit if is_tested else None
-    parts: list[RowSource] = [LocalRows(series[at].data_type, sources.read(series[at], filters.of(at))) for at in order]
+    parts: list[RowStream] = [
+        LocalRows(series[at].data_type, sources.read(series[at], filters.of(at)), batch_rows(limit)) for at in order
+    ]
     for positions in remote.values():
         for begin in range(0, len(positions), SERIES_OF_A_CALL):
             some = positions[begin : begin + SERIES_OF_A_CALL]
@@ -47,7 +48,7 @@ def scan_rows(
             parts.append(
                 RemoteRows(sources, [series[at] for at in some], len(some), with_positions(condition, some), limit)
             )
-    stream = MergeByTime(parts, sources.context, batch_rows=BATCH_ROWS if limit is None else min(BATCH_ROWS, limit))
+    stream = MergeByTime(parts, sources.context)
     if is_tested and order == list(range(len(wanted))):
         return stream
     places = {position: place for place, position in enumerate(order)}

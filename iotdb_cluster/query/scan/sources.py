@@ -1,7 +1,6 @@
 """Opens series: in a store of this node, or by calls to another member of their data group."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import Value
@@ -23,17 +22,26 @@ from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.schema import DataType
 
+BATCH_ROWS = 65_536
+"""Rows in one read from a source. A row group of a sealed file has as many."""
+
+
+def batch_rows(limit: int | None) -> int:
+    """The rows to read at once if at most `limit` are needed."""
+    return BATCH_ROWS if limit is None else min(BATCH_ROWS, limit)
+
 
 class LocalRows:
     """The points of a series in a store of this node, as rows."""
 
-    def __init__(self, data_type: DataType, reader: SeriesReader) -> None:
+    def __init__(self, data_type: DataType, reader: SeriesReader, max_rows: int) -> None:
         self.data_types: DataTypes = (data_type,)
         self._reader = reader
+        self._max_rows = max_rows
 
-    async def next_rows(self, max_rows: int) -> Rows:
+    async def next_rows(self) -> Rows:
         """The next points as rows; none at the end."""
-        times, values = self._reader.next_batch(max_rows)
+        times, values = self._reader.next_batch(self._max_rows)
         return Rows(times, (Column(values),)) if len(times) else empty_rows(self.data_types)
 
     def close(self) -> None:
@@ -53,25 +61,22 @@ class RemoteRows:
     ) -> None:
         self.data_types: DataTypes = tuple([each.data_type for each in series[:wanted]])
         self._sources = sources
-        context, me = sources.context, sources.node.context.me.identifier
-        asked = [(each.path, each.data_type) for each in series]
-        self._request = RowsRequest(
-            series[0].group, context.consistency, 0, asked, wanted, test, limit, 0, me, context.id
-        )
+        context, me, group = sources.context, sources.node.context.me.identifier, series[0].group
+        asked, count = [(each.path, each.data_type) for each in series], batch_rows(limit)
+        self._request = RowsRequest(group, context.consistency, 0, asked, wanted, test, limit, count, me, context.id)
         self._open: tuple[Node, int] | None = None
         self._has_begun = False
 
-    async def next_rows(self, max_rows: int) -> Rows:
+    async def next_rows(self) -> Rows:
         """The next rows; none at the end."""
-        node, context = self._sources.node, self._sources.context
+        node, context, request = self._sources.node, self._sources.context, self._request
         if not self._has_begun:
             self._has_begun = True
-            request = replace(self._request, max_rows=max_rows)
             return self._taken(*await node.ask_remote_member(self._sources.open_reader, request, context))
         while self._open is not None:
             context.check()
             member, reader = self._open
-            page = await node.calls.next_rows(member, self._request.group, reader, max_rows, context.left_ms)
+            page = await node.calls.next_rows(member, request.group, reader, request.max_rows, context.left_ms)
             if len(rows := self._taken(member, page)):
                 return rows
         return empty_rows(self.data_types)

@@ -31,7 +31,8 @@ def query(reader: Reader) -> Query:
     cuts, by_device = _cuts(reader), _is_by_device(reader)
     if into and (is_last or levels or tags):
         raise_semantic_error("select into: LAST, GROUP BY LEVEL and GROUP BY TAGS are not supported.")
-    found = Query(items, prefixes, where, grouping, levels, tags, having, order, fill, *cuts, by_device, is_last, into)
+    head = items, prefixes, where, grouping, levels, tags, having, order, fill
+    found = Query(*head, *cuts, by_device, is_last, into, len(reader.source.text))
     if "DISABLE" in clauses:
         found = _not_aligned(found, clauses["DISABLE"])
     if reader.is_strict:
