@@ -62,7 +62,6 @@ class Pending(Generic[T]):
         return self._settle(value, None)
 
     def fail(self, error: BaseException) -> bool:
-        """Settle with an error. False if it was settled before."""
         return self._settle(None, error)
 
     def result(self) -> T:
@@ -244,7 +243,6 @@ class ChangeSignal:
 
 
 async def pause(deadline: Deadline, change: Pending[None] | None = None) -> None:
-    """Wait until `deadline` or until `change` is resolved."""
     reached = OutcomeUnknown("the pause is over")
     try:
         await (change or Pending[None]()).within(deadline, reached)

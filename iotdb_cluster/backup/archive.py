@@ -106,8 +106,6 @@ def path_of(file: SealedFile) -> str:
 
 
 class Archive:
-    """The generations at one place."""
-
     def __init__(self, place: Place) -> None:
         self.place = place
         self.copied_bytes = 0

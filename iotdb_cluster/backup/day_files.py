@@ -11,6 +11,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from iotdb_cluster.client.tables import in_pieces
 from iotdb_cluster.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow, time_type, times_to_arrow
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column
@@ -72,7 +73,7 @@ class DayFormat:
         """Equal rows give equal bytes, however they are divided into tables."""
         size = min(ROW_GROUP_ROWS, self.rows_in_memory)
         with pq.ParquetWriter(file, self.schema, compression="zstd") as writer:
-            for table in _in_pieces(tables, size):
+            for table in in_pieces(tables, size):
                 writer.write_table(table.combine_chunks(), size)
 
 
@@ -98,26 +99,12 @@ def _array(column: Column, data_type: DataType, kind: Any) -> Any:
         return pa.array(texts, kind, mask=None if column.valid is None else ~column.valid)
 
 
-def _in_pieces(tables: Iterable[Any], size: int) -> Iterator[Any]:
-    """The same rows in tables of `size` rows, and a last one with the rest."""
-    waiting, rows = [], 0
-    for table in tables:
-        waiting.append(table)
-        rows += len(table)
-        while rows >= size:
-            joined = pa.concat_tables(waiting)
-            yield joined.slice(0, size)
-            waiting, rows = [joined.slice(size)], rows - size
-    if rows:
-        yield pa.concat_tables(waiting)
-
-
 def by_day(rows: Iterable[DeviceRows], form: DayFormat, spill: Path) -> Iterator[tuple[int, Iterator[Any]]]:
     """Divide rows by their day, and keep their order. They wait in the file `spill`, so that each is read once."""
     batches: dict[int, list[int]] = {}
     numbers = count()
     with pa.ipc.new_file(spill, form.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:
-        for table in _in_pieces(chain.from_iterable(map(form.tables_of, rows)), form.rows_in_memory):
+        for table in in_pieces(chain.from_iterable(map(form.tables_of, rows)), form.rows_in_memory):
             days = np.clip(table["time"].cast(pa.int64()).to_numpy() // form.precision.per_day, FIRST_DAY, LAST_DAY)
             order = np.argsort(days, kind="stable")
             found, starts = np.unique(days[order], return_index=True)

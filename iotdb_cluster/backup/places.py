@@ -29,7 +29,6 @@ class Place:
         return {name: self.disk.size(prefix + name) for name in self.disk.list_folder(folder)}
 
     def files_below(self, folder: str) -> set[str]:
-        """The paths of the files at any depth."""
         root = self.disk.root
         return {path.relative_to(root).as_posix() for path in (root / folder).rglob("*") if path.is_file()}
 

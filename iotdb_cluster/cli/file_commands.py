@@ -9,8 +9,6 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
-from rich.progress import Progress, TextColumn, TimeElapsedColumn
 
 from iotdb_cluster.cli.options import (
     DialectOption,
@@ -21,6 +19,7 @@ from iotdb_cluster.cli.options import (
     complain,
     zone_named,
 )
+from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.cli.text import cell_texts
 from iotdb_cluster.errors import CommandRefused
@@ -61,15 +60,15 @@ def export(
         logged_in(
             node, user, password, timeout_ms=60_000, time_zone=zone, dialect=dialect, todays_sql=todays_sql
         ) as session,
-        _progress() as bar,
+        ProgressBar() as bar,
     ):
-        task = bar.add_task("rows", total=None)
+        bar.begin("exporting", None)
         rows = export_query(
             session,
             source,
             file,
             shape,
-            lambda so_far: bar.update(task, completed=so_far),
+            lambda so_far: bar.update(so_far, None, f"{so_far:,} rows"),
             resume=resume,
             tool=form == TOOL,
             typed_header=typed_header,
@@ -115,12 +114,6 @@ def resumable(name: str, state: Path) -> Iterator[None]:
         if isinstance(error, KeyboardInterrupt):
             raise typer.Exit(130) from None
         raise
-
-
-def _progress() -> Progress:
-    columns = (TextColumn("{task.description} {task.completed:,}"), TimeElapsedColumn())
-    console = Console(stderr=True)
-    return Progress(*columns, console=console, disable=not console.is_terminal)
 
 
 def _time_of(text: str, zone: tzinfo, precision: Precision) -> int | None:

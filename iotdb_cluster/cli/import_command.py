@@ -1,19 +1,22 @@
 """The command `iotdb-cluster import`."""
 
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from iotdb_cluster.cli.file_commands import resumable
-from iotdb_cluster.cli.import_report import ImportProgress, describe
+from iotdb_cluster.cli.import_report import describe, show_progress
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
+from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, Unreachable
 from iotdb_cluster.files.importer import open_import
 from iotdb_cluster.files.layout import FORMS, ImportOptions, parse_types
-from iotdb_cluster.files.loader import StateFile, load, state_path
+from iotdb_cluster.files.loader import ImportResult, StateFile, load, state_path
 from iotdb_cluster.files.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
 from iotdb_cluster.files.sources.table import UnreadableRow
 from iotdb_cluster.types.report import counted
@@ -92,20 +95,13 @@ def import_(
     )
     zone = zone_named(time_zone)
     can_resume = all(file != STANDARD_INPUT and (file.is_file() or file.is_dir()) for file in files)
-    if bad_rows is not None and bad_rows.exists() and any(file.exists() and bad_rows.samefile(file) for file in files):
-        raise CommandRefused(f"--bad-rows {bad_rows}: is the file to import; name another one")
-    if bad_rows is not None and not bad_rows.parent.is_dir():
-        raise CommandRefused(f"{bad_rows}: No such file or directory")
+    if bad_rows is not None:
+        _check_bad_rows(bad_rows, files)
     with resumable("import", state_path(files[0])), ExitStack() as opened:
-        session = None
-        try:
-            session = opened.enter_context(logged_in(node, user, password, time_zone=zone))
-        except CommandRefused as error:
-            if not dry_run or not isinstance(error.__cause__, Unreachable):
-                raise
-            complain("no node answers, so this assumes that no series exists and that times are milliseconds")
-        progress = opened.enter_context(ImportProgress())
-        state_file = StateFile(files, options, progress.say, resume=resume) if can_resume else None
+        session = _session(opened, node, user, password, zone, is_needed=not dry_run)
+        bar = opened.enter_context(ProgressBar())
+        on_progress = partial(show_progress, bar)
+        state_file = StateFile(files, options, bar.say, resume=resume) if can_resume else None
         job = opened.enter_context(
             open_import(
                 {"standard input" if file == STANDARD_INPUT else str(file): file for file in files},
@@ -113,21 +109,44 @@ def import_(
                 zone,
                 session,
                 skip_bad=bad_rows is not None,
-                on_progress=progress.show,
+                on_progress=on_progress,
                 unpacked_max_bytes=int(max_unpacked * 10**9),
             )
         )
         lines = "\n".join(describe(job.layouts))
         if dry_run and job.refusal is None:
-            progress.stop()
+            bar.stop()
             print(lines)
             return
         if lines and (dry_run or not isinstance(job.refusal, UnreadableRow)):
-            progress.say(lines)
+            bar.say(lines)
         if job.refusal is not None:
             raise job.refusal
         assert session is not None
-        done = load(job, session, on_progress=progress.show, bad_rows=bad_rows, state_file=state_file)
+        done = load(job, session, on_progress=on_progress, bad_rows=bad_rows, state_file=state_file)
+    _report(done, bad_rows)
+
+
+def _check_bad_rows(bad_rows: Path, files: list[Path]) -> None:
+    if bad_rows.exists() and any(file.exists() and bad_rows.samefile(file) for file in files):
+        raise CommandRefused(f"--bad-rows {bad_rows}: is the file to import; name another one")
+    if not bad_rows.parent.is_dir():
+        raise CommandRefused(f"{bad_rows}: No such file or directory")
+
+
+def _session(
+    opened: ExitStack, node: str | None, user: str, password: str, zone: str, *, is_needed: bool
+) -> Session | None:
+    try:
+        return opened.enter_context(logged_in(node, user, password, time_zone=zone))
+    except CommandRefused as error:
+        if is_needed or not isinstance(error.__cause__, Unreachable):
+            raise
+        complain("no node answers, so this assumes that no series exists and that times are milliseconds")
+        return None
+
+
+def _report(done: ImportResult, bad_rows: Path | None) -> None:
     print(counted(done.points, "point"))
     for each in done.expired:
         complain(each)

@@ -1,12 +1,10 @@
 """Shows the layout and the progress of an import at a terminal."""
 
 from collections.abc import Iterator, Sequence
-from typing import Self
 
 from rich.cells import cell_len, set_cell_size
-from rich.console import Console
-from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
 
+from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.files import importer
 from iotdb_cluster.files.layout import PLAIN, Layout, printable
@@ -17,46 +15,13 @@ _PREVIEW_WIDTH, _CELL_WIDTH = 116, 48
 _SEPARATORS = {"\t": "tabs", " ": "blanks"}
 
 
-class ImportProgress:
-    """A bar on standard error, if that is a terminal; a context manager."""
-
-    def __init__(self) -> None:
-        console = Console(stderr=True, soft_wrap=True)
-        columns = (
-            TextColumn("{task.description}"),
-            BarColumn(20),
-            TaskProgressColumn(),
-            TextColumn("{task.fields[rows]}"),
-            TimeRemainingColumn(),
-        )
-        self._bar = Progress(*columns, console=console, disable=not console.is_terminal, transient=True)
-        self._task = self._bar.add_task("checking", total=None, rows="")
-
-    def __enter__(self) -> Self:
-        self._bar.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stop()
-
-    def stop(self) -> None:
-        """Remove the bar."""
-        self._bar.stop()
-
-    def say(self, line: str) -> None:
-        """Print a line above the bar."""
-        self._bar.console.print(line, markup=False, highlight=False, soft_wrap=True)
-
-    def show(self, at: importer.Progress) -> None:
-        """The state of the import."""
-        if at.rows and self._bar.tasks[0].description != "writing":
-            # Start the time again, because the remaining time depends on this pass alone.
-            self._bar.reset(self._task, description="writing", total=at.total)
-        seconds = self._bar.tasks[0].elapsed or 0.0
-        rate = f", {at.rows / seconds:,.0f} a second" if at.rows and seconds > 1 else ""
-        points = f"{at.points:,} {plural(at.points, 'point')}"
-        rows = f"{at.rows:,} {plural(at.rows, 'row')}, {points}{rate}" if at.rows else ""
-        self._bar.update(self._task, completed=at.done, total=at.total or at.done * 2, rows=rows)
+def show_progress(bar: ProgressBar, at: importer.Progress) -> None:
+    if at.rows and bar.step.description != "writing":
+        bar.begin("writing", at.total)
+    seconds = bar.step.elapsed or 0.0
+    rate = f", {at.rows / seconds:,.0f} a second" if seconds > 1 else ""
+    written = f"{at.rows:,} {plural(at.rows, 'row')}, {at.points:,} {plural(at.points, 'point')}{rate}"
+    bar.update(at.done, at.total or at.done * 2, written if at.rows else "")
 
 
 def describe(layouts: Sequence[Layout]) -> Iterator[str]:

@@ -3,7 +3,7 @@
 from typing import Self
 
 from rich.console import Console
-from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
+from rich.progress import BarColumn, Progress, Task, TaskProgressColumn, TextColumn, TimeRemainingColumn
 
 
 class ProgressBar:
@@ -23,13 +23,20 @@ class ProgressBar:
     def __exit__(self, *_: object) -> None:
         self.stop()
 
-    def begin(self, what: str, total: int) -> None:
+    def begin(self, what: str, total: int | None) -> None:
         """The time starts again, because the remaining time depends on this step alone."""
         self._bar.reset(self._task, description=what, total=total, note="")
         self._bar.start()
 
     def advance(self, count: int) -> None:
         self._bar.advance(self._task, count)
+
+    def update(self, done: int, total: int | None, note: str) -> None:
+        self._bar.update(self._task, completed=done, total=total, note=note)
+
+    @property
+    def step(self) -> Task:
+        return self._bar.tasks[0]
 
     def stop(self) -> None:
         """Remove the bar until the next step."""

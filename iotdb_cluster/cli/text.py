@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Sequence
-from itertools import takewhile
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -10,7 +9,7 @@ from rich import box
 from rich.table import Column, Table
 
 from iotdb_cluster.client.time_texts import time_texts
-from iotdb_cluster.types.paths import ROOT, nodes_of
+from iotdb_cluster.types.paths import ROOT, path_above
 
 WAY_OUT = (
     "Start the other nodes. If they are lost for good, stop this one, save its data with "
@@ -26,7 +25,6 @@ class Names(NamedTuple):
     """Headings without their common path."""
 
     prefix: str
-    """The common path; empty if there is none."""
     names: list[str]
 
 
@@ -51,16 +49,7 @@ def cell_texts(column: pa.ChunkedArray) -> list[str]:
 def short_names(headings: Sequence[str]) -> Names:
     """Shorten headings that name series: their common path is returned separately."""
     found = [_NAMES_SERIES.fullmatch(heading) for heading in headings]
-    paths = [nodes_of(each["path"]) for each in found if each]
-    if len(paths) < 2 or len(paths) < len(headings):
+    common = path_above(each["path"] for each in found if each)
+    if len(found) < 2 or None in found or common == ROOT:
         return Names("", list(headings))
-    levels = zip(*(path[:-1] for path in paths), strict=False)
-    common = [nodes[0] for nodes in takewhile(lambda nodes: len(set(nodes)) == 1, levels)]
-    if common in ([], [ROOT]):
-        return Names("", list(headings))
-    rest = [".".join(path[len(common) :]) for path in paths]
-    names = [
-        f"{each['function']}({name})" if each and each["function"] else name
-        for each, name in zip(found, rest, strict=True)
-    ]
-    return Names(".".join(common), names)
+    return Names(common, [heading.replace(f"{common}.", "", 1) for heading in headings])

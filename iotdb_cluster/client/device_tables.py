@@ -25,8 +25,6 @@ BLOCK_BYTES = 8 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class TableBlock:
-    """Some rows of a table as a block."""
-
     block: Block
     rows: Positions
     """The position in the table of each row of the block."""

@@ -53,7 +53,6 @@ class MixedRows:
         return len(self.times)
 
     def take(self, rows: Positions) -> "MixedRows":
-        """The rows at these positions."""
         devices = [self.devices[row] for row in rows.tolist()]
         return replace(
             self, devices=devices, times=self.times[rows], shape_of=self.shape_of[rows], starts=self.starts[rows]

@@ -42,8 +42,6 @@ class RemovalResult(IntEnum):
 
 
 class _Watch:
-    """Passes each new message about the progress to `say`."""
-
     say: Callable[[str], None]
     _said = ""
 

@@ -302,5 +302,4 @@ def _arrow(column: Column, kind: pa.DataType) -> pa.Array:
 
 
 def _has_large_integers(column: pa.ChunkedArray) -> bool:
-    """True for integers that a float may round."""
     return pa.types.is_int64(column.type) and bool(pc.any(pc.greater(pc.abs(column), 2**53)).as_py())

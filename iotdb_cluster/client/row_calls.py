@@ -18,8 +18,6 @@ Refused = dict[int, RequestError]
 
 
 class TextRow(NamedTuple):
-    """A row with its values as texts."""
-
     device: str
     time: int
     measurements: list[str]
@@ -66,7 +64,6 @@ class RowCalls:
         return refused
 
     def insert_blocks(self, parts: Sequence[TableBlock]) -> Refused:
-        """Write the blocks of a table in one call."""
         blocks = [encode_plan(BlockPlan(ROOT, part.block)) for part in parts]
         rows = [row for part in parts for row in part.rows.tolist()]
 
@@ -92,6 +89,5 @@ class RowCalls:
 
 
 def check_all_written(refused: Refused, count: int) -> None:
-    """Raise `RowsRefused` if some of `count` rows were refused."""
     if refused:
         raise RowsRefused(dict(sorted(refused.items())), count)

@@ -37,7 +37,6 @@ def error_of(number: int, message: str) -> RequestError | None:
 
 
 def error_of_status(status: Any) -> RequestError | None:
-    """The error that a `TSStatus` stands for; None for success."""
     return error_of(status.statusType.code, status.statusType.message)
 
 

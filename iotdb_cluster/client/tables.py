@@ -1,7 +1,7 @@
 """Converts tables of any library to Arrow, and finds their times and measurements."""
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import tzinfo
 from typing import TYPE_CHECKING, Protocol, TypeAlias
@@ -116,7 +116,6 @@ def times_of(
 
 @contextmanager
 def _refuse_errors(name: str) -> Iterator[None]:
-    """Turn errors of Arrow and pandas into `ValueRefused`."""
     try:
         yield
     except (pa.ArrowException, ValueError, TypeError, OverflowError) as error:
@@ -171,3 +170,17 @@ def _only_counts(index: "Index") -> bool:
     """True for an index such as 0, 1, 2, the default of pandas. As times, they would all be on 1 January 1970."""
     is_unnamed = index.name is None and index.dtype.kind in "iu" and len(index) > 0
     return is_unnamed and 0 <= index.min() <= index.max() < DAY_MS
+
+
+def in_pieces(tables: Iterable[pa.Table], size: int) -> Iterator[pa.Table]:
+    """The same rows in tables of `size` rows, and a last one with the rest."""
+    waiting, rows = [], 0
+    for table in tables:
+        waiting.append(table)
+        rows += len(table)
+        while rows >= size:
+            joined = pa.concat_tables(waiting)
+            yield joined.slice(0, size)
+            waiting, rows = [joined.slice(size)], rows - size
+    if rows:
+        yield pa.concat_tables(waiting)

@@ -14,7 +14,6 @@ _FIRST_S, _END_S = (
 
 
 def time_text(time: int, zone: tzinfo = UTC, precision: Precision = Precision.MS) -> str:
-    """One time as `time_texts` writes it."""
     return str(time_texts(pa.array([time]).cast(pa.timestamp(precision.value, zone)))[0])
 
 

@@ -29,7 +29,7 @@ class Founder:
         self._node = node
         self._seeds = context.settings.seeds
         self._met: dict[tuple[str, int], Node] = {}
-        self._said: dict[tuple[str, int], str] = {}
+        self._said: dict[str, str] = {}
         self._absent: dict[str, str] = {}
         self._built: frozenset[Node] = frozenset()
 
@@ -50,24 +50,23 @@ class Founder:
             await pause(Deadline.after(self._context.clock, ASK_MS))
 
     async def _ask(self, ip: str, meta_port: int) -> None:
-        context = self._context
-        timeout_ms = context.settings.election_timeout_max_ms
+        context, address = self._context, f"{ip}:{meta_port}"
         try:
-            peer = await context.peers.introduce(ip, meta_port, timeout_ms)
-        except NotAuthenticated as error:
-            self._note_failure(ip, meta_port, error.message)
-            return
+            peer = await context.peers.introduce(ip, meta_port, context.settings.election_timeout_max_ms)
         except RequestError as error:
-            self._note_failure(ip, meta_port, f"{NO_ANSWER_YET}: {error.message}")
-            return
-        if not peer.blind:
-            self._check_place(peer)
-        fault = self._introductions.fault_of_answer(None, peer)
+            fault: str | None = (
+                error.message if isinstance(error, NotAuthenticated) else f"{NO_ANSWER_YET}: {error.message}"
+            )
+        else:
+            if not peer.blind:
+                self._check_place(peer)
+            fault = self._introductions.fault_of_answer(None, peer)
         if fault is not None:
-            self._note_failure(ip, meta_port, fault)
+            self._absent[address] = fault
+            self._say(address, fault)
             return
-        self._absent.pop(f"{ip}:{meta_port}", None)
-        self._say(ip, meta_port, f"met {peer.node}")
+        self._absent.pop(address, None)
+        self._say(address, f"met {peer.node}")
         if peer.node.identifier == self._context.me.identifier and (ip, meta_port) < self._context.me.meta_address:
             # Of two seed nodes with the same identifier, the one with the higher address takes a new one.
             self._node.regenerate_identifier()
@@ -89,11 +88,7 @@ class Founder:
             self._built = frozenset(nodes)
             self._context.runtime.call_soon(lambda: self._node.found_cluster(nodes))
 
-    def _note_failure(self, ip: str, meta_port: int, why: str) -> None:
-        self._absent[f"{ip}:{meta_port}"] = why
-        self._say(ip, meta_port, why)
-
-    def _say(self, ip: str, meta_port: int, what: str) -> None:
-        if self._said.get((ip, meta_port)) != what:
-            self._said[ip, meta_port] = what
-            log.info("seed_node", address=f"{ip}:{meta_port}", status=what)
+    def _say(self, address: str, what: str) -> None:
+        if self._said.get(address) != what:
+            self._said[address] = what
+            log.info("seed_node", address=address, status=what)

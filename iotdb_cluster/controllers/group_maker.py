@@ -64,14 +64,12 @@ class GroupMaker:
         """The member of the meta group, from its log and snapshot if there are any."""
         file = MetaSnapshotFile(self.context.disk)
         image = stored_image(file)
-        log, hard_state, state = RaftLog(), HardState(), MetaState()
-        if recovered is None:
-            hard_state = self.context.runtime.journal.create_group(META_GROUP)
-        else:
-            hard_state = recovered.hard_state
-            log = log_of(recovered)
+        state = MetaState() if image is None else image.state
+        log = RaftLog() if recovered is None else log_of(recovered)
+        hard_state = (
+            self.context.runtime.journal.create_group(META_GROUP) if recovered is None else recovered.hard_state
+        )
         if image is not None:
-            state = image.state
             if image.last.index < log.snapshot.index:
                 raise Corruption(
                     META_SNAPSHOT_FILE,

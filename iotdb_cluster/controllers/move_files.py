@@ -41,8 +41,6 @@ class Pace(Enum):
 
 @dataclass(slots=True)
 class CopyProgress:
-    """How much of a move is copied to this node."""
-
     is_copied: bool = False
     """True once the bulk is here."""
     source: Node | None = None

@@ -39,7 +39,6 @@ class Reachability:
 
     @property
     def is_cut_off(self) -> bool:
-        """True if this node has lacked a connection for some rounds."""
         return self._bad_rounds >= CONFIRMING_ROUNDS
 
     def should_lead(self, peer: NodeId) -> bool:

@@ -125,7 +125,6 @@ class RepairController:
                 yield True
 
     def _look_for_damage(self) -> None:
-        """Repair the groups in which a check or a read has found damage."""
         for member in self._groups:
             damage = member.store.damage
             if damage is None or member.group in self._damaged:

@@ -15,7 +15,7 @@ from iotdb_cluster.partition.roster import GroupRecord, Roster
 from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.events import ContextChanged
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.types.identity import EntryId, GroupId, NodeId
+from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.membership import Membership
 
 log = structlog.get_logger()
@@ -106,10 +106,7 @@ class ReplicaController:
 
     def _context_changed(self) -> ContextChanged | None:
         meta = self._cluster.member
-        if meta is None:
-            return None
-        applied = EntryId(meta.applied.term, meta.applied.index)
-        return ContextChanged(meta.raft.last_id, applied, meta.state.tombstones)
+        return None if meta is None else ContextChanged(meta.raft.last_id, meta.applied, meta.state.tombstones)
 
     def _make(self, record: GroupRecord) -> None:
         """Make a replica; only a founder that never had one starts with the founding entry."""

@@ -2,9 +2,8 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import takewhile
 from typing import NamedTuple
 
 from iotdb_cluster.errors import PathIllegal, ValueRefused
@@ -16,7 +15,6 @@ from iotdb_cluster.types.paths import (
     check_series,
     name_of,
     node_of,
-    nodes_of,
     series_path,
     split_series,
     stored_node,
@@ -138,12 +136,6 @@ class Columns:
 def is_series_heading(heading: str) -> bool:
     """True for a whole path or a heading with a type. IoTDB's tools write such headings."""
     return heading.startswith(WHOLE) or _TYPED.fullmatch(heading) is not None
-
-
-def path_above(devices: Iterable[str]) -> str:
-    """The longest path that all of these devices are below."""
-    levels = zip(*(nodes_of(device)[:-1] for device in devices), strict=False)
-    return ".".join(nodes[0] for nodes in takewhile(lambda nodes: len(set(nodes)) == 1, levels)) or ROOT
 
 
 def _measured(layout: Layout, place: int, declared: str, prefix: str, *, has_device: bool) -> ValueColumn:

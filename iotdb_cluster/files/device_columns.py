@@ -28,8 +28,6 @@ _CANDIDATES_MAX = 3
 
 
 class Candidate(NamedTuple):
-    """Columns that may name the device."""
-
     names: tuple[str, ...]
     is_likely: bool = False
     """The headings are those of a table of tag, time and value."""

@@ -3,18 +3,16 @@
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 
-from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.files.cells.times import UNITS
 from iotdb_cluster.files.columns import WHOLE
 from iotdb_cluster.files.layout import TOOL, ImportOptions, shown
 from iotdb_cluster.files.overlaps import Repeats
 from iotdb_cluster.files.survey import Survey
-from iotdb_cluster.files.time_columns import TIME_NAMES
+from iotdb_cluster.files.time_columns import TIME_NAMES, YEAR_S
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.report import plural
 
-_YEAR_S = 31_557_600
 _NUMBER_YEARS, _DATE_YEARS = range(1850, 2100), range(1700, 2200)
 """The plausible years of numbers since 1970, and of written dates."""
 _COUNTER_YEARS = range(1969, 1973)
@@ -34,7 +32,7 @@ def check_times(survey: Survey, options: ImportOptions) -> None:
     if options.time_format or has_paths or is_example or not survey.rows:
         return
     for time in (survey.first, survey.last):
-        year = 1970 + time // (reader.precision.per_second * _YEAR_S)
+        year = 1970 + time // (reader.precision.per_second * YEAR_S)
         if reader.times.has_numbers and (year in _COUNTER_YEARS or year not in _NUMBER_YEARS):
             remedy = f"For numbers, pass --time-format {', '.join(UNITS)} (since 1970) or excel"
         elif year not in _DATE_YEARS:
@@ -43,7 +41,7 @@ def check_times(survey: Survey, options: ImportOptions) -> None:
             continue
         raise ValueRefused(
             f"{layout.file}, column '{shown(' '.join(layout.time_columns))}': gives the implausible time "
-            f"{time_text(time, reader.times.zone, reader.precision)}. {remedy}; --time-column chooses another column"
+            f"{reader.time_text(time)}. {remedy}; --time-column chooses another column"
         )
 
 
@@ -76,14 +74,12 @@ def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Seque
 
 def example_of(repeats: Repeats, survey: Survey) -> str:
     """A point that is overwritten."""
-    return (
-        f"{path_text(repeats.series)} at {time_text(repeats.time, survey.reader.times.zone, survey.reader.precision)}"
-    )
+    return f"{path_text(repeats.series)} at {survey.reader.time_text(repeats.time)}"
 
 
 def _offset_before_gap(time_s: int, survey: Survey) -> str:
     """The offset of winter time, if the clocks were set forward in the hour before; otherwise empty."""
-    if not survey.reader.times.is_local or not 0 < time_s < 200 * _YEAR_S:
+    if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
         return ""
     moment = datetime.fromtimestamp(time_s, UTC)
     before, after = ((moment - timedelta(hours=hours)).astimezone(survey.reader.times.zone) for hours in (1, 0))

@@ -17,7 +17,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.files.binary_columns import joined, with_binary
-from iotdb_cluster.files.formats import CSV, PARQUET, WRITERS, format_of, is_part, with_types
+from iotdb_cluster.files.formats import CSV, PARQUET, WRITERS, is_part, with_types
 from iotdb_cluster.files.guard import guarded_tables
 from iotdb_cluster.files.mixed_types import split_by_types
 from iotdb_cluster.files.tool_form import write_tool_csv
@@ -32,8 +32,6 @@ STATE_FILE = "state.json"
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """The progress of an export."""
-
     source: str
     columns: str = ""
     rows: int = 0
@@ -43,7 +41,7 @@ class State:
 
 
 class Parts:
-    """The folder beside the target with the fetched rows as Parquet files. A small export does not need it."""
+    """The directory beside the target with the fetched rows as Parquet files. A small export does not need it."""
 
     def __init__(self, target: Path) -> None:
         self.folder = target.with_name(target.name + PARTS_SUFFIX)
@@ -71,26 +69,17 @@ class Parts:
         """Write one more part. After a crash it is either complete or not there."""
         self.folder.mkdir(exist_ok=True)
         state = self.state
-        path = self._path(state.parts)
-        pa.parquet.write_table(table, path)
+        pa.parquet.write_table(table, self._path(state.parts))
         last = table.column(0)[-1].cast(pa.int64()).as_py() if table.schema.names[:1] == [TIME] else None
         self.state = State(state.source, columns_of(table.schema), state.rows + len(table), state.parts + 1, last)
         new = self.folder / (STATE_FILE + ".new")
         new.write_text(json.dumps(asdict(self.state)), encoding="utf-8")
         os.replace(new, self.folder / STATE_FILE)
 
-    def tables(self) -> Iterator[pa.Table]:
-        """All parts in order."""
-        for number in range(self.state.parts):
-            yield pa.parquet.read_table(self._path(number))
-
-    def schemas(self) -> Iterator[pa.Schema]:
-        """The schemas of all parts. They may differ in their binary columns."""
-        for number in range(self.state.parts):
-            yield pa.parquet.read_schema(self._path(number))
+    def paths(self) -> list[Path]:
+        return [self._path(number) for number in range(self.state.parts)]
 
     def remove(self) -> None:
-        """Delete all parts."""
         if (self.folder / STATE_FILE).exists():
             shutil.rmtree(self.folder)
 
@@ -116,7 +105,7 @@ def export_query(
     interruption, `resume` continues. Series are read from the last time on. A query runs again and skips the rows that
     are there. `guard` keeps spreadsheets from computing strings of a CSV file.
     """
-    kind = shape or format_of(target)
+    kind = shape or target.suffix.removeprefix(".").lower()
     if kind not in WRITERS or (tool and kind != CSV):
         allowed = CSV if tool else "csv, json or parquet"
         raise CommandRefused(f"{target}: pass --format {allowed}, or end the name with it")
@@ -143,8 +132,8 @@ def export_query(
                 parts.add(joined(schema, rest))
                 rest = []
             on_progress(parts.state.rows + sum(map(len, rest)))
-    schema = with_binary(schema, [*parts.schemas(), *(table.schema for table in rest)])
-    tables = (table.cast(schema) for table in chain(parts.tables(), rest))
+    schema = with_binary(schema, [*map(pa.parquet.read_schema, parts.paths()), *(table.schema for table in rest)])
+    tables = (table.cast(schema) for table in chain(map(pa.parquet.read_table, parts.paths()), rest))
     labelled = with_types(schema) if typed_header and kind != PARQUET else schema
     tables = (table.rename_columns(labelled.names) for table in tables)
     if guard and kind == CSV and not tool:
@@ -190,12 +179,8 @@ def skip_rows(tables: Iterable[pa.Table], rows: int, last_time: int | None) -> I
         if rows > len(table):
             rows -= len(table)
             continue
-        if rows and last_time is not None:
-            at = table.column(0)[rows - 1].cast(pa.int64()).as_py()
-            if at != last_time:
-                raise CommandRefused(
-                    "the rows of the query have changed since the export began; run it without --resume"
-                )
+        if rows and last_time is not None and table.column(0)[rows - 1].cast(pa.int64()).as_py() != last_time:
+            raise CommandRefused("the rows of the query have changed since the export began; run it without --resume")
         if rows < len(table):
             yield table.slice(rows)
         rows = 0

@@ -3,7 +3,6 @@
 import json
 import math
 from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
 from typing import Any, BinaryIO
 
 import pyarrow as pa
@@ -36,7 +35,9 @@ def write_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> i
     count = 0
     with pyarrow.csv.CSVWriter(out, texts, write_options=options) as writer:
         for table in tables:
-            columns = [time_texts(each) if _is_time(each.type) else as_digits(each) for each in table.columns]
+            columns = [
+                time_texts(each) if pa.types.is_timestamp(each.type) else as_digits(each) for each in table.columns
+            ]
             writer.write_table(pa.table(columns, schema=texts))
             count += len(table)
     return count
@@ -78,7 +79,7 @@ WRITERS: dict[str, Writer] = {CSV: write_csv, JSON: write_json, PARQUET: write_p
 def with_types(schema: pa.Schema) -> pa.Schema:
     """Give each column of a series a heading such as `name(FLOAT)`, from which an import takes the type."""
     return pa.schema(
-        field if _is_time(field.type) or (place < 2 and field.name == DEVICE) else _typed(field)
+        field if pa.types.is_timestamp(field.type) or (place < 2 and field.name == DEVICE) else _typed(field)
         for place, field in enumerate(schema)
     )
 
@@ -88,14 +89,7 @@ def _typed(field: pa.Field) -> pa.Field:
     return field.with_name(f"{field.name.removesuffix(f'({type_name_of(field)})').removesuffix(f'({kind})')}({kind})")
 
 
-def format_of(path: Path) -> str | None:
-    """The format that a file name ends with; None for another ending."""
-    kind = path.suffix.removeprefix(".").lower()
-    return kind if kind in WRITERS else None
-
-
 def is_part(pages: Sequence[pa.Table]) -> bool:
-    """True if these pages are enough for a part of a file."""
     return sum(map(len, pages)) >= PART_ROWS or sum(each.nbytes for each in pages) >= PART_BYTES
 
 
@@ -111,18 +105,16 @@ def _gathered(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
         yield pa.concat_tables(waiting)
 
 
-def _is_time(kind: pa.DataType) -> bool:
-    return bool(pa.types.is_timestamp(kind))
+def _in_json(column: pa.ChunkedArray) -> list[Any]:
+    values: list[Any] = (
+        time_texts(column) if pa.types.is_timestamp(column.type) else as_digits(plain_floats(column))
+    ).to_pylist()
+    if not pa.types.is_floating(column.type):
+        return values
+    return [str(value) if value is not None and not math.isfinite(value) else value for value in values]
 
 
 def _csv_field(field: pa.Field) -> pa.Field:
     if pa.types.is_binary(field.type):
         return _typed(field).with_type(pa.string())
-    return field.with_type(pa.string()) if _is_time(field.type) else field
-
-
-def _in_json(column: pa.ChunkedArray) -> list[Any]:
-    values: list[Any] = (time_texts(column) if _is_time(column.type) else as_digits(plain_floats(column))).to_pylist()
-    if not pa.types.is_floating(column.type):
-        return values
-    return [str(value) if value is not None and not math.isfinite(value) else value for value in values]
+    return field.with_type(pa.string()) if pa.types.is_timestamp(field.type) else field

@@ -19,13 +19,11 @@ def guarded(table: pa.Table) -> pa.Table:
 
 
 def guarded_tables(schema: pa.Schema, tables: Iterator[pa.Table]) -> tuple[pa.Schema, Iterator[pa.Table]]:
-    """The same for the columns and the pages of a result."""
     names = guarded(schema.empty_table()).column_names
     return pa.schema(map(pa.Field.with_name, schema, names)), map(guarded, tables)
 
 
 def unguarded(texts: pa.Array) -> pa.Array:
-    """The strings as they were before the guard."""
     if not pc.any(pc.starts_with(texts, "'")).as_py():
         return texts
     return pc.replace_substring_regex(texts, f"^'{_FORMULA}", r"\1")

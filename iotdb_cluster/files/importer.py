@@ -58,7 +58,6 @@ class ImportJob:
     """Files that are ready for `loader.load`, unless there is a refusal."""
 
     directory: Path
-    """For temporary files."""
     layouts: list[Layout] = field(default_factory=list)
     """One for each file. After a refusal, they have what was found until then."""
     plan: Plan | None = None

@@ -107,7 +107,6 @@ class Layout(ImportOptions):
 
     @classmethod
     def of(cls, file: str, options: ImportOptions) -> Self:
-        """A layout in which nothing is detected yet."""
         return cls(file=file, **{each.name: getattr(options, each.name) for each in fields(ImportOptions)})
 
     def to_json(self) -> dict[str, Any]:

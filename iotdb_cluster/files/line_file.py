@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.client.mixed_rows import MixedRows
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.files.layout import Layout
 from iotdb_cluster.files.overlaps import Overlaps, Points
@@ -155,17 +156,15 @@ class LineFile:
             for at, head in zip(rows.times.tolist(), rows.devices, strict=True)
         ]
         for row, place, at in zip(*cells, strict=True):
-            number, kind = rows.numbers[at], fields[place].data_type
-            value = (
-                number.view(np.float64)
-                if kind is DataType.DOUBLE
-                else bool(number)
-                if kind is DataType.BOOLEAN
-                else number
-            )
-            text = rows.texts[number].decode()[:200] if kind is DataType.TEXT else str(value).lower()
-            found[row][2 + names.index(name_of(fields[place].name))] = text
+            found[row][2 + names.index(name_of(fields[place].name))] = _text_at(rows, at, fields[place].data_type)
         return {"columns": ["Time", "Measurement and tags", *names], "rows": found}
 
     def _time_text(self, time: int) -> str:
         return time_text(time, zone_of(self.layout.time_zone), self._precision)
+
+
+def _text_at(rows: MixedRows, at: int, kind: DataType) -> str:
+    number = rows.numbers[at]
+    if kind is DataType.TEXT:
+        return rows.texts[int(number)].decode()[:200]
+    return str(bool(number) if kind is DataType.BOOLEAN else number.view(NATIVE[kind])).lower()

@@ -16,7 +16,6 @@ import pyarrow as pa
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables import TYPE_NAME
-from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.errors import CommandRefused, RowsRefused, StatusCode
 from iotdb_cluster.files.importer import ImportJob, Plan, Progress
 from iotdb_cluster.files.layout import ImportOptions, printable
@@ -36,8 +35,6 @@ Expired: TypeAlias = dict[str, tuple[int, int, int]]
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """The state that a later run needs to continue an import."""
-
     size: int = 0
     modified_ns: int = 0
     options: str = ""
@@ -99,13 +96,11 @@ class StateFile:
             self._warn(f"{self.path}: {error.strerror}; without this file --resume begins at the first row")
 
     def remove(self) -> None:
-        """Delete the state file after a complete import."""
         if self._can_keep:
             self.path.unlink(missing_ok=True)
 
 
 def state_path(source: Path) -> Path:
-    """Where the state of an import is kept."""
     return Path(f"{source if source.name not in ('', '..') else source.resolve()}{STATE_SUFFIX}")
 
 
@@ -140,7 +135,12 @@ def load(
             on_progress(Progress(done, total, read, state.points))
     if state_file:
         state_file.remove()
-    texts = [_expired_text(reason, *found, job.plan.surveys[0].reader) for reason, found in state.expired.items()]
+    texts = []
+    for reason, (count, *times) in state.expired.items():
+        first, last = map(job.plan.surveys[0].reader.time_text, times)
+        texts.append(
+            f"not written: {counted(count, 'row')}, from {first} to {last}. {reason}; then import the file again"
+        )
     replaced = _replaced(job.plan, state.expired, job.directory) + job.repeated_in_lines
     return ImportResult(max(0, state.points - replaced), bad.count, texts, bad.first)
 
@@ -153,12 +153,8 @@ def _parts(
         yield len(rows.times), done, total, partial(send, session, reader, rows)
     for file in job.line_files:
         for piece in file.pieces():
-            yield (
-                piece.data.count(b"\n") or 1,
-                piece.done,
-                file.size,
-                partial(_send_lines, session, file, piece, on_bad),
-            )
+            write = partial(_send_lines, session, file, piece, on_bad)
+            yield piece.data.count(b"\n") or 1, piece.done, file.size, write
 
 
 def _send_lines(session: Session, file: LineFile, piece: Piece, on_bad: BadRow) -> tuple[int, Expired]:
@@ -204,13 +200,10 @@ def _tables(reader: Reader, rows: Rows) -> Iterator[tuple[Rows, pa.Table]]:
             tables.setdefault((each.column.device, seen[each.column.series_of(keys[0])]), []).append(each)
         for (device, _), values in tables.items():
             devices = pa.DictionaryArray.from_arrays(codes, [key.device or device for key in keys])
+            headings = [keys[0].measurement or each.column.measurement for each in values]
             fields = [
-                pa.field(
-                    keys[0].measurement or each.column.measurement,
-                    each.array.type,
-                    metadata={TYPE_NAME: each.type_name},
-                )
-                for each in values
+                pa.field(name, each.array.type, metadata={TYPE_NAME: each.type_name})
+                for name, each in zip(headings, values, strict=True)
             ]
             table = pa.table([each.array for each in values], schema=pa.schema(fields))
             yield part, table.append_column(TIME, pa.array(part.times)).append_column(DEVICE, devices)
@@ -229,17 +222,11 @@ def _replaced(plan: Plan, expired: Expired, directory: Path) -> int:
 
 
 def _added(before: Expired, more: Expired) -> Expired:
-    """The rows of two parts of a file."""
     found = dict(before)
     for reason, (count, first, last) in more.items():
         known = found.get(reason, (0, first, last))
         found[reason] = (known[0] + count, min(known[1], first), max(known[2], last))
     return found
-
-
-def _expired_text(reason: str, count: int, first: int, last: int, reader: Reader) -> str:
-    begin, end = (time_text(at, reader.times.zone, reader.precision) for at in (first, last))
-    return f"not written: {counted(count, 'row')}, from {begin} to {end}. {reason}; then import the file again"
 
 
 def _created(path: Path) -> IO[str]:

@@ -14,7 +14,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.files.cells.times import Times
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.files.cells.values import mask_of
 from iotdb_cluster.files.reader import Reader, Rows
 from iotdb_cluster.types.paths import series_path
@@ -44,8 +44,6 @@ class Repeats:
 
 
 class Overlaps:
-    """Finds repeated points across all files of an import."""
-
     def __init__(self) -> None:
         self._marks: NDArray[np.bool_] | None = None
         """By the hash of a time: whether it may occur twice."""
@@ -55,7 +53,6 @@ class Overlaps:
         self._numbers: dict[str, int] = {}
 
     def take(self, reader: Reader, rows: Rows) -> None:
-        """Survey more rows of a table."""
         in_headings = list({column.device for column in reader.columns.measured})
         used = np.flatnonzero(np.bincount(rows.keys)).tolist()
         devices = {key: [reader.keys[key].device] if reader.columns.devices else in_headings for key in used}

@@ -9,11 +9,14 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.repeated_hours import RepeatedHours
+from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.columns.arrow_arrays import ARROW
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.files.binary_columns import from_digits
-from iotdb_cluster.files.cells.times import TimeReader, Times, as_texts, not_a_time
-from iotdb_cluster.files.cells.values import MARK, Mask, Reading, cast_each, kinds_of, mask_of, values_of
+from iotdb_cluster.files.cells.times import TimeReader, as_texts, not_a_time
+from iotdb_cluster.files.cells.values import MARK, Reading, cast_each, kinds_of, mask_of, values_of
 from iotdb_cluster.files.columns import Columns, Key, ValueColumn
 from iotdb_cluster.files.guard import unguarded
 from iotdb_cluster.files.layout import STORED_AS, TOOL, Layout, shown
@@ -53,15 +56,12 @@ class Rows:
         return cells if len(cells) == len(self.places) else cells.take(self.places)
 
     def take(self, rows: NDArray[np.intp]) -> "Rows":
-        """Some of the rows."""
         values = [replace(each, array=each.array.take(rows)) for each in self.values]
         return Rows(self.batch, self.places[rows], self.times[rows], self.keys[rows], values)
 
 
 @dataclass(frozen=True, slots=True)
 class Readings:
-    """How the series of a column are read."""
-
     distinct: Sequence[Reading | None]
     """None is for series without values."""
     of_key: NDArray[np.intp]
@@ -87,6 +87,9 @@ class Reader:
         self._key_places: dict[Key, int] = {}
         self._named: dict[str, int | str] = {}
         """By the cells that name a device: the position of its key, or why there is none."""
+
+    def time_text(self, time: int) -> str:
+        return time_text(time, self.times.zone, self.precision)
 
     def rows(self, on_bad: BadRow | None) -> Iterator[Rows]:
         """All rows in file order. One that cannot be read goes to `on_bad`, or raises `UnreadableRow`."""
@@ -145,8 +148,10 @@ class Reader:
                 return error.message
             if self.readings:
                 raise ValueRefused(f"{self.layout.file}: has changed during the import")
-            self._named[name] = self._key_places.setdefault(key, len(self.keys))
-            self.keys += [key][: len(self._key_places) - len(self.keys)]
+            if key not in self._key_places:
+                self._key_places[key] = len(self.keys)
+                self.keys.append(key)
+            self._named[name] = self._key_places[key]
         return self._named[name]
 
     def _times(self, batch: Batch, keys: NDArray[np.intp], faults: dict[int, str]) -> Times:

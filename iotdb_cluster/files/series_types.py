@@ -8,12 +8,12 @@ import numpy as np
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.files.cells import values as kind
 from iotdb_cluster.files.cells.values import SHOWS_MARK, Reading
-from iotdb_cluster.files.columns import ValueColumn, path_above
+from iotdb_cluster.files.columns import ValueColumn
 from iotdb_cluster.files.layout import STORED_AS, TOOL, Layout, listed, shown
 from iotdb_cluster.files.reader import Readings
 from iotdb_cluster.files.survey import ColumnSurvey, Survey
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.types.paths import name_of, split_series
+from iotdb_cluster.types.paths import name_of, path_above, split_series
 from iotdb_cluster.types.schema import DataType
 
 _WIDTH = ("BOOLEAN", "INT32", "DATE", "FLOAT", "DOUBLE", "INT64", "TIMESTAMP", "TEXT", "STRING", "BLOB")
@@ -176,7 +176,6 @@ def _holds(name: str, detected: str, *, is_declared: bool) -> bool:
 
 
 def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType]:
-    """The types of those series that the cluster has."""
     devices = sorted({split_series(each)[0] for each in series})
     wanted = {path_text(each): each for each in series}
     found: dict[str, DataType] = {}

@@ -7,11 +7,10 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from iotdb_cluster.client.time_texts import time_text, time_texts
 from iotdb_cluster.files.binary_columns import as_digits
 from iotdb_cluster.files.cells import values as kind
 from iotdb_cluster.files.cells.values import Reading
-from iotdb_cluster.files.columns import Key, ValueColumn, path_above
+from iotdb_cluster.files.columns import Key, ValueColumn
 from iotdb_cluster.files.doubts import example_of
 from iotdb_cluster.files.layout import Layout, listed, printable, shown
 from iotdb_cluster.files.overlaps import Repeats
@@ -20,6 +19,7 @@ from iotdb_cluster.files.series_types import type_for, unit_count
 from iotdb_cluster.files.sources.table import ignore_row
 from iotdb_cluster.files.survey import Survey
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.paths import path_above
 from iotdb_cluster.types.report import counted
 
 PREVIEW_ROWS = 5
@@ -44,9 +44,7 @@ def summarise(survey: Survey) -> Layout:
     if reader.fillers:
         layout.notes.append(f"left out: {counted(reader.fillers, 'line')} with a comment, a title or headings")
     if survey.rows:
-        layout.first, layout.last = (
-            time_text(at, reader.times.zone, reader.precision) for at in (survey.first, survey.last)
-        )
+        layout.first, layout.last = reader.time_text(survey.first), reader.time_text(survey.last)
         devices = {reader.keys[key].device for key in survey.used_keys} - {""}
         layout.devices, layout.below = len(devices), path_text(path_above(devices)) if devices else ""
         layout.preview = _preview(reader)
@@ -58,7 +56,6 @@ def summarise(survey: Survey) -> Layout:
 
 
 def note_on_repeats(survey: Survey, repeats: Repeats) -> str:
-    """What a user should know about points that are in the files twice."""
     if repeats.rows:
         return f"a later row overwrites {counted(repeats.rows, 'row')}, such as {example_of(repeats, survey)}"
     return f"repeated with the same value: {counted(repeats.points, 'point')}"
@@ -94,9 +91,8 @@ def _preview(reader: Reader) -> dict[str, list[Any]]:
     if rows is None:
         return {}
     rows = rows.take(np.arange(min(PREVIEW_ROWS, len(rows.times))))
-    times = pa.array(rows.times).cast(pa.timestamp(reader.precision.value, reader.times.zone))
     keys = [reader.keys[key] for key in rows.keys.tolist()]
-    columns = [("Time", time_texts(times).to_pylist())]
+    columns = [("Time", list(map(reader.time_text, rows.times.tolist())))]
     if reader.columns.devices:
         columns.append(("Device", [path_text(key.device) for key in keys]))
     if reader.columns.series:

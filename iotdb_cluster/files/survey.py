@@ -17,8 +17,6 @@ _USUAL = kind.NUMBERS | kind.BOOLEAN
 
 @dataclass(slots=True)
 class ColumnSurvey:
-    """What the cells of a column are."""
-
     kinds: Kinds = field(default_factory=lambda: np.zeros(0, np.uint64))
     """For each key, the union of the kinds of its cells. In a column with a declared type, any value is `TEXT`."""
     units: list[str] = field(default_factory=list)
@@ -30,8 +28,6 @@ class ColumnSurvey:
 
 @dataclass(slots=True)
 class Survey:
-    """The content of a file, in short."""
-
     reader: Reader
     columns: dict[ValueColumn, ColumnSurvey] = field(init=False)
     rows: int = 0
@@ -54,7 +50,6 @@ class Survey:
         return int(self.steps.min())
 
     def take(self, rows: Rows) -> None:
-        """Count more rows."""
         self.rows += len(rows.times)
         self.first, self.last = min(self.first, int(rows.times.min())), max(self.last, int(rows.times.max()))
         time, key = self._before or (rows.times[0], rows.keys[0])

@@ -37,7 +37,7 @@ _UNCLEAR_ZONES = ("CST", "IST", "BST", "AST")
 
 _EXCEL_DAYS = range(32_874, 55_000)
 """1990 to 2050."""
-_YEAR_S = 31_557_600
+YEAR_S = 31_557_600
 _LOOKED_AT = 50
 
 
@@ -211,7 +211,7 @@ def _content(column: pa.Array, heading: str) -> Content:
             return Content.MOMENT if has_clock(parts)[exists].any() else Content.DATE
     if len(numbers) < half:
         return Content.OTHER
-    years = abs(numbers[0]) / UNITS[unit_of(numbers[0])] / _YEAR_S
+    years = abs(numbers[0]) / UNITS[unit_of(numbers[0])] / YEAR_S
     is_named = heading.lower() in TIME_NAMES or TIME_WORD.search(heading)
     return (
         Content.EPOCH if (3 if is_named else 20) <= years < 130 or _are_excel_days(numbers, heading) else Content.NUMBER

@@ -1,4 +1,4 @@
-"""The CSV form of the original's CSV tool: cells end at commas, texts stand in quotes, nothing is escaped."""
+"""The CSV form of IoTDB 0.10's CSV tool: cells end at commas, texts stand in quotes, nothing is escaped."""
 
 from collections.abc import Iterator
 from typing import Any, BinaryIO
@@ -15,7 +15,6 @@ QUOTES = ("'", '"')
 
 
 def unquoted(texts: pa.Array) -> pa.Array:
-    """Remove the pair of quotes around each text, if there is one."""
     return pc.replace_substring_regex(texts, r"""(?s)^(?:'(.*)'|"(.*)")$""", r"\1\2")
 
 
@@ -24,7 +23,7 @@ def quoted(text: str) -> str:
     quote = next((each for each in QUOTES if each not in text), None)
     if quote is None or any(mark in text for mark in ",\r\n") or text.endswith("\\"):
         raise CommandRefused(
-            f"the text {text[:60]!r} cannot stand in the form of the original's CSV tool, because it contains "
+            f"the text {text[:60]!r} cannot stand in the form of IoTDB 0.10's CSV tool, because it contains "
             "a comma, a line break, both kinds of quotes, or a backslash at the end: export it without --form tool"
         )
     return f"{quote}{text}{quote}"
@@ -33,7 +32,7 @@ def quoted(text: str) -> str:
 def write_tool_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
     """Write rows; returns how many. Raises `CommandRefused`."""
     if TIME not in schema.names:
-        raise CommandRefused("the form of the original's CSV tool has a time in each row; this result has none")
+        raise CommandRefused("the form of IoTDB 0.10's CSV tool has a time in each row; this result has none")
     head = [TIME, *(name for name in schema.names if name != TIME)]
     out.write((",".join(head) + "\n").encode())
     count = 0
@@ -58,7 +57,7 @@ def _cell(value: Any) -> str:
                 return quoted(value.decode())
             except UnicodeDecodeError as error:
                 raise CommandRefused(
-                    f"the bytes 0x{value[:30].hex()} are not UTF-8, so they cannot stand in the form of the original's "
+                    f"the bytes 0x{value[:30].hex()} are not UTF-8, so they cannot stand in the form of IoTDB 0.10's "
                     "CSV tool: export them without --form tool"
                 ) from error
     return str(value)

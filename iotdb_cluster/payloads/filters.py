@@ -12,8 +12,6 @@ MAX_DEPTH = 64
 
 
 class _Id(IntEnum):
-    """Ids other than those of `CompareOp`."""
-
     AND = 0
     GROUP_BY = 2
     NOT = 8

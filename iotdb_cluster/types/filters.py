@@ -45,8 +45,6 @@ class Scalar:
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """`time op constant` or `value op constant`."""
-
     op: CompareOp
     kind: FilterKind
     constant: Scalar

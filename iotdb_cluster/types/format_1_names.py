@@ -10,7 +10,6 @@ from iotdb_cluster.types.paths import WILDCARD, Pattern, stored_node, stored_pat
 
 
 def old_nodes(path: str) -> tuple[str, ...]:
-    """The nodes of a path of format 1."""
     opening = path.find("." + path[-1]) if path.endswith(('"', "'")) else -1
     return tuple(path.split(".")) if opening < 0 else (*path[:opening].split("."), path[opening + 1 :])
 

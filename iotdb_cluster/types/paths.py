@@ -9,9 +9,10 @@ In a pattern, the node `*` matches exactly one node. A pattern that ends above a
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import takewhile
 
 from iotdb_cluster.errors import PathIllegal
 
@@ -53,7 +54,6 @@ def stored_node(text: str) -> str:
 
 
 def stored_nodes(texts: Sequence[str]) -> tuple[str, ...]:
-    """Like `stored_node`, for many names at once."""
     if not _NEEDS_QUOTES.search("\n".join(texts)):
         return tuple(texts)
     return tuple([stored_node(text) for text in texts])
@@ -90,7 +90,6 @@ def _node_written(text: str) -> str:
 
 
 def _unquoted(text: str) -> str:
-    """The name in a pair of quotes."""
     return name_of(text) if text[0] == "`" else text[1:-1]
 
 
@@ -114,12 +113,12 @@ def series_path(device: str, measurement: str) -> str:
 
 def check_storage_group(path: str) -> tuple[str, ...]:
     """The nodes of a storage group. Raise `PathIllegal` if no storage group can have this path."""
-    nodes = _checked(path, "storage group", least_levels=2, wildcards=False)
+    nodes = _checked(path, "database", least_levels=2, wildcards=False)
     found = _NOT_IN_FOLDER.search(path)
     if found:
-        raise PathIllegal(f"storage group {_shown(path)}: names a folder, which cannot contain {found.group()!r}")
+        raise PathIllegal(f"database {_shown(path)}: names a directory, which cannot contain {found.group()!r}")
     if len(path.encode()) > MAX_STORAGE_GROUP_BYTES:
-        raise PathIllegal(f"storage group {_shown(path)}: longer than {MAX_STORAGE_GROUP_BYTES} bytes")
+        raise PathIllegal(f"database {_shown(path)}: longer than {MAX_STORAGE_GROUP_BYTES} bytes")
     return nodes
 
 
@@ -146,6 +145,12 @@ def check_pattern(path: str) -> tuple[str, ...]:
     return _checked(path, "path", least_levels=1, wildcards=True)
 
 
+def path_above(paths: Iterable[str]) -> str:
+    """The longest path that all of these paths are below."""
+    levels = zip(*(nodes_of(path)[:-1] for path in paths), strict=False)
+    return ".".join(nodes[0] for nodes in takewhile(lambda nodes: len(set(nodes)) == 1, levels)) or ROOT
+
+
 def is_prefix(above: str, path: str) -> bool:
     """True if `path` is `above` or lies below it."""
     return path.startswith(above) and (len(path) == len(above) or path[len(above)] == ".")
@@ -158,10 +163,11 @@ class Pattern:
     path: str
     nodes: tuple[str, ...]
 
-    @classmethod
-    def parse(cls, path: str) -> "Pattern":
-        """Parse a pattern. Raise `PathIllegal` if it can match nothing."""
-        return _parsed(path)
+    @staticmethod
+    @lru_cache(1024)
+    def parse(path: str) -> "Pattern":
+        """Raise `PathIllegal` if the pattern can match nothing. Cached, because clients repeat their patterns."""
+        return Pattern(path, check_pattern(path))
 
     @property
     def has_wildcard(self) -> bool:
@@ -172,28 +178,18 @@ class Pattern:
         return self.matches_nodes(nodes_of(path))
 
     def matches_nodes(self, nodes: tuple[str, ...]) -> bool:
-        """Like `matches`, for the nodes of a series."""
-        return len(self.nodes) <= len(nodes) and self._agrees(nodes)
+        return len(self.nodes) <= len(nodes) and self.may_match_below(nodes)
 
     def may_match_below(self, nodes: tuple[str, ...]) -> bool:
         """True if the pattern can match something at or below the path with these nodes."""
-        return self._agrees(nodes)
+        return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
 
     def measurement_of(self, device_nodes: tuple[str, ...]) -> str | None:
         """The matching measurements of a device: one name, `*` for all, or None."""
         levels = len(device_nodes)
-        if len(self.nodes) > levels + 1 or not self._agrees(device_nodes):
+        if len(self.nodes) > levels + 1 or not self.may_match_below(device_nodes):
             return None
         return self.nodes[levels] if len(self.nodes) == levels + 1 else WILDCARD
-
-    def _agrees(self, nodes: tuple[str, ...]) -> bool:
-        return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
-
-
-@lru_cache(1024)
-def _parsed(path: str) -> Pattern:
-    # Queries and clients use the same patterns repeatedly.
-    return Pattern(path, check_pattern(path))
 
 
 def _checked(path: str, what: str, *, least_levels: int, wildcards: bool) -> tuple[str, ...]:

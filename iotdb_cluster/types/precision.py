@@ -23,12 +23,10 @@ class Precision(StrEnum):
 
     @property
     def per_second(self) -> int:
-        """Units in a second."""
         return int(10**self.digits)
 
     @property
     def per_ms(self) -> int:
-        """Units in a millisecond."""
         return self.per_second // 1000
 
     @property
@@ -52,7 +50,6 @@ class Precision(StrEnum):
             raise self.refusal(time)
 
     def refusal(self, time: int) -> ValueRefused:
-        """The error for a time after `latest`."""
         return ValueRefused(f"{wrong_unit(time, f'timestamp_precision {self}')}: send times in {self}")
 
     def from_ns(self, time_ns: int) -> int:

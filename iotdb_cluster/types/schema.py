@@ -122,8 +122,6 @@ class Measurement:
 
 @dataclass(frozen=True, slots=True)
 class TimeseriesSchema:
-    """The schema of a series."""
-
     path: str
     data_type: DataType
     encoding: Encoding = Encoding.PLAIN

@@ -13,7 +13,7 @@ _OFFSET = re.compile(
     re.ASCII,
 )
 """`+h`, `+hh`, `+hh:mm`, `+hhmm`, `+hh:mm:ss` and `+hhmmss`, each with or without a prefix."""
-_FIXED = {"Z": "Z", "UTC": "UTC", "GMT": "GMT", "UT": "UT"}
+_FIXED = ("Z", "UTC", "GMT", "UT")
 _MAX_OFFSET_S = 18 * 3600
 
 
@@ -21,8 +21,7 @@ def normalised(zone_id: str) -> str:
     """The normal form of an id: `Z` for `+00:00`, `GMT+08:00` for `GMT+8`. Raises `RequestError` (403)."""
     if zone_id in _FIXED:
         return zone_id
-    found = _OFFSET.fullmatch(zone_id)
-    if found:
+    if found := _OFFSET.fullmatch(zone_id):
         return _offset_id(found)
     try:
         zoneinfo.ZoneInfo(zone_id)
@@ -36,8 +35,7 @@ def zone_of(zone_id: str) -> tzinfo:
     """The zone that a normalised id names."""
     if zone_id in _FIXED:
         return UTC
-    found = _OFFSET.fullmatch(zone_id)
-    if found:
+    if found := _OFFSET.fullmatch(zone_id):
         return timezone(timedelta(seconds=_seconds(found)))
     return zoneinfo.ZoneInfo(zone_id)
 

@@ -88,7 +88,7 @@ def test_a_storage_group_of_any_name_that_a_folder_can_have(session):
     session.execute("FLUSH root.`plant-7`")
     assert [(1, 1)] == list(session.query("SELECT a FROM root.`plant-7`.`10.0.0.1`"))
     session.execute("DELETE STORAGE GROUP root.`plant-7`")
-    with pytest.raises(RequestError, match="names a folder"):
+    with pytest.raises(RequestError, match="names a directory"):
         session.insert_row("root.km/h.d", 1, ["a"], [1])
 
 

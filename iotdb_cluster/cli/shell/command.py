@@ -1,24 +1,18 @@
 """The command `iotdb-cluster sql`."""
 
+import sys
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
+from rich.console import Console
 
-from iotdb_cluster.cli.options import (
-    DialectOption,
-    NodeOption,
-    PasswordOption,
-    UserOption,
-    ZoneOption,
-    zone_named,
-)
-from iotdb_cluster.cli.shell.run_sql import run_sql
-from iotdb_cluster.cli.shell.statements import FORMATS
+from iotdb_cluster.cli.options import DialectOption, NodeOption, PasswordOption, UserOption, ZoneOption, zone_named
+from iotdb_cluster.cli.shell.statements import FORMATS, Quit, Statements
 from iotdb_cluster.cli.target import logged_in
-from iotdb_cluster.errors import (
-    CommandRefused,
-)
+from iotdb_cluster.errors import CommandRefused
 
 
 def sql(
@@ -46,18 +40,17 @@ def sql(
         raise CommandRefused(f"--format {shape}: one of {', '.join(FORMATS)} is needed")
     if ask_password:
         password = typer.prompt("password", hide_input=True, err=True)
-    run_sql(
+    zone, console = zone_named(time_zone), Console(soft_wrap=False)
+    with (
         logged_in(
-            node,
-            user,
-            password,
-            timeout_ms=int(timeout * 1000),
-            time_zone=zone_named(time_zone),
-            dialect=dialect,
-            todays_sql=todays_sql,
-        ),
-        "\n;".join(execute) if execute else None,
-        shape,
-        output,
-        guard=guard and shape == "csv",
-    )
+            node, user, password, timeout_ms=int(timeout * 1000), time_zone=zone, dialect=dialect, todays_sql=todays_sql
+        ) as session,
+        suppress(Quit),
+    ):
+        statements = partial(Statements, session, console, shape=shape, output=output, guard=guard and shape == "csv")
+        if execute or not sys.stdin.isatty():
+            statements().run("\n;".join(execute) if execute else sys.stdin.read())
+        else:
+            from iotdb_cluster.cli.shell.prompt import ask_to_confirm, ask_to_continue, run_prompt
+
+            run_prompt(session, statements(go_on=ask_to_continue, confirm=ask_to_confirm), console)

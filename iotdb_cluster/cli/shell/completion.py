@@ -40,7 +40,6 @@ class SqlCompleter(Completer):
         self._asked_at = float("-inf")
 
     def get_completions(self, document: Document, complete_event: CompleteEvent) -> Iterable[Completion]:
-        """The completions of the word before the cursor."""
         found = _WORD.search(document.text_before_cursor)
         word = found[0] if found else ""
         for text in self.candidates(word)[:COMPLETIONS_MAX]:

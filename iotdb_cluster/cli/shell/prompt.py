@@ -37,7 +37,6 @@ class _PrivateHistory(FileHistory):
 
 
 def run_prompt(session: Session, statements: Statements, console: Console) -> None:
-    """Read and run statements until the user leaves. Errors are shown."""
     completer = SqlCompleter(session.paths)
     keys = KeyBindings()
 

@@ -3,9 +3,8 @@
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
-from typing import BinaryIO
 
 from rich.console import Console
 
@@ -18,6 +17,7 @@ from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.files.formats import PARQUET, WRITERS
 from iotdb_cluster.files.guard import guarded_tables
 from iotdb_cluster.sql.rules import RULES
+from iotdb_cluster.types.report import plural
 
 HELP = """\
 A statement ends with ; or where it is complete; an empty line sends what is there.
@@ -77,7 +77,6 @@ class Statements:
         self._paused_s = 0.0
 
     def run(self, text: str) -> None:
-        """Run all statements and commands of a text."""
         position = 0
         while True:
             # A command may have switched the dialect, and with it the escapes in strings.
@@ -92,7 +91,9 @@ class Statements:
 
     def _statement(self, sql: str) -> None:
         with self._cancelled_when_interrupted():
-            self._check_confirmed(sql)
+            confirmation = confirmation_for(self._session, sql) if self._confirm else None
+            if self._confirm and confirmation and confirmation.series and not self._confirm(confirmation.message):
+                raise CommandRefused("cancelled: nothing was deleted")
             try:
                 rows, columns = self._execute(sql)
             except StatusError as error:
@@ -100,11 +101,6 @@ class Statements:
                 raise
             for hint in hints_for(self._session, sql, found_nothing=rows == 0, columns=columns):
                 print(hint, file=sys.stderr)
-
-    def _check_confirmed(self, sql: str) -> None:
-        confirmation = None if self._confirm is None else confirmation_for(self._session, sql)
-        if self._confirm and confirmation and confirmation.series and not self._confirm(confirmation.message):
-            raise CommandRefused("cancelled: nothing was deleted")
 
     def _execute(self, sql: str) -> tuple[int, int] | tuple[None, None]:
         """Run a statement and show its result. Returns the numbers of rows and columns of a query."""
@@ -116,7 +112,7 @@ class Statements:
         self._last_query = sql
         with result, self._cancelled_when_interrupted():
             rows = self._show(result)
-        self._tell(f"{rows:,} row{'' if rows == 1 else 's'}", begun)
+        self._tell(f"{rows:,} {plural(rows, 'row')}", begun)
         return rows, len(result.columns)
 
     @contextmanager
@@ -134,9 +130,18 @@ class Statements:
             if self._go_on is None:
                 return show_table(result, self._console, TABLE_ROWS, lambda: True)
             return show_table(result, self._console, max(5, self._console.height - 6), self._pause)
-        with ExitStack() as opened:
-            rows = result.schema, result.tables()
-            return WRITERS[self._shape](*(guarded_tables(*rows) if self._guard else rows), self._out(opened))
+        write, rows = WRITERS[self._shape], (result.schema, result.tables())
+        rows = guarded_tables(*rows) if self._guard else rows
+        if self._output is not None:
+            with self._output.open("wb") as file:
+                return write(*rows, file)
+        if self._shape == PARQUET and sys.stdout.isatty():
+            raise CommandRefused("cannot write Parquet to a terminal; use --output FILE")
+        sys.stdout.flush()
+        try:
+            return write(*rows, sys.stdout.buffer)
+        finally:
+            sys.stdout.buffer.flush()
 
     def _pause(self) -> bool:
         """Ask whether to go on; the time until the answer is none of the statement."""
@@ -146,15 +151,6 @@ class Statements:
             return self._go_on()
         finally:
             self._paused_s += time.perf_counter() - begun
-
-    def _out(self, opened: ExitStack) -> BinaryIO:
-        if self._output is not None:
-            return opened.enter_context(self._output.open("wb"))
-        if self._shape == PARQUET and sys.stdout.isatty():
-            raise CommandRefused("cannot write Parquet to a terminal; use --output FILE")
-        sys.stdout.flush()
-        opened.callback(sys.stdout.buffer.flush)
-        return sys.stdout.buffer
 
     def _command(self, line: str) -> None:
         name, _, rest = line.partition(" ")

@@ -12,6 +12,7 @@ from rich.text import Text
 
 from iotdb_cluster.cli.text import cell_texts, short_names
 from iotdb_cluster.client.result import TIME, Result
+from iotdb_cluster.client.tables import in_pieces
 
 TABLE_ROWS = 500
 """Rows of one table if the output is not paged."""
@@ -33,7 +34,7 @@ def show_table(result: Result, console: Console, rows_max: int, go_on: Callable[
     shown = 0
     if names.prefix:
         console.print(f"{names.prefix}:", style="dim", markup=False, highlight=False)
-    for part in _screens(result.tables(), rows_max):
+    for part in in_pieces(result.tables(), rows_max):
         if shown and not go_on():
             result.close()
             break
@@ -45,19 +46,6 @@ def show_table(result: Result, console: Console, rows_max: int, go_on: Callable[
     if not shown:
         console.print(_table(labels, [], is_number))
     return shown
-
-
-def _screens(tables: Iterator[pa.Table], rows_max: int) -> Iterator[pa.Table]:
-    """The same rows in tables of `rows_max`; the last one may have fewer."""
-    rest: pa.Table | None = None
-    for table in tables:
-        table = table if rest is None else pa.concat_tables([rest, table])
-        whole = len(table) - len(table) % rows_max
-        for first in range(0, whole, rows_max):
-            yield table.slice(first, rows_max)
-        rest = table.slice(whole)
-    if rest is not None and len(rest):
-        yield rest
 
 
 def _column_groups(labels: list[str], columns: list[list[str]], width: int, has_time: bool) -> Iterator[list[int]]:

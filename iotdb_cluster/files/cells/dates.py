@@ -71,7 +71,6 @@ def moments_of(texts: pa.Array) -> pa.StructArray:
 
 
 def has_clock(parts: pa.StructArray) -> NDArray[np.bool_]:
-    """A mask of the moments that have a time of day."""
     return ~_is(parts, "hour", "")
 
 
@@ -144,7 +143,6 @@ def order_of(pieces: Iterable[pa.Array]) -> str:
 
 
 def _orders(dates: dict[tuple[int, int, int], str]) -> list[str]:
-    """The orders that these dates may have."""
     if not dates:
         return []
     votes = Counter("ymd" if a > 31 else "dmy" if a > 12 else "mdy" for a, b, _ in dates if (a > 12) != (b > 12))

@@ -6,7 +6,7 @@ Whole columns are read at once. The result is times since 1970 UTC, in the unit 
 import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -15,13 +15,12 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.client.repeated_hours import RepeatedHours
 from iotdb_cluster.client.tables import is_local, times_of
+from iotdb_cluster.columns.frames import Mask
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.files.cells.dates import ORDERS, local_times, moments_of, offsets_s
 from iotdb_cluster.files.cells.values import cast_or_none, mask_of
 from iotdb_cluster.types.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
-
-Times: TypeAlias = NDArray[np.int64]
-Mask: TypeAlias = NDArray[np.bool_]
 
 UNITS = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
 """Units of numbers, and how many of them a second has."""
@@ -50,7 +49,6 @@ _NUMBER = r"^\s*(?P<sign>[+-]?)(?P<whole>\d{1,19})(?:[.,](?P<fraction>\d+))?\s*$
 
 
 def not_a_time(precision: Precision) -> str:
-    """The fault of a text that is not a time."""
     years = ", from 1678 to 2261 because this cluster counts nanoseconds" if precision is Precision.NS else ""
     return f"is not a time, such as 2024-02-01 10:00, 01.02.2024 10:00 or seconds since 1970{years}"
 
@@ -136,9 +134,8 @@ class TimeReader:
             try:
                 moment = datetime.strptime((text or "").strip(), self.form)  # noqa: DTZ007 - it may have no zone
             except (ValueError, re.error):
-                bad[row] = True
-                continue
-            if moment.year not in self.years:
+                moment = None
+            if moment is None or moment.year not in self.years:
                 bad[row] = True
                 continue
             local[row] = from_datetime(moment.replace(tzinfo=UTC), self.precision)
@@ -183,7 +180,6 @@ class TimeReader:
 
     @property
     def years(self) -> range:
-        """The years that can be read."""
         return _YEARS_NS if self.precision is Precision.NS else _YEARS
 
     def scaled(self, numbers: NDArray[Any]) -> tuple[Times, Mask]:

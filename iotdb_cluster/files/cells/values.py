@@ -14,8 +14,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from iotdb_cluster.columns.frames import Mask
+
 Kinds: TypeAlias = NDArray[np.uint64]
-Mask: TypeAlias = NDArray[np.bool_]
 
 MARK = 1 << 0  # stands for no value: n/a, #DIV/0!
 TEXT = 1 << 1
@@ -117,7 +118,8 @@ def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kind
     """
     shapes = _shapes(texts).dictionary_encode()
     found = []
-    for kind, unit in map(_kind_of, shapes.dictionary.to_pylist()):
+    for shape in shapes.dictionary.to_pylist():
+        kind, unit = _kind_of(shape.strip()) if len(shape) <= _LONGEST_NUMBER else (TEXT, "")
         if unit and unit not in units and len(units) < UNITS_MAX:
             units.append(unit)
         unit_bit = NO_UNIT << (units.index(unit) + 1) if unit in units else TEXT if unit else NO_UNIT
@@ -156,7 +158,8 @@ def _shapes(texts: pa.Array) -> pa.Array:
 
 
 @lru_cache(maxsize=4096)
-def _short_kind_of(text: str) -> tuple[int, str]:
+def _kind_of(text: str) -> tuple[int, str]:
+    """The kind of a string, and its unit."""
     lower = text.lower()
     if lower in NO_VALUE or _ERROR_VALUE.fullmatch(lower):
         return MARK, ""
@@ -182,13 +185,7 @@ def _short_kind_of(text: str) -> tuple[int, str]:
     return kind | (BEYOND_DOUBLE if digits.isdecimal() and kind & WHOLE and len(digits) > 15 else 0), unit
 
 
-def _kind_of(shape: str) -> tuple[int, str]:
-    """The kind of a string, and its unit."""
-    return _short_kind_of(shape.strip()) if len(shape) <= _LONGEST_NUMBER else (TEXT, "")
-
-
 def has(kinds: Kinds, some: int) -> Mask:
-    """A mask of the kinds that have one of these bits."""
     found: Mask = (kinds & np.uint64(some)) != 0
     return found
 

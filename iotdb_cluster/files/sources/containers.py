@@ -59,7 +59,6 @@ class Spool:
         self._numbers = count()
 
     def write(self, chunks: Iterable[bytes]) -> Path:
-        """Make a new file."""
         path = self.directory / str(next(self._numbers))
         with path.open("wb") as file:
             for chunk in chunks:
@@ -76,8 +75,6 @@ class Spool:
             )
 
     def unpack(self, name: str, packed: IO[bytes] | BufferedIOBase) -> Path:
-        """Copy a stream from an archive into a new file."""
-
         def counted() -> Iterator[bytes]:
             for chunk in chunks_of(packed):
                 self.count_unpacked(name, len(chunk))

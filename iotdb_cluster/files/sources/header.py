@@ -39,8 +39,6 @@ class Line(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The top of a text file."""
-
     separator: str
     line: int = 0
     """The line of the headings; 0 if there is none."""

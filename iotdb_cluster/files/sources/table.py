@@ -33,8 +33,6 @@ class Batch:
 
 
 class Table(Protocol):
-    """A file as columns."""
-
     size: int
     """How much there is to read, in any unit."""
     unit: str
