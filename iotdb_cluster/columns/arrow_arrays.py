@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.sparse import Cells
-from iotdb_cluster.columns.values import NATIVE, TIME, Times, Values
+from iotdb_cluster.columns.values import NATIVE, TIME, Times, Values, object_array
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
@@ -43,10 +43,7 @@ def column_to_arrow(column: Column, data_type: DataType, *, binary: bool = False
     """Convert a column. TEXT becomes a string array, or a binary one. Raise `NotUtf8` for an invalid string."""
     validity = None if column.valid is None else _bits(column.valid)
     if data_type is DataType.TEXT:
-        texts = column.values
-        if column.valid is not None:
-            texts = texts.copy()
-            texts[~column.valid] = b""
+        texts = column.values if column.valid is None else np.where(column.valid, column.values, b"")
         return _text_array(texts, validity, binary=binary)
     data = _bits(column.values) if data_type is DataType.BOOLEAN else _buffer(column.values)
     return pa.Array.from_buffers(ARROW[data_type], len(column.values), [validity, data])
@@ -115,11 +112,9 @@ def _text_array(values: Sequence[bytes] | Values, validity: Any, *, binary: bool
 
 
 def _texts(buffers: Sequence[Any], rows: int, offset: int) -> Values:
-    found = np.empty(rows, dtype=object)
     ends = np.frombuffer(buffers[1], _OFFSET, count=rows + 1, offset=offset * _OFFSET.itemsize).tolist()
     data = memoryview(buffers[2]).tobytes() if buffers[2] is not None else b""
-    found[:] = [data[start:end] for start, end in pairwise(ends)]
-    return found
+    return object_array([data[start:end] for start, end in pairwise(ends)])
 
 
 def _buffer(values: Values) -> Any:

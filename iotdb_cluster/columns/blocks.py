@@ -6,6 +6,7 @@ No function loops over rows, except for texts.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
+from itertools import pairwise
 from operator import attrgetter
 
 import numpy as np
@@ -164,9 +165,7 @@ def block_column(name: str, data_type: DataType, column: Column, props: Properti
     """Convert a column to a column of a block."""
     present = None if column.valid is None else np.packbits(column.valid, bitorder="little").tobytes()
     if data_type is DataType.TEXT:
-        values = column.values
-        if column.valid is not None:
-            values = np.where(column.valid, values, b"")
+        values = column.values if column.valid is None else np.where(column.valid, column.values, b"")
         return BlockColumn(name, data_type, packed_texts(values.tolist()), present, props)
     return BlockColumn(name, data_type, packed(native(column.values, data_type)), present, props)
 
@@ -186,11 +185,7 @@ def texts_of(column: BlockColumn, rows: int) -> list[bytes]:
     """The texts of a column. Rows without a value have an empty one."""
     ends, data = text_buffers(column.values, rows)
     content = bytes(data)
-    start, found = 0, []
-    for end in ends.tolist():
-        found.append(content[start:end])
-        start = end
-    return found
+    return [content[start:end] for start, end in pairwise([0, *ends.tolist()])]
 
 
 def text_buffers(values: Packed, rows: int) -> tuple[Ends, memoryview]:
@@ -260,31 +255,13 @@ class MergedOrder:
         self._last: Positions | None = None
         """The positions in `_order` of the last row of each time; None if each device has each time once."""
         if not _is_sorted(codes, self.times):
-            self._order = self._transposed(self.times)
-            if self._order is None:
-                self._sort(codes, self.times)
-            else:
-                codes = np.repeat(np.arange(len(self.devices), dtype=ENDS), len(self._parts))
-                self.times = self.times[self._order]
+            self._sort(codes, self.times)
         if self._last is not None:
             codes, self.times = codes[self._last], self.times[self._last]
         self.ends = np.searchsorted(codes, np.arange(len(self.devices)), "right").astype(ENDS)
 
     def __len__(self) -> int:
         return len(self.times)
-
-    def _transposed(self, times: Times) -> Positions | None:
-        """A fast way to sort parts that have one row for each of the same devices, each part later than the one before.
-
-        None for other parts.
-        """
-        parts, count = self._parts, len(self.devices)
-        if not parts or any(len(part) != count or part.devices != self.devices for part in parts):
-            return None
-        by_part = times.reshape(len(parts), count)
-        if not (by_part[1:] > by_part[:-1]).all():
-            return None
-        return np.arange(len(times)).reshape(len(parts), count).T.ravel()
 
     def _sort(self, codes: Ends, times: Times) -> None:
         # numpy sorts 16-bit numbers fastest. A stable sort keeps the order of rows that are sorted by time already.

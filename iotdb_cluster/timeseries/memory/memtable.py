@@ -5,8 +5,8 @@ than joining the blocks would have, they are joined for all readers.
 """
 
 from bisect import bisect_left
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from operator import itemgetter
@@ -29,7 +29,7 @@ from iotdb_cluster.columns.values import (
     native,
     python_value,
 )
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Deletion, spans_left, times_within
+from iotdb_cluster.timeseries.memory.deletions import Deletion, spans_left, times_within
 from iotdb_cluster.types.schema import DataType
 
 ROWS_PER_BLOCK = 512
@@ -67,19 +67,14 @@ Row = tuple[str, int, RowShape, tuple[Value, ...]]
 
 
 class MemoryBlock:
-    """Rows that arrived together or were joined.
+    """Rows that arrived together or were joined. `clean` is the number of the last deletion that was applied."""
 
-    `clean` is the number of the last deletion that was applied to them. No earlier block has a time after
-    `latest_before`. It tells a search for the last value when to stop.
-    """
+    __slots__ = ("_latest", "clean", "points", "rows", "size_bytes")
 
-    __slots__ = ("_latest", "clean", "latest_before", "points", "rows", "size_bytes")
-
-    def __init__(self, rows: DeviceRows, clean: int, latest_before: int = GREATEST_TIME) -> None:
+    def __init__(self, rows: DeviceRows, clean: int) -> None:
         self.rows = rows
         self.clean = clean
         self._latest: int | None = None
-        self.latest_before = latest_before
         self.points = rows.points
         self.size_bytes = rows.size_bytes
 
@@ -114,41 +109,27 @@ class SeriesMemory:
         """All points without deleted ones. At equal times, the last value counts."""
         return self._merged(self.blocks, self.rows)
 
-    def value_at(self, time: int) -> Value | None:
-        """The value at a time, or None."""
-        at = _at_time(self._merged((), self.rows), time) if self.rows else None
-        for block in reversed(self.blocks):
-            if at is not None:
-                break
-            if block.latest >= time:
-                at = _at_time(self._merged((block,), ()), time)
-        return at
-
     def last(self, first: int, last: int) -> tuple[int, Value] | None:
         """The last point between two times, both included. Reads as few blocks as possible."""
         found = self._merged((), self.rows).between(first, last).last() if self.rows else None
         for block in reversed(self.blocks):
             least = first if found is None else found[0] + 1
+            if least > last:
+                break
             if block.latest >= least:
                 point = self._merged((block,), ()).between(least, last).last()
                 found = found if point is None else point
-            if block.latest_before < (first if found is None else found[0] + 1):
-                break
         return found
 
     def _merged(self, blocks: Sequence[MemoryBlock], rows: Sequence[Row]) -> Points:
+        sources = [(self._in_block(block.rows), block.clean) for block in blocks]
         times: list[Times] = []
         values: list[Values] = []
-        for block, low, high, column in self._places(blocks):
-            points = column.slice(low, high).present(block.rows.times[low:high])
-            alive = times_within(points.times, spans_left(self.deletions, block.clean)) if self.deletions else None
-            points = points if alive is None else points.where(alive)
-            times.append(points.times)
-            values.append(native(points.values, self.data_type))
-        if rows:
-            waiting = self._waiting(rows)
-            times.append(waiting.times)
-            values.append(waiting.values)
+        for points, clean in [*sources, (self._waiting(rows), self.clean)] if rows else sources:
+            if points is not None:
+                alive = times_within(points.times, spans_left(self.deletions, clean)) if self.deletions else None
+                times.append(points.times if alive is None else points.times[alive])
+                values.append(native(points.values if alive is None else points.values[alive], self.data_type))
         if not times:
             return Points(np.empty(0, TIME), np.empty(0, NATIVE[self.data_type]))
         all_times = (times[0] if len(times) == 1 else np.concatenate(times)).astype(TIME, copy=False)
@@ -166,30 +147,16 @@ class SeriesMemory:
                 if shape.keys[at][1] is self.data_type:
                     times.append(time)
                     values.append(row[at])
-        points = Points(np.array(times, dtype=TIME), array_of(values, self.data_type))
-        left = times_within(points.times, spans_left(self.deletions, self.clean)) if self.deletions else None
-        return points if left is None else points.where(left)
+        return Points(np.array(times, dtype=TIME), array_of(values, self.data_type))
 
-    def _places(self, blocks: Sequence[MemoryBlock]) -> Iterable[tuple[MemoryBlock, int, int, Column]]:
-        """The blocks that contain the series, with the bounds of its device's rows and its column."""
-        key = (self.measurement, self.data_type)
-        # Blocks often share their devices. Then the position of the device is searched once.
-        known: tuple[str, ...] | None = None
-        place: int | None = None
-        for block in blocks:
-            rows = block.rows
-            column = rows.columns.get(key)
-            if column is None:
-                continue
-            if rows.devices is not known:
-                known = rows.devices
-                place = _place_of(self.device, known)
-            if place is None:
-                continue
-            if len(known) == len(rows.times):
-                yield block, place, place + 1, column
-            else:
-                yield block, *rows.bounds(place), column
+    def _in_block(self, rows: DeviceRows) -> Points | None:
+        """The points in a block, in its order."""
+        at = bisect_left(rows.devices, self.device)
+        column = rows.columns.get((self.measurement, self.data_type))
+        if column is None or rows.devices[at : at + 1] != (self.device,):
+            return None
+        low, high = rows.bounds(at)
+        return column.slice(low, high).present(rows.times[low:high])
 
 
 class MemoryTable:
@@ -251,20 +218,9 @@ class MemoryTable:
     def view(self, device: str, measurement: str, data_type: DataType, deletions: tuple[Deletion, ...]) -> SeriesMemory:
         """The current state of a series."""
         self._visits += len(self.blocks)
-        self._note_latest()
         rows = tuple(self.rows) if device in self._row_devices else ()
         wants_join = self._wants_join
         return SeriesMemory(device, measurement, data_type, tuple(self.blocks), rows, deletions, self.clean, wants_join)
-
-    def _note_latest(self) -> None:
-        """Set `latest_before` of the blocks that came since the last call."""
-        first = len(self.blocks)
-        while first and self.blocks[first - 1].latest_before == GREATEST_TIME:
-            first -= 1
-        latest = max(self.blocks[first - 1].latest, self.blocks[first - 1].latest_before) if first else LEAST_TIME
-        for block in self.blocks[first:]:
-            block.latest_before = latest
-            latest = max(latest, block.latest)
 
     def open_parts(self, series: int) -> tuple[list[tuple[DeviceRows | tuple[Row, ...], int]], bool]:
         """As `parts`, but the single rows as they are; and whether joining the blocks saves time.
@@ -316,7 +272,7 @@ class MemoryTable:
             return 0
         if self.blocks[at : at + len(before)] != before:
             return 0
-        block = MemoryBlock(rows, clean, before[0].latest_before) if len(rows) else None
+        block = MemoryBlock(rows, clean) if len(rows) else None
         self.blocks = [*self.blocks[:at], *([] if block is None else [block]), *self.blocks[at + len(before) :]]
         grown: int = (0 if block is None else block.size_bytes) - sum(each.size_bytes for each in before)
         return grown
@@ -331,16 +287,9 @@ def _single_row(rows: DeviceRows) -> Row:
 def arrays_of_rows(rows: Sequence[Row]) -> DeviceRows:
     """Convert single rows to arrays. The rows of a device stay in their order."""
     rows = sorted(rows, key=itemgetter(0))
-    devices: list[str] = []
-    ends: list[int] = []
-    for at, row in enumerate(rows, 1):
-        if devices and devices[-1] == row[0]:
-            ends[-1] = at
-        else:
-            devices.append(row[0])
-            ends.append(at)
+    counts = Counter(map(itemgetter(0), rows))
     times = np.array([row[1] for row in rows], dtype=TIME)
-    return DeviceRows(tuple(devices), np.array(ends, ENDS), times, _columns_of(rows))
+    return DeviceRows(tuple(counts), np.cumsum(list(counts.values()), dtype=ENDS), times, _columns_of(rows))
 
 
 def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
@@ -361,13 +310,3 @@ def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
     if is_sparse(columns.points, len(rows), len(columns)):
         return columns
     return {key: Column(column.values, column.valid) for key, column in columns.items()}
-
-
-def _place_of(device: str, devices: tuple[str, ...]) -> int | None:
-    at = bisect_left(devices, device)
-    return at if at < len(devices) and devices[at] == device else None
-
-
-def _at_time(points: Points, time: int) -> Value | None:
-    at = int(np.searchsorted(points.times, time))
-    return python_value(points.values, at) if at < len(points) and points.times[at] == time else None

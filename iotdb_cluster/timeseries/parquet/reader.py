@@ -34,7 +34,6 @@ from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.statistics import read_table, statistics_in
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
-from iotdb_cluster.types.schema import DataType
 
 WAY_OUT = (
     "the node pulls it from another member; without one, 'iotdb-cluster check DIR --set-aside' lets it start without "
@@ -106,6 +105,8 @@ def load_index(disk: Disk, folder: str, file: SealedFile) -> FileIndex:
 _ENTRY_BYTES = 500
 """The memory of an entry in a cache, without the contents of its arrays."""
 
+_TIMES = FIXED_COLUMNS.index("time")
+
 COLUMNS_TOGETHER = 16
 VALUES_TOGETHER = 16_384
 """Columns of few rows are decoded together, because each call costs as much as decoding some thousand values."""
@@ -165,7 +166,7 @@ class FileReader:
 
     def times(self, part: Part, *, keep: bool = False) -> Times:
         """The times of a part. With `keep`, the whole column stays in the cache."""
-        return self._sliced(part, 1, None, keep=keep).values
+        return self._sliced(part, _TIMES, keep=keep).values
 
     def column(self, part: Part, measurement: str, *, keep: bool = False) -> Column:
         """The column of a measurement in a part. With `keep`, the whole column stays in the cache."""
@@ -173,7 +174,7 @@ class FileReader:
         if self.index.is_sparse:
             column = self._sparse(part.row_group).column(measurement, data_type)
             return column.slice(part.first_row, part.first_row + part.rows)
-        return self._sliced(part, position, data_type, keep=keep)
+        return self._sliced(part, position, keep=keep)
 
     def is_filled(self, part: Part, measurement: str) -> bool:
         """True if the series has a value in every row of a part."""
@@ -197,9 +198,9 @@ class FileReader:
             )
         return statistics_in(found[1], found[0].searchsorted(parts), data_type, names)
 
-    def points(self, part: Part, measurement: str) -> Points:
+    def points(self, part: Part, measurement: str, *, keep: bool = False) -> Points:
         """The points of a series in a part. The times stay cached, because a query often reads several series."""
-        return self.column(part, measurement).present(self.times(part, keep=True))
+        return self.column(part, measurement, keep=keep).present(self.times(part, keep=True))
 
     def rows(self, row_group: int, columns: Iterable[ColumnKey]) -> DeviceRows:
         """Read a whole row group with those of the columns that the file has. A sparse file gives all of its own."""
@@ -226,46 +227,34 @@ class FileReader:
         if self.index.is_sparse and any(keys):
             values, (times,) = self._sparse(row_group), self.whole_columns(row_group, [None], keep=keep)
             return [times if key is None else values.column(*key) for key in keys]
-        positions = [1 if key is None else self.index.columns[key[0]][0] for key in keys]
-        found = [self._access.cache.get((self._path, row_group, position)) for position in positions]
-        missing = [at for at, column in enumerate(found) if column is None]
-        if missing:
-            # The table has its columns in the order of the file.
-            missing.sort(key=positions.__getitem__)
-            table = self._read(row_group, [positions[at] for at in missing])
-            for place, at in enumerate(missing):
-                key = keys[at]
-                column = found[at] = column_from_arrow(table.column(place), None if key is None else key[1])
-                if keep:
-                    self._keep(row_group, positions[at], column)
-        return [column for column in found if column is not None]
+        positions = [_TIMES if key is None else self.index.columns[key[0]][0] for key in keys]
+        found = {at: self._access.cache.get((self._path, row_group, at)) for at in positions}
+        if missing := sorted(at for at, column in found.items() if column is None):
+            found |= self._decoded(row_group, missing, keep=keep)
+        return [found[at] for at in positions]
 
-    def _sliced(self, part: Part, position: int, data_type: DataType | None, *, keep: bool) -> Column:
-        low, high = part.first_row, part.first_row + part.rows
-        key = (self._path, part.row_group, position)
-        column: Column | None = self._access.cache.get(key)
+    def _sliced(self, part: Part, position: int, *, keep: bool) -> Column:
+        """A part of a column. If that has few rows, the next ones are decoded, too: a query often reads several."""
+        column: Column | None = self._access.cache.get((self._path, part.row_group, position))
         if column is None:
-            column, *others = self._decoded(part.row_group, position, data_type)
-            if keep or others or _is_small(part, self.index):
-                self._keep(part.row_group, position, column)
-            for at, other in enumerate(others, position + 1):
-                self._keep(part.row_group, at, other)
-        return column.slice(low, high)
+            rows, types, end = self.index.row_groups[part.row_group], self.index.types, position + 1
+            # Series are not read in the order of the columns, so the next columns must stay in the cache for a while.
+            if position != _TIMES and 2 * 8 * rows * len(types) <= self._access.cache.limit_bytes:
+                together = types[position - len(FIXED_COLUMNS) :][: min(COLUMNS_TOGETHER, VALUES_TOGETHER // rows)]
+                end = max(end, position + len(list(takewhile(NUMBERS.__contains__, together))))
+            # After a small part of a row group, its other parts are likely to be read.
+            keep = keep or end > position + 1 or 4 * part.rows < rows
+            column = self._decoded(part.row_group, list(range(position, end)), keep=keep)[position]
+        return column.slice(part.first_row, part.first_row + part.rows)
 
-    def _keep(self, row_group: int, position: int, column: Column) -> None:
-        self._access.cache.put((self._path, row_group, position), column, column.size_bytes)
-
-    def _decoded(self, row_group: int, position: int, data_type: DataType | None) -> list[Column]:
-        """Decode a column. If it has few rows, also decode the next ones, because a query often reads several."""
-        types = [data_type]
-        rows = self.index.row_groups[row_group]
-        most = min(COLUMNS_TOGETHER, VALUES_TOGETHER // rows)
-        # Series are not read in the order of the columns, so the next columns must stay in the cache for a while.
-        if data_type in NUMBERS and 2 * 8 * rows * len(self.index.types) <= self._access.cache.limit_bytes:
-            following = position + 1 - len(FIXED_COLUMNS)
-            types += takewhile(NUMBERS.__contains__, self.index.types[following : following + most - 1])
-        table = self._read(row_group, list(range(position, position + len(types))))
-        return [column_from_arrow(table.column(at), of_type) for at, of_type in enumerate(types)]
+    def _decoded(self, row_group: int, positions: list[int], *, keep: bool) -> dict[int, Column]:
+        """Decode the columns at ascending positions."""
+        found: dict[int, Column] = {}
+        for at, array in zip(positions, self._read(row_group, positions).columns, strict=True):
+            found[at] = column_from_arrow(array, None if at == _TIMES else self.index.types[at - len(FIXED_COLUMNS)])
+            if keep:
+                self._access.cache.put((self._path, row_group, at), found[at], found[at].size_bytes)
+        return found
 
     def _read(self, row_group: int, positions: list[int]) -> Any:
         with self._parquet() as parquet:
@@ -286,8 +275,3 @@ class FileReader:
                 opened.note_damage(self._path, damage)
                 raise FileDamaged(str(damage)) from damage
             raise
-
-
-def _is_small(part: Part, index: FileIndex) -> bool:
-    """True for a small part of a row group. Its columns stay cached, because other parts are likely to be read."""
-    return 4 * part.rows < index.row_groups[part.row_group]

@@ -1,6 +1,7 @@
 """Writes sorted rows of devices to a sealed file, which is a durable Parquet file."""
 
 import hashlib
+import io
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
@@ -136,24 +137,13 @@ def write_sealed(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[SealedFi
     sparse: bool | None = None if plan.format >= FORMAT_4 else False
     while True:
         try:
-            if sparse:
-                return _SparseWriter(disk, plan, binary).run(_gathered(rows()))
-            return _Writer(disk, plan, binary).run(_while_dense(rows(), plan) if sparse is None else rows())
+            writer = (_SparseWriter if sparse else _Writer)(disk, plan, binary)
+            return writer.run(_gathered(rows()) if sparse else rows(), only_if_dense=sparse is None)
         except _MayBeSparse:
             points, count = np.sum([(piece.points, len(piece)) for piece in rows()], axis=0).tolist()
             sparse = is_sparse(points, count, len(plan.signature))
         except _BinaryNeeded as error:
             binary |= {error.measurement}
-
-
-def _while_dense(pieces: Iterable[DeviceRows], plan: FilePlan) -> Iterator[DeviceRows]:
-    points = rows = 0
-    for piece in pieces:
-        points, rows = points + piece.points, rows + len(piece)
-        if is_sparse(points, rows, len(plan.signature)):
-            raise _MayBeSparse
-        yield piece
-        del piece  # frees its rows before the next ones are read
 
 
 def _gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
@@ -170,32 +160,19 @@ def _gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
         yield joined(waiting)
 
 
-class _Sink:
+class _Sink(io.BytesIO):
     """The file object for pyarrow. It collects the bytes of one row group."""
 
-    closed = False
-
-    def __init__(self) -> None:
-        self._pieces: list[bytes] = []
-        self._written = 0
-
-    def write(self, data: bytes) -> int:
-        self._pieces.append(bytes(data))
-        self._written += len(data)
-        return len(data)
+    _taken = 0
 
     def tell(self) -> int:
-        return self._written
+        return self._taken + super().tell()
 
-    def flush(self) -> None:
-        """Do nothing: `taken` returns all bytes."""
-
-    def close(self) -> None:
-        """Do nothing: the bytes stay here for `taken`."""
-
-    def taken(self) -> list[bytes]:
-        pieces, self._pieces = self._pieces, []
-        return pieces
+    def taken(self) -> bytes:
+        data = self.getvalue()
+        self._taken += len(data)
+        self.truncate(self.seek(0))
+        return data
 
 
 class _Writer:
@@ -221,9 +198,13 @@ class _Writer:
         self._groups: list[int] = []
         self._statistics = StatisticsWriter(plan.signature, _NO_PART_ROWS if self.IS_SPARSE else plan.statistics_rows)
 
-    def run(self, pieces: Iterable[DeviceRows]) -> tuple[SealedFile, FileIndex] | None:
+    def run(self, pieces: Iterable[DeviceRows], *, only_if_dense: bool) -> tuple[SealedFile, FileIndex] | None:
+        points = rows = 0
         try:
             for piece in pieces:
+                points, rows = points + piece.points, rows + len(piece)
+                if only_if_dense and is_sparse(points, rows, len(self._plan.signature)):
+                    raise _MayBeSparse
                 most = self._most_rows(piece)
                 for low in range(0, len(piece), most):
                     self._write(piece.slice(low, min(low + most, len(piece))))
@@ -301,9 +282,9 @@ class _Writer:
 
     def _drain(self) -> None:
         self._buffer.flush()
-        for data in self._sink.taken():
-            self._checks.add(data)
-            self._file.write(data)
+        data = self._sink.taken()
+        self._checks.add(data)
+        self._file.write(data)
 
     def _finish(self) -> tuple[SealedFile, FileIndex]:
         plan = self._plan

@@ -138,24 +138,8 @@ def _loaded(points: Points) -> Callable[[], Points]:
 
 def value_in(view: SeriesView, access: FileAccess, time: int) -> Value | None:
     """The value of a series at one time, or None. The newest source with a value counts."""
-    for memory in reversed(view.memory):
-        value = memory.value_at(time)
-        if value is not None:
-            return value
-    for file, index in reversed(view.files):
-        outside = time < file.min_time or time > file.max_time
-        if outside or not _has_series(view, index) or not spans_left(view.deletions, file.clean, time, time):
-            continue
-        reader = FileReader(access, file, index)
-        for part in _parts_with_values(view, index):
-            if part.min_time <= time <= part.max_time:
-                times = reader.times(part, keep=True)
-                at = int(np.searchsorted(times, time))
-                if at < len(times) and times[at] == time:
-                    column = reader.column(part, view.measurement, keep=True)
-                    if column.valid is None or column.valid[at]:
-                        return python_value(column.values, at)
-    return None
+    found = last_in(view, access, time, time)
+    return None if found is None else found[1]
 
 
 def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> tuple[int, Value] | None:
@@ -185,9 +169,10 @@ def _last_in_file(reader: FileReader, parts: list[Part], view: SeriesView, span:
             break
         if part.max_time <= high and reader.is_filled(part, view.measurement):
             # The last row has a value, and the index contains its time. So the times need not be read.
-            return part.max_time, python_value(reader.column(part, view.measurement).values, -1)
+            return part.max_time, python_value(reader.column(part, view.measurement, keep=low == high).values, -1)
         if part.min_time <= high:
-            point = reader.points(part, view.measurement).between(low, high).last()
+            # A client that asks for one time usually asks for the next one, too.
+            point = reader.points(part, view.measurement, keep=low == high).between(low, high).last()
             if point is not None:
                 return point
     return None
