@@ -1,70 +1,64 @@
 """The routes of the gateway: each URL path with its handler."""
 
+from functools import partial
+
 from starlette.applications import Starlette
 from starlette.routing import Mount, Route
 
 from iotdb_cluster.gateway import monitoring
-from iotdb_cluster.gateway.console import Console, cluster, statements, tree
+from iotdb_cluster.gateway.console import cluster, statements, tree
+from iotdb_cluster.gateway.console.files import Console
 from iotdb_cluster.gateway.console.imports import Imports
 from iotdb_cluster.gateway.console.uploads import Uploads
-from iotdb_cluster.gateway.influx import calls as collectors
-from iotdb_cluster.gateway.requests import AnswerError, Gateway, Handler
+from iotdb_cluster.gateway.influx import calls as influx
+from iotdb_cluster.gateway.requests import Gateway, Handler
 from iotdb_cluster.gateway.rest import calls as rest
-from iotdb_cluster.gateway.rest.grafana import Grafana
-
-READS = ("GET",)
-WRITES = ("POST",)
+from iotdb_cluster.gateway.rest import grafana
 
 
 def application(gateway: Gateway) -> Starlette:
-
-    def route(path: str, methods: tuple[str, ...], handler: Handler, answer_error: AnswerError) -> Route:
-        return Route(path, gateway.endpoint(path, handler, answer_error), methods=list(methods))
-
-    def rest_routes(version: str, calls: rest.Rest) -> list[Route]:
-        handlers = {
-            "query": calls.query,
-            "nonQuery": calls.change,
-            "insertTablet": calls.insert_tablet,
-            "insertRecords": calls.insert_records,
-            "fastLastQuery": calls.last,
-        }
-        return [
-            route(f"/rest/{version}/{name}", WRITES, handler, rest.answer_error) for name, handler in handlers.items()
-        ]
-
     watch = monitoring.Monitoring(gateway.settings.nodes, gateway.registry)
-    influx = collectors.Collectors()
-    grafana = Grafana()
-    uploads = Uploads()
-    return Starlette(
-        routes=[
-            route("/ping", READS, collectors.ping, collectors.answer_error),
-            route("/livez", READS, watch.live, collectors.answer_error),
-            route("/livez/{check}", READS, watch.live, collectors.answer_error),
-            route("/readyz", READS, watch.ready, collectors.answer_error),
-            route("/readyz/{check}", READS, watch.ready, collectors.answer_error),
-            route("/health", READS, watch.health, collectors.answer_error),
-            route("/metrics", READS, watch.metrics, collectors.answer_error),
-            route("/settings", READS, collectors.settings, collectors.answer_error),
-            route("/write", WRITES, influx.write_v1, collectors.answer_error),
-            route("/api/v2/write", WRITES, influx.write_v2, collectors.answer_error),
-            route("/api/v3/write_lp", WRITES, influx.write_v3, collectors.answer_error),
-            route("/query", (*READS, *WRITES), influx.query, collectors.answer_error),
-            *rest_routes("v1", rest.Rest(1)),
-            *rest_routes("v2", rest.Rest(2)),
-            route("/grafana/v1/login", READS, grafana.login, rest.answer_error),
-            route("/grafana/v1/query/expression", WRITES, grafana.expression, rest.answer_error),
-            route("/grafana/v1/node", WRITES, grafana.node, rest.answer_error),
-            route("/grafana/v1/variable", WRITES, grafana.variable, rest.answer_error),
-            route("/api/cluster", READS, cluster.overview, rest.answer_error),
-            route("/api/tree", READS, tree.children, rest.answer_error),
-            route("/api/search", READS, tree.search, rest.answer_error),
-            route("/api/sql", WRITES, statements.run, rest.answer_error),
-            route("/api/uploads", WRITES, uploads.create, rest.answer_error),
-            route("/api/uploads/{id}", ("PUT",), uploads.append, rest.answer_error),
-            route("/api/uploads/{id}", ("DELETE",), uploads.delete, rest.answer_error),
-            route("/api/uploads/{id}/import", WRITES, Imports(uploads).run, rest.answer_error),
-            Mount("/", Console()),
-        ]
-    )
+    collectors, uploads = influx.Collectors(), Uploads()
+    with_errors_of_influx: dict[str, Handler] = {
+        "GET /ping": influx.ping,
+        "GET /livez": watch.live,
+        "GET /livez/{check}": watch.live,
+        "GET /readyz": watch.ready,
+        "GET /readyz/{check}": watch.ready,
+        "GET /health": watch.health,
+        "GET /metrics": watch.metrics,
+        "GET /settings": influx.settings,
+        "POST /write": collectors.write_v1,
+        "POST /api/v2/write": collectors.write_v2,
+        "POST /api/v3/write_lp": collectors.write_v3,
+        "GET POST /query": collectors.query,
+    }
+    with_errors_of_iotdb: dict[str, Handler] = {
+        "GET /grafana/v1/login": grafana.login,
+        "POST /grafana/v1/query/expression": grafana.expression,
+        "POST /grafana/v1/node": grafana.node,
+        "POST /grafana/v1/variable": grafana.variable,
+        "GET /api/cluster": cluster.overview,
+        "GET /api/tree": tree.children,
+        "GET /api/search": tree.search,
+        "POST /api/sql": statements.run,
+        "POST /api/uploads": uploads.create,
+        "PUT /api/uploads/{id}": uploads.append,
+        "DELETE /api/uploads/{id}": uploads.delete,
+        "POST /api/uploads/{id}/import": Imports(uploads).run,
+    }
+    for version in (1, 2):
+        calls = rest.Rest(version)
+        with_errors_of_iotdb |= {
+            f"POST /rest/v{version}/query": calls.query,
+            f"POST /rest/v{version}/nonQuery": calls.change,
+            f"POST /rest/v{version}/insertTablet": calls.insert_tablet,
+            f"POST /rest/v{version}/insertRecords": calls.insert_records,
+            f"POST /rest/v{version}/fastLastQuery": calls.last,
+        }
+    routes = []
+    for handlers, errors in ((with_errors_of_influx, influx.answer_error), (with_errors_of_iotdb, rest.answer_error)):
+        for route, handler in handlers.items():
+            *methods, path = route.split()
+            routes.append(Route(path, partial(gateway.serve, path, handler, errors), methods=methods))
+    return Starlette(routes=[*routes, Mount("/", Console())])

@@ -4,12 +4,12 @@ import base64
 import threading
 import time
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Generator
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from functools import cached_property, partial
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import TypeVar
 from urllib.parse import parse_qsl, urlsplit
 
 import anyio
@@ -33,6 +33,7 @@ DEFAULT_LOGIN = ("root", "root")
 GZIP = 31
 """The `wbits` argument with which zlib expects a gzip header."""
 GZIP_STEP_BYTES = 4_096
+DIGITS_MAX_COUNT = 18
 
 
 class HttpRefused(Exception):
@@ -69,6 +70,13 @@ class Call:
         """A query parameter of the URL."""
         return self.request.query_params.get(name, default)
 
+    def number(self, name: str, default: int = 0) -> int:
+        """A query parameter that is a count or a position; raises `HttpRefused` 400."""
+        text = self.parameter(name, str(default))
+        if not text.isdecimal() or len(text) > DIGITS_MAX_COUNT:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"{name} is {text[:40]!r}: a whole number from 0 is needed")
+        return int(text)
+
     @property
     def form(self) -> dict[str, str]:
         """The fields of the body if it is an HTML form, else none."""
@@ -85,17 +93,14 @@ class Call:
             refuse_names_of_others(self.request)
         return account._replace(time_zone=headers.get("time-zone"))
 
-    def session(
-        self, *, timeout_ms: int | None = None, for_user_sql: bool = False, reusable: bool = True
-    ) -> AbstractContextManager[Session]:
+    def session(self, *, timeout_ms: int | None = None, for_user_sql: bool = False) -> AbstractContextManager[Session]:
         """A session of the request's account. It logs in before the block runs, so a wrong password costs no work.
 
         Set `for_user_sql` if the request contains the SQL. Then it is today's SQL, unless the header `Sql` is `2020`.
-        Without `reusable`, no later request gets this session.
         """
         account = self.account._replace(todays_sql=for_user_sql and self.request.headers.get("sql") != "2020")
         timeout_ms = timeout_ms or self.gateway.settings.query_timeout_ms
-        return self.gateway.sessions.of(account, timeout_ms, self._client, reusable=reusable)
+        return self.gateway.sessions.of(account, timeout_ms, self._client)
 
     def session_for_rows(self) -> AbstractContextManager[Session]:
         """A session for a request that only writes rows."""
@@ -136,57 +141,38 @@ class Gateway:
         self._held_bytes = 0
         self._held_guard = threading.Lock()
 
-    def endpoint(self, path: str, handler: Handler, answer_error: AnswerError) -> Callable[[Request], Any]:
-        """An endpoint that runs `handler` in a thread. `answer_error` makes responses of its errors."""
-        answer = self._with_error_answers(handler, answer_error)
+    async def serve(self, path: str, handler: Handler, answer_error: AnswerError, request: Request) -> Response:
+        """Run `handler` in a thread. `answer_error` makes responses of its errors. `path` is that of the route."""
+        begun_at_s, held = time.perf_counter(), 0
 
-        async def endpoint(request: Request) -> Response:
-            begun_at_s = time.perf_counter()
-            response = await answer(request)
-            self._requests.labels(path, str(response.status_code)).observe(time.perf_counter() - begun_at_s)
-            if isinstance(response, ErrorResponse):
-                self._refusals.labels(path, str(response.status_code)).inc()
-            return response
+        def hold(size: int) -> None:
+            nonlocal held
+            with self._held_guard:
+                if self._held_bytes + size > (limit := self.settings.bodies_max_bytes):
+                    raise Busy(f"other requests fill the {limit} bytes for bodies: try again soon")
+                self._held_bytes += size
+                held += size
 
-        return endpoint
-
-    def _with_error_answers(
-        self, handler: Handler, answer_error: AnswerError
-    ) -> Callable[[Request], Awaitable[Response]]:
-        async def answer(request: Request) -> Response:
-            held = 0
-
-            def hold(size: int) -> None:
-                nonlocal held
-                with self._held_guard:
-                    if self._held_bytes + size > self.settings.bodies_max_bytes:
-                        limit = self.settings.bodies_max_bytes
-                        raise Busy(f"other requests fill the {limit} bytes for bodies: try again soon")
-                    self._held_bytes += size
-                    held += size
-
-            try:
-                refuse_other_sites(request)
-                body = b"".join([part async for part in self._body(request, hold)])
-                return await self.in_thread(partial(handler, Call(request, body, self, hold)))
-            except (HttpRefused, RequestError) as error:
-                return answer_error(error)
-            except ClientDisconnect:
-                return Response(status_code=HTTPStatus.BAD_REQUEST)
-            except Exception as error:
-                # This is a bug of the gateway. The log gets the traceback, and the client an answer.
-                log.error("unexpected_error", path=request.url.path, exc_info=error)
-                return answer_error(
-                    HttpRefused(
-                        HTTPStatus.INTERNAL_SERVER_ERROR,
-                        f"the gateway failed with {type(error).__name__}: its log has the details",
-                    )
-                )
-            finally:
-                with self._held_guard:
-                    self._held_bytes -= held
-
-        return answer
+        try:
+            refuse_other_sites(request)
+            call = Call(request, await self._body(request, hold), self, hold)
+            response = await self.in_thread(partial(handler, call))
+        except (HttpRefused, RequestError) as error:
+            response = answer_error(error)
+        except ClientDisconnect:
+            response = Response(status_code=HTTPStatus.BAD_REQUEST)
+        except Exception as error:
+            # This is a bug of the gateway. The log gets the traceback, and the client an answer.
+            log.error("unexpected_error", path=request.url.path, exc_info=error)
+            text = f"the gateway failed with {type(error).__name__}: its log has the details"
+            response = answer_error(HttpRefused(HTTPStatus.INTERNAL_SERVER_ERROR, text))
+        finally:
+            with self._held_guard:
+                self._held_bytes -= held
+        self._requests.labels(path, str(response.status_code)).observe(time.perf_counter() - begun_at_s)
+        if isinstance(response, ErrorResponse):
+            self._refusals.labels(path, str(response.status_code)).inc()
+        return response
 
     async def in_thread(self, function: Callable[[], T]) -> T:
         """Run a function that blocks; raises `Busy` if the queue for threads is full."""
@@ -194,43 +180,33 @@ class Gateway:
             raise Busy(f"{self.settings.queue_max_count} other requests are waiting: try again soon")
         return await anyio.to_thread.run_sync(function, limiter=self._threads)
 
-    async def _body(self, request: Request, hold: Callable[[int], None]) -> AsyncIterator[bytes]:
-        limit = self.settings.body_max_bytes
+    async def _body(self, request: Request, hold: Callable[[int], None]) -> bytes:
+        limit, timeout_s = self.settings.body_max_bytes, self.settings.body_timeout_s
         length = request.headers.get("content-length", "0")
         if length.isdigit() and int(length) > limit:
             raise _too_large(limit)
-        size = 0
-        parts = request.stream().__aiter__()
-        while True:
-            try:
-                with anyio.fail_after(self.settings.body_timeout_s):
-                    part = await anext(parts)
-            except StopAsyncIteration:
-                return
-            except TimeoutError:
-                # The status 408 would fit. But collectors drop a batch after every 4xx, and their network was slow.
-                text = f"the body is not complete, and no byte came for {self.settings.body_timeout_s:.0f} s"
-                raise Busy(text) from None
-            size += len(part)
-            if size > limit:
-                raise _too_large(limit)
-            hold(len(part))
-            yield part
+        parts, size = [], 0
+        with anyio.move_on_after(timeout_s) as wait:
+            async for part in request.stream():
+                if (size := size + len(part)) > limit:
+                    raise _too_large(limit)
+                hold(len(part))
+                parts.append(part)
+                wait.deadline = anyio.current_time() + timeout_s
+            return b"".join(parts)
+        # The status 408 would fit. But collectors drop a batch after every 4xx, and their network was slow.
+        raise Busy(f"the body is not complete, and no byte came for {timeout_s:.0f} s")
 
 
 class StreamedResponse(Response):
     """A long response. A thread produces each part when the client has taken the one before."""
 
-    def __init__(self, gateway: Gateway, first: bytes, rest: Iterator[bytes], media_type: str) -> None:
-        """The caller produces `first`, so that most errors occur before the status is sent."""
+    def __init__(self, gateway: Gateway, parts: Generator[bytes, None, None], media_type: str) -> None:
+        """It produces the first part at once, so that most errors occur before the status is sent."""
+        super().__init__(media_type=media_type)
         self._gateway = gateway
-        self._first = first
-        self._rest = rest
-        self.status_code = HTTPStatus.OK
-        self.media_type = media_type
-        self.background = None
-        self.body = b""
-        self.init_headers()
+        self._first = next(parts)
+        self._rest = parts
         # Starlette has set the length of the empty body.
         del self.headers["content-length"]
 
@@ -243,7 +219,6 @@ class StreamedResponse(Response):
 
     async def _send_parts(self, scope: Scope, send: Send) -> None:
         await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
-        close = getattr(self._rest, "close", None)
         part: bytes | None = self._first
         try:
             while part is not None:
@@ -256,9 +231,8 @@ class StreamedResponse(Response):
             log.warning("answer_cut_off", path=scope["path"], reason=str(error) or type(error).__name__)
             raise
         finally:
-            if close is not None:
-                with anyio.CancelScope(shield=True):
-                    await anyio.to_thread.run_sync(close)
+            with anyio.CancelScope(shield=True):
+                await anyio.to_thread.run_sync(self._rest.close)
 
 
 async def _cancel_on_disconnect(receive: Receive, scope: anyio.CancelScope) -> None:
@@ -309,26 +283,21 @@ def account_of(authorization: str, user: str = "", password: str = "") -> Accoun
     """
     # Starlette decodes headers as Latin-1.
     authorization = _decoded(authorization.encode("latin-1")).strip()
+    if not authorization:
+        if user:
+            return Account(user, password)
+        raise HttpRefused(HTTPStatus.UNAUTHORIZED, "the header Authorization is missing: send user and password")
     scheme, _, rest = authorization.partition(" ")
     if scheme.lower() in ("token", "bearer"):
-        user, colon, password = rest.strip().partition(":")
-        if colon:
-            return Account(user, password)
-        raise HttpRefused(HTTPStatus.UNAUTHORIZED, "the token must be USER:PASSWORD of a user of the cluster")
-    if authorization:
-        try:
-            login = base64.b64decode((rest if scheme.lower() == "basic" else authorization).strip(), validate=True)
-            user, colon, password = _decoded(login).partition(":")
-        except ValueError:
-            colon = ""
-        if colon:
-            return Account(user, password)
-        raise HttpRefused(
-            HTTPStatus.UNAUTHORIZED, "the header Authorization must be 'Basic' and USER:PASSWORD in base64"
-        )
-    if user:
-        return Account(user, password)
-    raise HttpRefused(HTTPStatus.UNAUTHORIZED, "the header Authorization is missing: send user and password")
+        login, rule = rest.strip(), "the token must be USER:PASSWORD of a user of the cluster"
+    else:
+        login, rule = "", "the header Authorization must be 'Basic' and USER:PASSWORD in base64"
+        with suppress(ValueError):
+            encoded = rest if scheme.lower() == "basic" else authorization
+            login = _decoded(base64.b64decode(encoded.strip(), validate=True))
+    if ":" not in login:
+        raise HttpRefused(HTTPStatus.UNAUTHORIZED, rule)
+    return Account(*login.partition(":")[::2])
 
 
 def _decoded(login: bytes) -> str:

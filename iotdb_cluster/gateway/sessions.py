@@ -7,7 +7,8 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.session import FETCH_ROWS, Session, first_words
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
 from iotdb_cluster.types.dialect import forwarded_for
 
@@ -32,6 +33,12 @@ class _PooledSession(Session):
     created_at_s = logged_in_at_s = used_at_s = 0.0
     client: str | None = None
     """The address that the node knows for this session; None if it may be that of any earlier request."""
+    is_reusable = True
+
+    def execute(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result | None:
+        # SET may change the time zone or the consistency of the session. Other requests must not get it then.
+        self.is_reusable &= first_words(sql)[0] != "SET"
+        return super().execute(sql, fetch_size=fetch_size)
 
     def log_in_for(self, client: str, key: str) -> None:
         self._account.configuration = forwarded_for(client, key) if key else {}
@@ -57,10 +64,8 @@ class Sessions:
             return sum(map(len, self._idle.values()))
 
     @contextmanager
-    def of(
-        self, account: Account, timeout_ms: int, client: str = "", *, reusable: bool = True, is_audited: bool = True
-    ) -> Iterator[Session]:
-        """A logged-in session that no other request uses until the block ends. Without `reusable`, it is closed then.
+    def of(self, account: Account, timeout_ms: int, client: str = "", *, is_audited: bool = True) -> Iterator[Session]:
+        """A logged-in session that no other request uses until the block ends.
 
         `client` is the address of the request. If it `is_audited`, the node must know that address. Thousands of
         collectors share their sessions instead. Raises `Busy` if too many sessions are in use.
@@ -76,14 +81,14 @@ class Sessions:
             taken.log_in_for(client, self._key)
             is_open = True
             yield taken
-            is_usable = reusable
+            is_usable = True
         except ClusterError as error:
             # Strangers could fill the pool with wrong passwords.
             is_refused = isinstance(error, RequestError) and error.code == StatusCode.WRONG_LOGIN_PASSWORD_ERROR
-            is_usable = reusable and is_open and not is_refused
+            is_usable = is_open and not is_refused
             raise
         finally:
-            taken.used_at_s = self._now_s()
+            taken.used_at_s, is_usable = self._now_s(), is_usable and taken.is_reusable
             with self._guard:
                 self._in_use -= 1
                 if is_usable:

@@ -157,3 +157,19 @@ def test_a_session_logs_in_again_where_it_was(node: RunningNode) -> None:
     with sessions.of(Account("root", "root"), 5_000) as opened:
         assert node.client_address == opened.node
     sessions.close()
+
+
+def test_no_request_gets_a_session_that_another_one_has_changed(http: Http, session: Session, database: str) -> None:
+    session.insert_row(f"root.{database}.d", 3_600_000, ["v"], [1])
+    assert 200 == http.post("/api/sql", gzip.compress(b"SET TIME_ZONE = '+01:00'"), headers=PACKED).status
+    found = http.post("/api/sql", f"SELECT v FROM root.{database}.d WHERE time = 1970-01-01T01:00:00").json
+    assert [3_600_000] == found["times"]
+
+
+@pytest.mark.parametrize(("sql", "kept"), [("SET CONSISTENCY LEVEL weak", 0), ("SHOW VERSION", 1)])
+def test_the_pool_keeps_no_session_with_another_consistency(node: RunningNode, sql: str, kept: int) -> None:
+    sessions = Sessions([node.client_address], 1)
+    with sessions.of(Account("root", "root"), 5_000) as opened:
+        opened.execute(sql)
+    assert kept == len(sessions)
+    sessions.close()

@@ -350,3 +350,8 @@ def test_a_query_for_a_billion_rows_is_refused_and_the_next_one_is_served(http: 
         answer = http.post("/rest/v2/query", {"sql": sql, "row_limit": row_limit})
         assert (200, 708) == (answer.status, answer.json["code"])
     assert [[2]] == http.post("/rest/v2/query", {"sql": f"select count(n) from {machine}"}).json["values"]
+
+
+def test_a_comment_does_not_make_the_columns_of_a_listing_series(http):
+    found = http.post("/rest/v2/query", {"sql": "/* all */ SHOW DATABASES"}).json
+    assert (None, "Database") == (found["expressions"], found["column_names"][0])

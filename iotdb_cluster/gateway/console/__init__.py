@@ -1,5 +1,1 @@
 """The server side of the web console: its files, and the routes below `/api` that only its pages use."""
-
-from iotdb_cluster.gateway.console.files import Console
-
-__all__ = ["Console"]

@@ -3,7 +3,7 @@
 import json
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from concurrent.futures import CancelledError, ThreadPoolExecutor, wait
 from dataclasses import asdict
 from functools import partial
@@ -44,11 +44,10 @@ class Imports:
         upload = self._uploads.find(call)
         if upload.received < upload.size:
             raise HttpRefused(HTTPStatus.CONFLICT, f"only {upload.received} of {upload.size} bytes have arrived")
-        events = self._events(upload, partial(_import, call, upload, json_of(call)))
-        lines = (json.dumps(event).encode() + b"\n" for event in events)
-        return StreamedResponse(call.gateway, next(lines), lines, "application/jsonl")
+        work = partial(_import, call, upload, json_of(call))
+        return StreamedResponse(call.gateway, self._lines(upload, work), "application/jsonl")
 
-    def _events(self, upload: Upload, work: Callable[[Report], Event]) -> Iterator[Event]:
+    def _lines(self, upload: Upload, work: Callable[[Report], Event]) -> Generator[bytes, None, None]:
         latest: Event = {"step": "waiting"}
         abandoned = threading.Event()
 
@@ -62,8 +61,8 @@ class Imports:
         outcome = self._workers.submit(work, report)
         try:
             while not wait([outcome], PROGRESS_S).done:
-                yield latest
-            yield outcome.result()
+                yield json.dumps(latest).encode() + b"\n"
+            yield json.dumps(outcome.result()).encode() + b"\n"
         finally:
             abandoned.set()
             outcome.cancel()

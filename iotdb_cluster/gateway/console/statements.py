@@ -8,12 +8,10 @@ import pyarrow as pa
 from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.client.advice import confirmation_for, hints_for
-from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import FETCH_ROWS, Session
 from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.client.tables import TYPE_NAME
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.gateway.console.parameters import number_of
 from iotdb_cluster.gateway.requests import Call, HttpRefused
 from iotdb_cluster.gateway.result_formats import JSON_MAX_BYTES
 
@@ -28,9 +26,8 @@ def run(call: Call) -> Response:
     With `advice=true`, it has `hints`, and a statement that destroys data only returns `confirm` until the request
     has `confirmed=true`.
     """
-    limit = number_of(call, "limit", ROW_LIMIT)
-    # SET TIME_ZONE changes the session. Other requests must not get it.
-    with call.session(for_user_sql=True, reusable=b"TIME_ZONE" not in call.received.upper()) as session:
+    limit = call.number("limit", ROW_LIMIT)
+    with call.session(for_user_sql=True) as session:
         try:
             sql = call.body.decode()
         except UnicodeDecodeError as error:
@@ -55,27 +52,23 @@ def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> d
 
 
 def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
+    """At most `limit` rows and about `JSON_MAX_BYTES`, by column. `is_cut` says that the result has more."""
     result = session.execute(sql, fetch_size=min(limit + 1, FETCH_ROWS))
     if result is None:
         return {}
-    with result:
-        return _first_rows(result, limit)
-
-
-def _first_rows(result: Result, limit: int) -> dict[str, Any]:
-    """At most `limit` rows and about `JSON_MAX_BYTES`, by column. `is_cut` says that the result has more."""
     fields = list(result.schema)[result.has_time :]
     types = ["TIMESTAMP" if pa.types.is_timestamp(each.type) else each.metadata[TYPE_NAME].decode() for each in fields]
     result.keeps_bytes = True
     kinds = ["TIMESTAMP"] * result.has_time + types
     columns: list[list[Any]] = [[] for _ in kinds]
     size, is_cut = 0, False
-    for number, row in enumerate(result):
-        if is_cut := number == limit or size > JSON_MAX_BYTES:
-            break
-        for column, value, kind in zip(columns, row, kinds, strict=True):
-            column.append(_exact(value, kind))
-            size += len(value) if isinstance(value, str) else 16
+    with result:
+        for number, row in enumerate(result):
+            if is_cut := number == limit or size > JSON_MAX_BYTES:
+                break
+            for column, value, kind in zip(columns, row, kinds, strict=True):
+                column.append(_exact(value, kind))
+                size += len(value) if isinstance(value, str) else 16
     times = columns.pop(0) if result.has_time else None
     return {"names": result.columns, "types": types, "times": times, "columns": columns, "is_cut": is_cut}
 

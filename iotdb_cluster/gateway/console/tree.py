@@ -5,7 +5,6 @@ from collections import Counter
 
 from starlette.responses import JSONResponse, Response
 
-from iotdb_cluster.gateway.console.parameters import number_of
 from iotdb_cluster.gateway.names import sql_path
 from iotdb_cluster.gateway.requests import Call
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of
@@ -54,7 +53,7 @@ def search(call: Call) -> Response:
 
 
 def _page(call: Call) -> slice:
-    offset = number_of(call, "offset")
+    offset = call.number("offset")
     return slice(offset, offset + PAGE_ROWS)
 
 

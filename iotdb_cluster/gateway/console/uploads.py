@@ -13,7 +13,6 @@ from typing import IO
 from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.errors import Busy
-from iotdb_cluster.gateway.console.parameters import number_of
 from iotdb_cluster.gateway.requests import Call, HttpRefused
 from iotdb_cluster.gateway.settings import MIB
 
@@ -45,7 +44,7 @@ class Uploads:
     def create(self, call: Call) -> Response:
         """POST `/api/uploads?name=&size=`: reserves the space, and returns the `id` and the size of a piece."""
         settings = call.gateway.settings
-        user, size = _user(call), number_of(call, "size")
+        user, size = _user(call), call.number("size")
         with self._guard:
             for key in [key for key, each in self._all.items() if time.monotonic() - each.used_at_s > IDLE_S]:
                 self._all.pop(key).file.close()
@@ -63,7 +62,7 @@ class Uploads:
 
     def append(self, call: Call) -> Response:
         """PUT `/api/uploads/{id}?offset=`: the next piece. A piece may be sent again."""
-        upload, offset, piece = self.find(call), number_of(call, "offset"), call.body
+        upload, offset, piece = self.find(call), call.number("offset"), call.body
         with self._guard:
             if upload.file.closed or offset > upload.received or offset + len(piece) > upload.size:
                 text = f"{len(piece)} bytes at {offset} do not continue the {upload.received} of {upload.size} so far"

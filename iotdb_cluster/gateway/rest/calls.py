@@ -5,8 +5,7 @@ the status 401, and an error that may pass has 503. Clients such as EMQX keep th
 """
 
 import json
-import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from functools import partial
 from http import HTTPStatus
 from typing import Any
@@ -14,7 +13,7 @@ from typing import Any
 from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.client.result import Result
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused, StatusCode
 from iotdb_cluster.gateway.requests import Call, ErrorResponse, HttpRefused, StreamedResponse
@@ -27,7 +26,6 @@ ROW_LIMIT = 10_000
 SUCCESS = {"code": 200, "message": "SUCCESS_STATUS"}
 LISTING = frozenset({"SHOW", "COUNT", "LIST"})
 """Statements whose columns are not series."""
-_SETS = re.compile(r"\bSET\b", re.IGNORECASE)
 
 CODES = {
     StatusCode.SQL_PARSE_ERROR: 700,
@@ -97,8 +95,7 @@ class Rest:
     def change(self, call: Call) -> Response:
         """POST `nonQuery`: runs any statement, and returns no rows."""
         sql = field_of(query_of(call), "sql", str)
-        # SET TIME_ZONE changes the session. Other requests must not get it.
-        with call.session(for_user_sql=True, reusable=not _SETS.search(sql)) as session:
+        with call.session(for_user_sql=True) as session:
             try:
                 result = session.execute(sql)
             except OutcomeUnknown as error:
@@ -172,14 +169,14 @@ class Rest:
         guard = call.parameter("guard").lower() in ("true", "1")
         for media_type, write in ((CSV, partial(csv_parts, guard=guard)), (ARROW, arrow_parts)):
             if media_type in accept:
-                return streamed(call, sql, media_type, write)
+                return StreamedResponse(call.gateway, _parts(call, sql, write), media_type)
         with call.session(for_user_sql=True) as session, session.query(sql) as result:
             return Response(self.data_set(result, sql, row_limit), media_type="application/json")
 
     def data_set(self, result: Result, sql: str, row_limit: int) -> str:
         """A result as JSON in IoTDB's form. Names of series are in `expressions`, other columns in `column_names`."""
         times, values = json_columns(result, row_limit)
-        is_listing = sql.split(None, 1)[0].upper() in LISTING
+        is_listing = first_words(sql)[0] in LISTING
         names = json.dumps(result.columns, ensure_ascii=False)
         parts = {
             "expressions": "null" if is_listing else names,
@@ -200,12 +197,6 @@ def _insert(session: Session, rows: JsonRows) -> None:
         raise next(filter(is_transient, error.errors.values()), error) from error
 
 
-def streamed(call: Call, sql: str, media_type: str, write: Callable[[Result], Iterator[bytes]]) -> Response:
-    """A response that is sent part by part. Errors before the first part raise here, and get an ordinary answer."""
-
-    def parts() -> Iterator[bytes]:
-        with call.session(for_user_sql=True) as session, session.query(sql) as result:
-            yield from write(result)
-
-    rest = parts()
-    return StreamedResponse(call.gateway, next(rest), rest, media_type)
+def _parts(call: Call, sql: str, write: Callable[[Result], Iterator[bytes]]) -> Generator[bytes, None, None]:
+    with call.session(for_user_sql=True) as session, session.query(sql) as result:
+        yield from write(result)

@@ -1,4 +1,4 @@
-"""The calls of Grafana's plugin for Apache IoTDB."""
+"""The calls of Grafana's plugin `apache-iotdb-datasource`."""
 
 import json
 import re
@@ -16,50 +16,48 @@ PANEL_ROW_LIMIT = 1_000_000
 MENU_ROW_LIMIT = 100_000
 
 
-class Grafana:
-    """The calls of the plugin `apache-iotdb-datasource`."""
+def login(call: Call) -> Response:
+    """GET `/grafana/v1/login`: the button "Save & test" of a data source."""
+    with call.session() as session:
+        return JSONResponse({**SUCCESS, "timestamp_precision": session.precision.value})
 
-    def login(self, call: Call) -> Response:
-        """GET `/grafana/v1/login`: the button "Save & test" of a data source."""
-        with call.session() as session:
-            return JSONResponse({**SUCCESS, "timestamp_precision": session.precision.value})
 
-    def expression(self, call: Call) -> Response:
-        """POST `/grafana/v1/query/expression`: the columns of a panel.
+def expression(call: Call) -> Response:
+    """POST `/grafana/v1/query/expression`: the columns of a panel.
 
-        The plugin takes any answer with a `code` for an error, so a result has none.
-        """
-        body = query_of(call)
-        selected, above = (", ".join(list_of(body, name, str)) for name in ("expression", "prefixPath"))
-        start, end = (field_of(body, name, int) for name in ("startTime", "endTime"))
-        condition, control = (field_of(body, name, str, "").strip() for name in ("condition", "control"))
-        with call.session(for_user_sql=True) as session:
-            # Grafana sends and expects milliseconds.
-            per_ms = session.precision.per_ms
-            where = f"time >= {start * per_ms} AND time <= {end * per_ms}"
-            where += f" AND ({condition})" if condition else ""
-            control = _WINDOWS.sub(
-                lambda found: f"{found[1]}{int(found[2]) * per_ms},{int(found[3]) * per_ms}", control
-            )
-            sql = f"SELECT {selected} FROM {above} WHERE {where} {control}"
-            with session.query(sql) as result:
-                data_set = json.loads(Rest(1).data_set(result, sql, PANEL_ROW_LIMIT))
-                data_set["values"] = list(map(_for_plugin, data_set["values"], result.type_names))
-            if per_ms > 1 and data_set["timestamps"] is not None:
-                data_set["timestamps"] = [at // per_ms for at in data_set["timestamps"]]
-        return JSONResponse(data_set)
+    The plugin takes any answer with a `code` for an error, so a result has none.
+    """
+    body = query_of(call)
+    selected, above = (", ".join(list_of(body, name, str)) for name in ("expression", "prefixPath"))
+    start, end = (field_of(body, name, int) for name in ("startTime", "endTime"))
+    condition, control = (field_of(body, name, str, "").strip() for name in ("condition", "control"))
+    with call.session(for_user_sql=True) as session:
+        # Grafana sends and expects milliseconds.
+        per_ms = session.precision.per_ms
+        where = f"time >= {start * per_ms} AND time <= {end * per_ms}"
+        where += f" AND ({condition})" if condition else ""
+        control = _WINDOWS.sub(lambda found: f"{found[1]}{int(found[2]) * per_ms},{int(found[3]) * per_ms}", control)
+        sql = f"SELECT {selected} FROM {above} WHERE {where} {control}"
+        with session.query(sql) as result:
+            data_set = json.loads(Rest(1).data_set(result, sql, PANEL_ROW_LIMIT))
+            data_set["values"] = list(map(_for_plugin, data_set["values"], result.type_names))
+        if per_ms > 1 and data_set["timestamps"] is not None:
+            data_set["timestamps"] = [at // per_ms for at in data_set["timestamps"]]
+    return JSONResponse(data_set)
 
-    def node(self, call: Call) -> Response:
-        """POST `/grafana/v1/node`: the names of the child nodes of a path, which may have wildcards."""
-        path = ".".join(list_of({"path": query_of(call, list)}, "path", str)) or "root"
-        return JSONResponse(sorted(set(map(last_node, _first_column(call, f"SHOW CHILD PATHS {path}")))))
 
-    def variable(self, call: Call) -> Response:
-        """POST `/grafana/v1/variable`: the values of a template variable. Of child paths it takes the last node."""
-        sql = field_of(query_of(call), "sql", str)
-        texts = _first_column(call, sql)
-        is_path = sql.upper().split()[:2] == ["SHOW", "CHILD"]
-        return JSONResponse([last_node(text) if is_path else text for text in texts])
+def node(call: Call) -> Response:
+    """POST `/grafana/v1/node`: the names of the child nodes of a path, which may have wildcards."""
+    path = ".".join(list_of({"path": query_of(call, list)}, "path", str)) or "root"
+    return JSONResponse(sorted(set(map(last_node, _first_column(call, f"SHOW CHILD PATHS {path}")))))
+
+
+def variable(call: Call) -> Response:
+    """POST `/grafana/v1/variable`: the values of a template variable. Of child paths it takes the last node."""
+    sql = field_of(query_of(call), "sql", str)
+    texts = _first_column(call, sql)
+    is_path = sql.upper().split()[:2] == ["SHOW", "CHILD"]
+    return JSONResponse([last_node(text) if is_path else text for text in texts])
 
 
 _WINDOWS = re.compile(r"(\bGROUP\s+BY\s*\(\s*[\[(])\s*(-?\d+)\s*,\s*(-?\d+)(?=\s*[\])])", re.IGNORECASE)
