@@ -4,13 +4,12 @@ The setting `username` names the main account, which may do everything. The sett
 The founding enters its hash as `Accounts.main_secret`; statements change it.
 """
 
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.metagroup.passwords import salt_of
-from iotdb_cluster.payloads.reader import PayloadReader
+from iotdb_cluster.payloads.reader import PayloadReader, text
 from iotdb_cluster.payloads.writer import Writer
 from iotdb_cluster.types.format_1_names import respelled
 from iotdb_cluster.types.paths import is_prefix
@@ -85,8 +84,7 @@ class AccountChange:
     def encode(self) -> bytes:
         writer = Writer()
         writer.i32(self.change)
-        for text in (self.name, self.other, self.secret):
-            writer.text(text)
+        writer.raw(text(self.name) + text(self.other) + text(self.secret))
         writer.each(self.privileges, writer.text)
         return writer.bytes()
 
@@ -111,6 +109,9 @@ class Account:
     grants: tuple[Grant, ...] = ()
     roles: tuple[str, ...] = ()
 
+    def without_role(self, role: str) -> "Account":
+        return replace(self, roles=tuple(each for each in self.roles if each != role))
+
     def places(self, privilege: str) -> list[str]:
         """The paths at and below which the account has a privilege."""
         return [
@@ -133,7 +134,7 @@ class Accounts:
         return self == Accounts()
 
     def user(self, name: str) -> Account | None:
-        return _named(self.users, name)
+        return next((user for user in self.users if user.name == name), None)
 
     def has_user(self, name: str, salt: bytes) -> bool:
         """False if the user with this salt was dropped, even if another one has the name now."""
@@ -141,7 +142,7 @@ class Accounts:
         return user is not None and salt_of(user.secret) == salt
 
     def role(self, name: str) -> Account | None:
-        return _named(self.roles, name)
+        return next((role for role in self.roles if role.name == name), None)
 
     def holders(self, user: Account) -> list[Account]:
         """The accounts whose grants apply to a user: the user itself, and its roles."""
@@ -155,49 +156,40 @@ class Accounts:
 
     def after(self, change: AccountChange) -> "Accounts":
         """The accounts after a change. Raises `AccountRefused` if the change does not fit."""
-        name = change.name
+        name, role = change.name, change.other
+        users, roles = _ByName("user", self.users), _ByName("role", self.roles)
         match change.change:
             case Change.CREATE_USER:
-                return replace(self, users=_added(self.users, Account(name, change.secret), "user"))
+                users.add(Account(name, change.secret))
             case Change.DROP_USER:
-                return replace(self, users=_without(self.users, name, "user"))
+                del users[users[name].name]
             case Change.SET_PASSWORD:
-                return self._with_user(name, lambda user: replace(user, secret=change.secret))
+                users[name] = replace(users[name], secret=change.secret)
             case Change.SET_MAIN_PASSWORD:
                 return replace(self, main_secret=change.secret)
             case Change.CREATE_ROLE:
-                return replace(self, roles=_added(self.roles, Account(name), "role"))
+                roles.add(Account(name))
             case Change.DROP_ROLE:
-                users = tuple(replace(user, roles=_minus(user.roles, (name,))) for user in self.users)
-                return replace(self, users=users, roles=_without(self.roles, name, "role"))
+                del roles[roles[name].name]
+                users |= {user.name: user.without_role(name) for user in self.users}
             case Change.GRANT_TO_USER | Change.REVOKE_FROM_USER:
-                return self._with_user(name, lambda user: _regranted(user, change))
+                users[name] = _regranted(users[name], change)
             case Change.GRANT_TO_ROLE | Change.REVOKE_FROM_ROLE:
-                role = _found(self.roles, name, "role")
-                return replace(self, roles=_replaced(self.roles, _regranted(role, change)))
+                roles[name] = _regranted(roles[name], change)
             case Change.GRANT_ROLE:
-                _found(self.roles, change.other, "role")
-                user = _found(self.users, name, "user")
-                if change.other in user.roles:
-                    raise AccountRefused(f"user {name} has role {change.other} already")
-                return self._with_user(name, lambda user: replace(user, roles=_plus(user.roles, (change.other,))))
+                if roles[role].name in users[name].roles:
+                    raise AccountRefused(f"user {name} has role {role} already")
+                users[name] = replace(users[name], roles=tuple(sorted((*users[name].roles, role))))
             case Change.REVOKE_ROLE:
-                user = _found(self.users, name, "user")
-                if change.other not in user.roles:
-                    raise AccountRefused(f"user {name} does not have role {change.other}")
-                return self._with_user(name, lambda user: replace(user, roles=_minus(user.roles, (change.other,))))
+                if role not in users[name].roles:
+                    raise AccountRefused(f"user {name} does not have role {role}")
+                users[name] = users[name].without_role(role)
+        return replace(self, users=users.sorted(), roles=roles.sorted())
 
     def with_missing(self, other: "Accounts") -> "Accounts":
         """Add the users and roles of `other` whose names are free. Existing ones stay as they are."""
-
-        def united(own: tuple[Account, ...], more: tuple[Account, ...]) -> tuple[Account, ...]:
-            by_name = {account.name: account for account in (*more, *own)}
-            return tuple(by_name[name] for name in sorted(by_name))
-
-        return replace(self, users=united(self.users, other.users), roles=united(self.roles, other.roles))
-
-    def _with_user(self, name: str, changed: Callable[[Account], Account]) -> "Accounts":
-        return replace(self, users=_replaced(self.users, changed(_found(self.users, name, "user"))))
+        users, roles = _ByName("user", other.users + self.users), _ByName("role", other.roles + self.roles)
+        return replace(self, users=users.sorted(), roles=roles.sorted())
 
     def encode(self) -> bytes:
         writer = Writer()
@@ -217,30 +209,22 @@ class Accounts:
         return accounts
 
 
-def _named(accounts: tuple[Account, ...], name: str) -> Account | None:
-    return next((account for account in accounts if account.name == name), None)
+class _ByName(dict[str, Account]):
+    """Users or roles. An unknown name raises `AccountRefused`."""
 
+    def __init__(self, what: str, accounts: tuple[Account, ...]) -> None:
+        super().__init__({account.name: account for account in accounts})
+        self._what = what
 
-def _found(accounts: tuple[Account, ...], name: str, what: str) -> Account:
-    account = _named(accounts, name)
-    if account is None:
-        raise AccountRefused(f"{what} {name} does not exist")
-    return account
+    def __missing__(self, name: str) -> Account:
+        raise AccountRefused(f"{self._what} {name} does not exist")
 
+    def add(self, new: Account) -> None:
+        if self.setdefault(new.name, new) is not new:
+            raise AccountRefused(f"{self._what} {new.name} already exists")
 
-def _added(accounts: tuple[Account, ...], new: Account, what: str) -> tuple[Account, ...]:
-    if _named(accounts, new.name) is not None:
-        raise AccountRefused(f"{what} {new.name} already exists")
-    return tuple(sorted((*accounts, new), key=lambda account: account.name))
-
-
-def _without(accounts: tuple[Account, ...], name: str, what: str) -> tuple[Account, ...]:
-    gone = _found(accounts, name, what)
-    return tuple(account for account in accounts if account is not gone)
-
-
-def _replaced(accounts: tuple[Account, ...], new: Account) -> tuple[Account, ...]:
-    return tuple(new if account.name == new.name else account for account in accounts)
+    def sorted(self) -> tuple[Account, ...]:
+        return tuple(self[name] for name in sorted(self))
 
 
 def _regranted(account: Account, change: AccountChange) -> Account:
@@ -269,23 +253,10 @@ def covers(revoked: str, granted: str) -> bool:
     return revoked == granted or (revoked.endswith(".**") and is_prefix(_below(revoked), granted))
 
 
-def _plus(names: tuple[str, ...], more: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(sorted({*names, *more}))
-
-
-def _minus(names: tuple[str, ...], less: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(name for name in names if name not in less)
-
-
 def _write(writer: Writer, account: Account) -> None:
     writer.text(account.name)
     writer.text(account.secret)
-
-    def write_grant(grant: Grant) -> None:
-        writer.text(grant[0])
-        writer.text(grant[1])
-
-    writer.each(account.grants, write_grant)
+    writer.each(account.grants, lambda grant: writer.raw(text(grant[0]) + text(grant[1])))
     writer.each(account.roles, writer.text)
 
 

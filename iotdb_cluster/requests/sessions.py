@@ -2,9 +2,8 @@
 
 import itertools
 import secrets
-import threading
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
 from iotdb_cluster.clock import Clock
@@ -61,7 +60,7 @@ class Session:
     """Sessions of 2020 end after a long idle time. Those of later clients live as long as their connection."""
     sql: Dialect = Dialect.V2020
     """The dialect of its statements and their answers."""
-    last_used_ms: int = field(default=0)
+    last_used_ms: int = 0
     follows_redirects: bool = True
     """False if the client must not be redirected to the leaders of its devices."""
     consistency: str | None = None
@@ -87,22 +86,21 @@ class Session:
 
 
 class Sessions:
-    """The open sessions of a node. May be used from any thread."""
+    """The open sessions of a node. May be used from any thread: each change is one operation on a dictionary."""
 
     def __init__(self, clock: Clock, *, accounts: Callable[[], Accounts], time_zone: str, idle_ms: int) -> None:
         self._clock = clock
         self._accounts = accounts
         self._time_zone = time_zone
         self._idle_ms = idle_ms
-        self._guard = threading.Lock()
         self._statement_ids = itertools.count(1)
         self._sessions: dict[int, Session] = {}
         self._last_of_connection: dict[Caller, int] = {}
-        self._on_end: list[Callable[[int], None]] = []
+        self._on_end: Callable[[int], None] = lambda session_id: None
 
     def on_end(self, action: Callable[[int], None]) -> None:
         """Call `action` with the id of each session that ends, in whatever thread ends it."""
-        self._on_end.append(action)
+        self._on_end = action
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -111,15 +109,12 @@ class Sessions:
         """Raises `Busy` when there are too many sessions."""
         now_ms = self._clock.now_ms()
         self._expire(now_ms)
-        with self._guard:
-            if len(self._sessions) >= SESSIONS_MAX_COUNT:
-                raise Busy(f"{SESSIONS_MAX_COUNT} sessions are open on this node: close those that are not needed")
-            # Any connection may use a session of 2020 by its id, so nobody must be able to guess one.
-            session_id = secrets.randbelow(SESSION_ID_MAX) + 1
-            session = Session(session_id, login, self._time_zone, dialect, dialect, now_ms)
-            session.is_abandoned = lambda: self._last_of_connection.get(caller) == session_id and caller.has_hung_up()
-            self._sessions[session.id] = session
-            self._last_of_connection[caller] = session.id
+        if len(self._sessions) >= SESSIONS_MAX_COUNT:
+            raise Busy(f"{SESSIONS_MAX_COUNT} sessions are open on this node: close those that are not needed")
+        # Any connection may use a session of 2020 by its id, so nobody must be able to guess one.
+        session_id = self._last_of_connection[caller] = secrets.randbelow(SESSION_ID_MAX) + 1
+        session = self._sessions[session_id] = Session(session_id, login, self._time_zone, dialect, dialect, now_ms)
+        session.is_abandoned = lambda: self._last_of_connection.get(caller) == session_id and caller.has_hung_up()
         caller.add_close_callback(self.connection_closed)
         return session
 
@@ -153,36 +148,25 @@ class Sessions:
 
     def close(self, session_id: int) -> None:
         """Log out; raises `NotLoggedIn`, also when closed twice."""
-        with self._guard:
-            if self._sessions.pop(session_id, None) is None:
-                raise NotLoggedIn("")
-        self._tell((session_id,))
+        if not self._end(session_id):
+            raise NotLoggedIn("")
 
     def connection_closed(self, caller: Caller) -> None:
         """Close the session last opened on a connection that ends. Its other sessions stay open (interface page)."""
-        with self._guard:
-            last = self._last_of_connection.pop(caller, None)
-            if last is None or self._sessions.pop(last, None) is None:
-                return
-        self._tell((last,))
+        self._end(self._last_of_connection.pop(caller, 0))
 
     def statement_id(self) -> int:
         """A fresh positive number."""
-        with self._guard:
-            return next(self._statement_ids)
+        return next(self._statement_ids)
 
     def _expire(self, now_ms: int) -> None:
-        with self._guard:
-            idle = [
-                each.id
-                for each in self._sessions.values()
-                if each.dialect is Dialect.V2020 and now_ms - each.last_used_ms > self._idle_ms
-            ]
-            for session_id in idle:
-                del self._sessions[session_id]
-        self._tell(idle)
+        for each in self._sessions.copy().values():
+            if each.dialect is Dialect.V2020 and now_ms - each.last_used_ms > self._idle_ms:
+                self._end(each.id)
 
-    def _tell(self, ended: Iterable[int]) -> None:
-        for session_id in ended:
-            for action in self._on_end:
-                action(session_id)
+    def _end(self, session_id: int) -> bool:
+        """False if there is no such session."""
+        if self._sessions.pop(session_id, None) is None:
+            return False
+        self._on_end(session_id)
+        return True

@@ -54,9 +54,8 @@ def status_of_error(error: RequestError) -> structs.TSStatus:
 # -- out: message to call, result to answer --------------------------------------------------------------------------
 
 
-def invocation(message: Message, me: Node, header: Node | None) -> Invocation:
-    """The call for a message from `me`; `header` names the data group, None the meta group."""
-    head = None if header is None else node_struct(header)
+def invocation(message: Message, me: Node, head: structs.Node | None) -> Invocation:
+    """The call for a message from `me`; `head` names the data group, None the meta group."""
     match message:
         case AppendRequest():
             return "appendEntries", append_arguments(message.term, message.prev, message.entries, head)
@@ -188,15 +187,10 @@ def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | 
 
 def refused_rows(plan: int, refused: Mapping[int, RequestError]) -> list[structs.RefusedRows]:
     """The rows of a block that were not written, grouped by the reason."""
-    rows: dict[int, list[int]] = {}
-    errors: dict[int, RequestError] = {}
+    rows: dict[RequestError, list[int]] = {}
     for row, error in refused.items():
-        errors[id(error)] = error
-        rows.setdefault(id(error), []).append(row)
-    return [
-        structs.RefusedRows(plan=plan, status=status_of_error(errors[each]), rows=encode_positions(rows[each]))
-        for each in errors
-    ]
+        rows.setdefault(error, []).append(row)
+    return [structs.RefusedRows(plan=plan, status=status_of(each), rows=encode_positions(rows[each])) for each in rows]
 
 
 def links_struct(links: Links) -> structs.Links:

@@ -1,6 +1,7 @@
 """The client side of the calls between nodes."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 import structlog
@@ -46,8 +47,6 @@ class PeerCalls:
         self._settings = settings
         self._me = me
         self._find = find
-        self._last_append: tuple[Message, Invocation] | None = None
-        """The last append as a call: usually all followers get the same one."""
 
     def send_message(
         self, to: Node, group: GroupId, message: Message, on_done: Callable[[Answer | None], None]
@@ -63,81 +62,58 @@ class PeerCalls:
                     log.info("peer_answer_not_understood", peer=str(to), reason=error.message)
             on_done(answer)
 
-        self.transport.send(
-            to,
-            _port(group),
-            lane,
-            lambda: self._invocation(message, group),
-            self._settings.raft_call_timeout_ms,
-            done,
-        )
-
-    def _invocation(self, message: Message, group: GroupId) -> Invocation:
-        last = self._last_append
-        if last is not None and last[0] is message:
-            return last[1]
-        call = convert.invocation(message, self._me(), self._header(group))
-        if isinstance(message, AppendRequest):
-            self._last_append = (message, call)
-        return call
+        call = partial(convert.invocation, message, self._me(), self.header_of(group))
+        self.transport.send(to, _port(group), lane, call, self._settings.raft_call_timeout_ms, done)
 
     def send_snapshot(self, to: Node, group: GroupId, data: bytes, on_done: Callable[[Exception | None], None]) -> None:
-        request = structs.SendSnapshotRequest(snapshotBytes=data, header=self.header_of(group))
+        call = "sendSnapshot", (structs.SendSnapshotRequest(snapshotBytes=data, header=self.header_of(group)),)
+        # The result of the call is None.
         self.transport.send(
-            to,
-            _port(group),
-            (Lane.BULK, group),
-            lambda: ("sendSnapshot", (request,)),
-            self._settings.snapshot_timeout_ms,
-            lambda result: on_done(result if isinstance(result, Exception) else None),
+            to, _port(group), (Lane.BULK, group), lambda: call, self._settings.snapshot_timeout_ms, on_done
         )
 
     def report(self, leader: Node, plans: Sequence[bytes]) -> None:
-        timeout_ms = self._settings.raft_call_timeout_ms
-        request = structs.ProposeRequest(header=None, plans=plans, deadline_ms=timeout_ms)
-        self._tell(leader, Port.META, REPORTS, "propose", (request,), timeout_ms)
+        request = structs.ProposeRequest(header=None, plans=plans, deadline_ms=self._settings.raft_call_timeout_ms)
+        self._tell(leader, Port.META, REPORTS, ("propose", (request,)))
 
     def tell_removed(self, node: Node, on_told: Callable[[], None]) -> None:
-        def done(result: Any) -> None:
-            if not isinstance(result, Exception):
-                on_told()
-
-        arguments = (node.identifier,)
-        timeout_ms = self._settings.raft_call_timeout_ms
-        self.transport.send(node, Port.META, REPORTS, lambda: ("exile", arguments), timeout_ms, done)
+        self._tell(node, Port.META, REPORTS, ("exile", (node.identifier,)), then=lambda _: on_told())
 
     def tell_nearly_full(self, leader: Node, group: GroupId) -> None:
-        arguments = (self.header_of(group),)
-        timeout_ms = self._settings.raft_call_timeout_ms
-        self._tell(leader, Port.DATA, (Lane.REPORT, group), "nearlyFull", arguments, timeout_ms)
+        self._tell(leader, Port.DATA, (Lane.REPORT, group), ("nearlyFull", (self.header_of(group),)))
 
     def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
         def ask(port: Port, then: Callable[[structs.Links], None]) -> None:
-            def done(result: Any) -> None:
-                if isinstance(result, Exception):
-                    on_done(None)
-                else:
-                    then(result)
-
-            self.transport.send(to, port, PROBES, lambda: ("probe", (convert.links_struct(own),)), timeout_ms, done)
+            self._tell(
+                to, port, PROBES, ("probe", (convert.links_struct(own),)), timeout_ms, then, lambda: on_done(None)
+            )
 
         ask(Port.META, lambda _: ask(Port.DATA, lambda answer: on_done(convert.links_of(answer))))
 
     def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
-        arguments = (self.header_of(group), nodes.node_struct(self._me()), query_id)
-        timeout_ms = self._settings.connection_time_out_ms
-        self._tell(at, Port.DATA, (Lane.BULK, group), "endQuery", arguments, timeout_ms)
+        call = "endQuery", (self.header_of(group), nodes.node_struct(self._me()), query_id)
+        self._tell(at, Port.DATA, (Lane.BULK, group), call, self._settings.connection_time_out_ms)
 
     def _tell(
-        self, to: Node, port: Port, lane: tuple[Lane, int], method: str, arguments: tuple[Any, ...], timeout_ms: int
+        self,
+        to: Node,
+        port: Port,
+        lane: tuple[Lane, int],
+        call: Invocation,
+        timeout_ms: int | None = None,
+        then: Callable[[Any], None] = lambda result: None,
+        on_error: Callable[[], None] = lambda: None,
     ) -> None:
-        """Call without waiting. An error is only logged."""
+        """Call without waiting."""
 
         def done(result: Any) -> None:
             if isinstance(result, Exception):
-                log.debug("peer_not_told", peer=str(to), method=method, reason=str(result))
+                log.debug("peer_not_told", peer=str(to), method=call[0], reason=str(result))
+                on_error()
+            else:
+                then(result)
 
-        self.transport.send(to, port, lane, lambda: (method, arguments), timeout_ms, done)
+        self.transport.send(to, port, lane, lambda: call, timeout_ms or self._settings.raft_call_timeout_ms, done)
 
     async def propose(self, to: Node, group: GroupId, plans: Sequence[bytes], timeout_ms: int) -> list[Outcome]:
         request = structs.ProposeRequest(header=self.header_of(group), plans=plans, deadline_ms=timeout_ms)
@@ -194,15 +170,11 @@ class PeerCalls:
         answer = await self.transport.call(seed, Port.META, "addNode", (nodes.node_struct(new),), timeout_ms)
         return answer.respNum, answer.partitionTableBytes
 
-    def _header(self, group: GroupId) -> Node | None:
+    def header_of(self, group: GroupId) -> structs.Node | None:
         """The node that names a data group; only its identifier counts. None for the meta group."""
         if group == META_GROUP:
             return None
-        return self._find(NodeId(group)) or Node("", 0, NodeId(group), 0)
-
-    def header_of(self, group: GroupId) -> structs.Node | None:
-        header = self._header(group)
-        return None if header is None else nodes.node_struct(header)
+        return nodes.node_struct(self._find(NodeId(group)) or Node("", 0, NodeId(group), 0))
 
 
 def _port(group: GroupId) -> Port:

@@ -1,11 +1,13 @@
 """`TSDataService`: reads, paths and snapshots on the data port (interface page CLUSTER)."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.readers import OpenReader
-from iotdb_cluster.errors import MalformedInput, RequestError, UnknownGroup
+from iotdb_cluster.errors import RequestError, UnknownGroup
 from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.batches import NO_MORE, encode_batch
 from iotdb_cluster.payloads.filters import decode_filter
@@ -15,6 +17,7 @@ from iotdb_cluster.query.scan.slot_checks import series_of_group
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
+from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
@@ -31,16 +34,16 @@ class DataService(RaftService):
 
     async def query_single_series(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
         condition = None if request.filterBytes is None else decode_filter(request.filterBytes)
-        member, data_type = await self._series(request)
+        member, reader = await self._reader_for(request)
         # A series that does not exist has an empty reader (interface page).
         source = member.store.open_series(request.path, condition)
         self._held.check_still(member, request.path)
-        return self._open(request, member, data_type, source)
+        return self._node.readers.open(reader(source))
 
     async def query_single_series_by_timestamp(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
         """Open a reader for single values. A filter is ignored, as in the original."""
-        member, data_type = await self._series(request)
-        return self._open(request, member, data_type, None)
+        _, reader = await self._reader_for(request)
+        return self._node.readers.open(reader(None))
 
     def fetch_single_series(self, header: structs.Node, reader_id: int, caller: Caller) -> bytes:
         reader = self._reader(header, reader_id, for_batches=True)
@@ -77,21 +80,16 @@ class DataService(RaftService):
 
     async def pull_snapshot(self, request: structs.PullSnapshotRequest, caller: Caller) -> structs.PullSnapshotResp:
         member = self._data_member(request.header)
-        if member is None:
-            answer: structs.PullSnapshotResp = await self._forward(request.header, "pullSnapshot", (request,), caller)
+        if member is None or member.leader != self._node.context.me.identifier:
+            answer: structs.PullSnapshotResp = await self._pull_elsewhere(member, request, caller)
             return answer
-        if member.leader != self._node.context.me.identifier:
-            return await self._pull_from_leader(member, request, caller)
         slots = [slot for slot in sorted(set(request.requiredSlots)) if 0 <= slot < SLOT_COUNT]
         snapshots = await member.slots_snapshot(slots, self._read_deadline())
         return structs.PullSnapshotResp(snapshotBytes=snapshots or None)
 
     async def offer_store(self, header: structs.Node, at_least: int, caller: Caller) -> bytes:
         """All data of a group that this member has applied, to repair another member."""
-        member = self._data_member(header)
-        if member is None:
-            raise UnknownGroup(f"this node is not a member of the data group of header {convert.group_of(header)}")
-        return await member.offer_store(at_least, self._read_deadline())
+        return await self._member_here(header).offer_store(at_least, self._read_deadline())
 
     async def pull_move(self, header: structs.Node, move: int, fenced: bool, caller: Caller) -> structs.PullMoveAnswer:
         member = self._member_here(header)
@@ -106,42 +104,29 @@ class DataService(RaftService):
         if member is not None and caller.peer is not None:
             member.room.note_full(caller.peer.identifier)
 
-    async def _pull_from_leader(
-        self, member: DataGroupMember, request: structs.PullSnapshotRequest, caller: Caller
-    ) -> structs.PullSnapshotResp:
+    async def _pull_elsewhere(
+        self, member: DataGroupMember | None, request: structs.PullSnapshotRequest, caller: Caller
+    ) -> Any:
+        if member is None:
+            return await self._forward(request.header, "pullSnapshot", (request,), caller)
         leader = None if member.leader is None else self._node.context.directory.find(member.leader)
         if leader is None or caller.peer is not None:
             raise NotLeader("this member does not lead the group: ask again", member.leader)
         timeout_ms = self._node.context.settings.connection_time_out_ms
-        transport = self._parts.peers.transport
-        answer: structs.PullSnapshotResp = await transport.call(
-            leader, Port.DATA, "pullSnapshot", (request,), timeout_ms
-        )
-        return answer
+        return await self._parts.peers.transport.call(leader, Port.DATA, "pullSnapshot", (request,), timeout_ms)
 
-    async def _series(self, request: structs.SingleSeriesQueryRequest) -> tuple[DataGroupMember, DataType]:
-        """The member that holds a series, after it has caught up with its leader, and the type of the series."""
-        try:
-            data_type = DataType(request.dataTypeOrdinal)
-        except ValueError:
-            raise MalformedInput(f"dataTypeOrdinal {request.dataTypeOrdinal} names no type") from None
+    async def _reader_for(
+        self, request: structs.SingleSeriesQueryRequest
+    ) -> tuple[DataGroupMember, Callable[[SeriesReader | None], OpenReader]]:
+        """The member that holds a series, after it has caught up with its leader, and what makes the reader."""
+        data_type = ordinal(DataType, request.dataTypeOrdinal, "data type")
         request.path = paths.stored_path(request.path)
         paths.check_series(request.path)
         member = self._member_here(request.header)
         await member.catch_up(self._read_deadline())
         await self._held.check(member, request.path, data_type, self._read_deadline())
-        return member, data_type
-
-    def _open(
-        self,
-        request: structs.SingleSeriesQueryRequest,
-        member: DataGroupMember,
-        data_type: DataType,
-        source: SeriesReader | None,
-    ) -> int:
         requester = NodeId(request.requester.nodeIdentifier)
-        reader = OpenReader(member.group, requester, request.queryId, request.path, data_type, source)
-        return self._node.readers.open(reader)
+        return member, partial(OpenReader, member.group, requester, request.queryId, request.path, data_type)
 
     def _reader(self, header: structs.Node, reader_id: int, *, for_batches: bool) -> OpenReader:
         reader = self._node.readers.find(convert.group_of(header), reader_id)

@@ -25,6 +25,7 @@ from iotdb_cluster.query.remote.condition_bytes import decode_condition, encode_
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
+from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.services.peers.raft import Caller
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
@@ -153,7 +154,7 @@ class FragmentService:
         )
 
     async def open_rows(self, request: structs.OpenRowsRequest, caller: Caller) -> structs.RowsAnswer:
-        series = [(one.path, _data_type(one.dataTypeOrdinal)) for one in request.series]
+        series = [(one.path, ordinal(DataType, one.dataTypeOrdinal, "data type")) for one in request.series]
         data_types = [data_type for _, data_type in series]
         asked = RowsRequest(
             *_read(request),
@@ -193,20 +194,13 @@ def _rows_answer(page: RowsPage) -> structs.RowsAnswer:
     return structs.RowsAnswer(reader=reader, time=rows.time, values=rows.values, bitmaps=rows.bitmaps)
 
 
-def _data_type(ordinal: int) -> DataType:
-    try:
-        return DataType(ordinal)
-    except ValueError as error:
-        raise MalformedInput(str(error)[:60]) from None
-
-
 def _windows_of_series(one: structs.GatherSeries) -> WindowsOfSeries:
     try:
         functions = frozenset(map(Function, one.functions))
     except ValueError as error:
         raise MalformedInput(f"{one.path}: {str(error)[:60]}") from None
     condition = None if one.filterBytes is None else decode_filter(one.filterBytes)
-    return WindowsOfSeries(one.path, _data_type(one.dataTypeOrdinal), condition, functions)
+    return WindowsOfSeries(one.path, ordinal(DataType, one.dataTypeOrdinal, "data type"), condition, functions)
 
 
 def _windows(windows: Sequence[int] | None) -> Windows | None:
