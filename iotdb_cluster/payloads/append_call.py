@@ -11,7 +11,7 @@ from iotdb_cluster.payloads.entries import HEADER
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.wire.binary_walk import STOP
-from iotdb_cluster.wire.binary_writers import BinaryWriters
+from iotdb_cluster.wire.binary_writers import writer_of
 from iotdb_cluster.wire.codec import EncodedArguments
 from iotdb_cluster.wire.idl import STRUCTS, Kind
 
@@ -19,7 +19,7 @@ _BEGIN = struct.Struct(">bh bhq bhBi")
 _ENTRY = struct.Struct(">iBqqqq")
 _HEADER_FIELD = struct.pack(">bh", Kind.STRUCT, 3)
 _END = bytes((STOP, STOP))
-_write_node = BinaryWriters().writer(STRUCTS["Node"])
+_write_node = writer_of(STRUCTS["Node"])
 
 
 def append_arguments(term: int, prev: EntryId, entries: Iterable[Entry], header: Any) -> EncodedArguments:

@@ -10,7 +10,7 @@ from typing import Any
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.wire.header import Header, Protocol, kind_of_message
 from iotdb_cluster.wire.idl import FieldType, Kind, Struct
-from iotdb_cluster.wire.walk import Truncated, Walk
+from iotdb_cluster.wire.walk import METHOD_NAME_BYTES, Walk
 
 VERSION = 1
 VERSION_BITS = 5
@@ -45,7 +45,8 @@ class CompactWalk(Walk):
 
     least_bytes = LEAST_BYTES
     fixed_bytes = FIXED_BYTES
-
+    kinds = KINDS
+    double = _DOUBLE
     _bool_in_header: bool | None = None
 
     def message_header(self) -> Header:
@@ -55,13 +56,13 @@ class CompactWalk(Walk):
             raise MalformedInput(f"version {code & ((1 << VERSION_BITS) - 1)} of the compact protocol")
         kind = kind_of_message(code >> VERSION_BITS)
         seqid = self._varint(32)
-        return Header(Protocol.COMPACT, kind, self.method_name(), seqid - (1 << 32) if seqid >> 31 else seqid)
+        return Header(Protocol.COMPACT, kind, self.text(METHOD_NAME_BYTES), seqid - (1 << 32) if seqid >> 31 else seqid)
 
     def field_header(self, previous_id: int) -> tuple[Kind, int] | None:
         code = self.byte()
         if code == 0:
             return None
-        kind = _kind_of(code & 15)
+        kind = self.kind_of(code & 15)
         if kind == Kind.BOOL:
             self._bool_in_header = code & 15 == TRUE
         distance = code >> 4
@@ -70,19 +71,13 @@ class CompactWalk(Walk):
             raise MalformedInput(f"field id {number}")
         return kind, number
 
-    def list_header(self) -> tuple[Kind | None, int]:
-        code = self.byte()
-        count = code >> 4
-        if count == LONG_LIST:
+    def elements_header(self, *, is_map: bool) -> tuple[list[Kind], int]:
+        if is_map:
             count = self._varint(32)
-        return (_kind_of(code & 15) if count else None), count
-
-    def map_header(self) -> tuple[Kind | None, Kind | None, int]:
-        count = self._varint(32)
-        if count == 0:
-            return None, None, 0
-        code = self.byte()
-        return _kind_of(code >> 4), _kind_of(code & 15), count
+            return list(map(self.kind_of, divmod(self.byte(), 16))) if count else [], count
+        count, code = divmod(self.byte(), 16)
+        count = self._varint(32) if count == LONG_LIST else count
+        return [self.kind_of(code)] if count else [], count
 
     def integer(self, kind: Kind) -> int:
         if kind == Kind.BYTE:
@@ -96,41 +91,20 @@ class CompactWalk(Walk):
         value, self._bool_in_header = self._bool_in_header, None
         return value
 
-    def double(self) -> float:
-        value: float
-        (value,) = _DOUBLE.unpack(self.take(8))
-        return value
-
     def length(self) -> int:
         return self._varint(32)
 
     def _varint(self, bits: int) -> int:
         """An unsigned number of at most `bits` bits: seven in each byte, the lowest first."""
-        data, at = self.data, self.at
-        if at < len(data) and data[at] < 128:  # most numbers are this small
-            self.at = at + 1
-            return data[at]
-        value = shift = 0
-        while shift < bits:
-            if at >= len(data):
-                raise Truncated(f"cut off inside a number at {self.at}")
-            byte = data[at]
-            at += 1
+        value, at = 0, self.at
+        for shift in range(0, bits, 7):
+            byte = self.byte()
             value |= (byte & 127) << shift
             if byte < 128:
-                if value >> bits:
-                    break
-                self.at = at
-                return value
-            shift += 7
-        raise MalformedInput(f"a number of more than {bits} bits at {self.at}")
-
-
-def _kind_of(code: int) -> Kind:
-    kind = KINDS.get(code)
-    if kind is None:
-        raise MalformedInput(f"unknown type {code}")
-    return kind
+                if not value >> bits:
+                    return value
+                break
+        raise MalformedInput(f"a number of more than {bits} bits at {at}")
 
 
 def encode_message(kind: int, method: str, seqid: int, struct: Struct, values: Sequence[Any]) -> bytes:

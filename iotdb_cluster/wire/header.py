@@ -31,15 +31,6 @@ class Header(NamedTuple):
     seqid: int
 
 
-def protocol_of(first_byte: int) -> Protocol:
-    """The protocol of a message with this first byte."""
-    if first_byte == Protocol.BINARY:
-        return Protocol.BINARY
-    if first_byte == Protocol.COMPACT:
-        return Protocol.COMPACT
-    raise MalformedInput(f"neither strict binary nor compact protocol: first byte {first_byte:#04x}")
-
-
 def kind_of_message(code: int) -> MessageKind:
     try:
         return MessageKind(code)

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.wire.codec import Call, Codec
-from iotdb_cluster.wire.header import MessageKind, Protocol, protocol_of
+from iotdb_cluster.wire.header import MessageKind, Protocol
 from iotdb_cluster.wire.idl import SERVICES, FieldType, Kind, Struct
 from iotdb_cluster.wire.limits import Limits
 from iotdb_cluster.wire.scanner import MessageScanner
@@ -100,5 +100,5 @@ def test_the_head_of_a_golden_message_is_read_alone(message: Any) -> None:
     said = message["value"]
     head = CODEC.header_of(frame(message)[:60])
     assert head is not None
-    assert (protocol_of(frame(message)[0]), MessageKind[said["kind"].upper()]) == (head.protocol, head.kind)
+    assert (Protocol(frame(message)[0]), MessageKind[said["kind"].upper()]) == (head.protocol, head.kind)
     assert (said["method"], said["seqid"]) == (head.method, head.seqid)

@@ -11,9 +11,9 @@ from thriftpy2.transport.memory import TMemoryBuffer
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.wire import compact
-from iotdb_cluster.wire.binary_readers import GAVE_UP, BinaryReaders
+from iotdb_cluster.wire.binary_readers import GAVE_UP, reader_of
 from iotdb_cluster.wire.binary_walk import BinaryWalk
-from iotdb_cluster.wire.binary_writers import BinaryWriters
+from iotdb_cluster.wire.binary_writers import writer_of
 from iotdb_cluster.wire.header import Protocol
 from iotdb_cluster.wire.idl import STRUCTS, FieldType, Kind, Struct
 from iotdb_cluster.wire.limits import Limits
@@ -21,7 +21,6 @@ from iotdb_cluster.wire.walk import Budget, Walk
 from tests.wire import by_hand, strategies
 
 LIMITS = Limits(elements=2000, string_bytes=64)
-READERS, WRITERS = BinaryReaders(LIMITS), BinaryWriters()
 WALKS: dict[Protocol, type[Walk]] = {Protocol.BINARY: BinaryWalk, Protocol.COMPACT: compact.CompactWalk}
 THRIFTPY: dict[Protocol, Any] = {Protocol.BINARY: TBinaryProtocol, Protocol.COMPACT: TCompactProtocol}
 some_structs = st.sampled_from(sorted(STRUCTS.values(), key=lambda struct: struct.name)).flatmap(
@@ -34,7 +33,7 @@ def written(protocol: Protocol, struct: Struct, value: Any) -> bytes:
     if protocol is Protocol.COMPACT:
         compact.write_value(written, FieldType(Kind.STRUCT, struct=struct), value)
     else:
-        WRITERS.writer(struct)(value, written.extend)
+        writer_of(struct)(value, written.extend)
     return bytes(written)
 
 
@@ -45,8 +44,8 @@ def walked(protocol: Protocol, struct: Struct, data: bytes) -> Any:
     return value
 
 
-def compiled(struct: Struct, data: bytes) -> Any:
-    value, end = READERS.reader(struct)(data, 0, Budget(LIMITS.elements))
+def read_fast(struct: Struct, data: bytes) -> Any:
+    value, end = reader_of(struct, LIMITS.string_bytes)(data, 0, Budget(LIMITS.elements))
     if end != len(data):
         raise MalformedInput("something behind it")
     return value
@@ -76,19 +75,19 @@ def test_what_thriftpy2_writes_is_written_here_byte_for_byte_and_read(protocol: 
         assert buffer.getvalue() == written(protocol, struct, value)
         assert value == walked(protocol, struct, buffer.getvalue())
         if protocol is Protocol.BINARY:
-            assert value == compiled(struct, buffer.getvalue())
+            assert value == read_fast(struct, buffer.getvalue())
 
     read_here()
 
 
 @given(some_structs, st.data())
-def test_a_compiled_reader_never_answers_what_the_walk_does_not(drawn: tuple[Struct, Any], data: st.DataObject) -> None:
+def test_a_fast_reader_never_answers_what_the_walk_does_not(drawn: tuple[Struct, Any], data: st.DataObject) -> None:
     struct, value = drawn
     damaged = bytearray(written(Protocol.BINARY, struct, value))
     for _ in range(data.draw(st.integers(1, 3))):
         damaged[data.draw(st.integers(0, len(damaged) - 1))] = data.draw(st.integers(0, 255))
     try:
-        answer = repr(compiled(struct, bytes(damaged)))
+        answer = repr(read_fast(struct, bytes(damaged)))
     except (*GAVE_UP, MalformedInput):
         return
     assert repr(walked(Protocol.BINARY, struct, bytes(damaged))) == answer
@@ -104,14 +103,14 @@ def test_the_walk_reads_fields_in_any_order_among_unknown_ones(order: list[int],
     assert ("::1", 1, 2, 3) == (node.ip, node.metaPort, node.nodeIdentifier, node.dataPort)
 
 
-def test_messages_as_long_as_the_limits_are_read_by_walk_and_compiled_reader_alike() -> None:
+def test_messages_as_long_as_the_limits_are_read_by_walk_and_fast_reader_alike() -> None:
     struct = STRUCTS["TSExecuteBatchStatementReq"]
     most = struct.make(1, ["s" * LIMITS.string_bytes] * LIMITS.elements)
     assert most == walked(Protocol.BINARY, struct, written(Protocol.BINARY, struct, most))
-    assert most == compiled(struct, written(Protocol.BINARY, struct, most))
+    assert most == read_fast(struct, written(Protocol.BINARY, struct, most))
     for one_more in (struct.make(1, ["s"] * (LIMITS.elements + 1)), struct.make(1, ["s" * (LIMITS.string_bytes + 1)])):
         data = written(Protocol.BINARY, struct, one_more)
         with pytest.raises((MalformedInput, *GAVE_UP)):
-            compiled(struct, data)
+            read_fast(struct, data)
         with pytest.raises(MalformedInput):
             walked(Protocol.BINARY, struct, data)
