@@ -4,7 +4,6 @@ The method that a client calls decides which of the two it gets.
 """
 
 import struct
-from enum import IntEnum
 
 import numpy as np
 
@@ -15,29 +14,13 @@ from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.result_bytes import packed_rows, packed_values
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.types.dialect import Dialect
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 from iotdb_cluster.wire import structs_v3 as structs
 
 _COUNT = struct.Struct(">i")
 
-
-class ColumnEncoding(IntEnum):
-    """The encoding of a column in a block."""
-
-    BYTE_ARRAY = 0
-    INT32_ARRAY = 1
-    INT64_ARRAY = 2
-    BINARY_ARRAY = 3
-
-
-ENCODINGS = {
-    DataType.BOOLEAN: ColumnEncoding.BYTE_ARRAY,
-    DataType.INT32: ColumnEncoding.INT32_ARRAY,
-    DataType.INT64: ColumnEncoding.INT64_ARRAY,
-    DataType.FLOAT: ColumnEncoding.INT32_ARRAY,
-    DataType.DOUBLE: ColumnEncoding.INT64_ARRAY,
-    DataType.TEXT: ColumnEncoding.BINARY_ARRAY,
-}
+_ENCODINGS = {1: 0, 4: 1, 8: 2, None: 3}
+"""The encoding of a column in a block, by the width of its values: arrays of bytes, of INT32, of INT64, of strings."""
 
 
 def first_reply(
@@ -114,7 +97,7 @@ def _blocks(answer: Answer, page: Rows) -> list[bytes]:
 
 def block_of(page: Rows, data_types: tuple[DataType, ...]) -> bytes:
     """Rows as a TsBlock: the head, the time column, and the other columns."""
-    encodings = [ColumnEncoding.INT64_ARRAY, *(ENCODINGS[data_type] for data_type in data_types)]
+    encodings = [_ENCODINGS[WIDTH_BYTES.get(data_type)] for data_type in (DataType.INT64, *data_types)]
     parts = [
         _COUNT.pack(len(data_types)),
         bytes(data_types),

@@ -119,7 +119,7 @@ class DataService(RaftService):
         self, request: structs.SingleSeriesQueryRequest
     ) -> tuple[DataGroupMember, Callable[[SeriesReader | None], OpenReader]]:
         """The member that holds a series, after it has caught up with its leader, and what makes the reader."""
-        data_type = ordinal(DataType, request.dataTypeOrdinal, "data type")
+        data_type = ordinal(DataType, request.dataTypeOrdinal, "dataTypeOrdinal")
         request.path = paths.stored_path(request.path)
         paths.check_series(request.path)
         member = self._member_here(request.header)

@@ -16,6 +16,8 @@ from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode
 from iotdb_cluster.metagroup.tag_keys import PathKeys
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
+from iotdb_cluster.query.answer import Answer
+from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.show.metadata import MetadataQueries
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
@@ -27,8 +29,8 @@ from iotdb_cluster.requests.permissions import (
 )
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.writes import row_plan
-from iotdb_cluster.rpc.caller import shared_codec
 from iotdb_cluster.rpc.dispatch import PartsRefused
+from iotdb_cluster.services.client_calls import ClientCalls, stored
 from iotdb_cluster.services.convert import refused_rows, status, status_of_error
 from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
@@ -51,23 +53,16 @@ CONFIRM_TIMEOUT_MS = 1_000
 """Monitoring tools do not wait for long."""
 BATCH_DONE = -2
 BATCH_FAILED = -3
-_EXECUTED = "Execute successfully"
 
 
 class WrongStatementKind(RequestError):
     """A query where another statement is expected, or the other way round."""
 
 
-class ClientService:
+class ClientService(ClientCalls[structs.TSStatus]):
     def __init__(self, clients: Clients, own: OwnNode) -> None:
-        self._clients = clients
-        self._node, self._writes, self._statements = clients.node, clients.writes, clients.statements
-        self._deadline = clients.write_deadline
-        self._own = own
-        self.sessions = clients.sessions
-        self._done = status(message=_EXECUTED)
-        """The answer to most calls, made once."""
-        self._inserted = shared_codec().encode_result("TSIService", "insert", self._done)
+        super().__init__(clients, status(), status(message="Execute successfully"))
+        self._writes, self._deadline, self._own = clients.writes, clients.write_deadline, own
 
     # -- sessions ----------------------------------------------------------------------------------------------------
 
@@ -88,14 +83,6 @@ class ClientService:
             # The original sends no configuration, which means milliseconds.
             configuration=None if precision is Precision.MS else {"timestamp_precision": precision.value},
         )
-
-    def close_session(self, request: structs.TSCloseSessionReq, session: Session) -> structs.TSStatus:
-        self.sessions.close(session.id)
-        return status()
-
-    def request_statement_id(self, session_id: int, connection: Caller) -> int:
-        """A fresh number; the session is not checked, as in the original."""
-        return self.sessions.statement_id()
 
     def get_properties(self, connection: Caller) -> structs.ServerProperties:
         return structs.ServerProperties(
@@ -194,26 +181,14 @@ class ClientService:
         paths.check_device(".".join((path, *map(paths.node_of, keys))))
         return path, tuple(keys)
 
-    async def delete_timeseries(self, session_id: int, patterns: Sequence[str], session: Session) -> structs.TSStatus:
-        """Delete series with their points. If one of them has no match, nothing is deleted."""
-        await self._statements.change(session).carry_out(sql.DeleteTimeseries(_stored(patterns)))
-        return self._done
-
-    async def delete_storage_groups(
-        self, session_id: int, storage_groups: Sequence[str], session: Session
-    ) -> structs.TSStatus:
-        """Delete storage groups with everything in them."""
-        await self._statements.change(session).carry_out(sql.DeleteStorageGroups(_stored(storage_groups)))
-        return self._done
-
     # -- data --------------------------------------------------------------------------------------------------------
 
-    async def insert(self, request: structs.TSInsertReq, session: Session) -> EncodedResult:
+    async def insert(self, request: structs.TSInsertReq, session: Session) -> structs.TSStatus:
         """One row, values as text."""
         device = self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
         await self._writes.execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
-        return self._inserted
+        return self._done
 
     async def insert_batch(
         self, request: structs.TSBatchInsertionReq, session: Session
@@ -270,7 +245,7 @@ class ClientService:
 
     async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
         """Delete points up to a time, included. Patterns without a match are ignored if others have one."""
-        await self._statements.change(session).delete_up_to(_stored(request.paths), request.timestamp)
+        await self._statements.change(session).delete_up_to(stored(request.paths), request.timestamp)
         return self._done
 
     # -- calls that store nothing, for measurements of the network ---------------------------------------------------
@@ -296,25 +271,20 @@ class ClientService:
         """Run any statement or admin command. One that parses but makes no sense is answered by 303."""
         statement = self._statements.parsed(request.statement, session)
         if statement.is_query:
-            return await self._query(statement, request, session)
+            return first_reply(*await self._query(statement, request, session))
         return await self._change(statement, session)
 
     async def execute_query_statement(
         self, request: structs.TSExecuteStatementReq, session: Session
     ) -> structs.TSExecuteStatementResp:
-        return await self._query(self._parsed_query(request, session), request, session)
+        return first_reply(*await self._query(self._parsed_query(request, session), request, session))
 
     async def query(self, request: structs.TSExecuteStatementReq, session: Session) -> structs.QueryAnswer:
         """Extension: as `executeQueryStatement`, but the query ends if the first page has all of its rows."""
-        statement = self._parsed_query(request, session)
-        found = await self._statements.query(
-            statement, request.statement, session, request.statementId, request.fetchSize
-        )
-        query_id, answer, _ = found
-        reply = first_reply(*found)
+        query_id, answer, pages = await self._query(self._parsed_query(request, session), request, session)
         has_logical_types = any(column.logical_type for column in answer.columns)
         return structs.QueryAnswer(
-            answer=reply,
+            answer=first_reply(query_id, answer, pages),
             isAll=self._statements.queries.end_finished(session.id, query_id),
             types=[column.type_name for column in answer.columns] if has_logical_types else None,
         )
@@ -351,11 +321,10 @@ class ClientService:
 
     async def _query(
         self, statement: sql.Statement, request: structs.TSExecuteStatementReq, session: Session
-    ) -> structs.TSExecuteStatementResp:
-        found = await self._statements.query(
+    ) -> tuple[int, Answer, Sequence[Rows]]:
+        return await self._statements.query(
             statement, request.statement, session, request.statementId, request.fetchSize
         )
-        return first_reply(*found)
 
     async def _change(self, statement: sql.Statement, session: Session) -> structs.TSExecuteStatementResp:
         """Run a statement that is not a query. Its id is set even if it fails (interface page)."""
@@ -383,10 +352,6 @@ class ClientService:
             queries.end_statement(session.id, request.statementId)
         elif request.queryId is not None:
             queries.end_query(session.id, request.queryId, "the query was closed")
-        return status()
-
-    def cancel_operation(self, request: structs.TSCancelOperationReq, session: Session) -> structs.TSStatus:
-        self._statements.queries.end_query(session.id, request.queryId, "the query was cancelled")
         return status()
 
     async def fetch_metadata(
@@ -419,10 +384,6 @@ class ClientService:
         device = paths.stored_path(request.deviceId)
         Permissions(self._node, session).check_row(device, map(paths.stored_node, request.measurements))
         return device
-
-
-def _stored(given: Sequence[str]) -> tuple[str, ...]:
-    return tuple(map(paths.stored_path, given))
 
 
 def _path_keys(found: Sequence[PathKeys]) -> list[structs.PathKeys]:

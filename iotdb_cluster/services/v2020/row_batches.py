@@ -14,7 +14,7 @@ from iotdb_cluster.services.convert import status, status_of_error
 from iotdb_cluster.services.row_names import LIST_HEAD, RowNamesReader
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.binary_readers import NotCanonical
-from iotdb_cluster.wire.binary_writers import BinaryWriters
+from iotdb_cluster.wire.binary_writers import writer_of
 from iotdb_cluster.wire.codec import Codec, EncodedResult
 from iotdb_cluster.wire.idl import STRUCTS, Kind
 from iotdb_cluster.wire.limits import Limits
@@ -96,12 +96,9 @@ def rows_of_request(request: structs.TSInsertInBatchReq) -> RowBlocks:
     return blocks_of_rows(devices, times, names, values)
 
 
-_written = BinaryWriters().writer(STRUCTS["TSStatus"])
-
-
 def _encoded(value: structs.TSStatus) -> bytes:
     parts: list[bytes] = []
-    _written(value, parts.append)
+    writer_of(STRUCTS["TSStatus"])(value, parts.append)
     return b"".join(parts)
 
 

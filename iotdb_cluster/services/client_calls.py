@@ -1,0 +1,46 @@
+"""The handlers that both client interfaces share. Only the struct of their status differs."""
+
+from collections.abc import Sequence
+from typing import Any, Generic, TypeVar
+
+from iotdb_cluster.requests.clients import Clients
+from iotdb_cluster.requests.sessions import Caller, Session
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.types.paths import stored_path
+
+Status = TypeVar("Status")
+
+
+def stored(given: Sequence[str]) -> tuple[str, ...]:
+    return tuple(map(stored_path, given))
+
+
+class ClientCalls(Generic[Status]):
+    def __init__(self, clients: Clients, success: Status, done: Status) -> None:
+        """`done` answers a change of data, and `success` all other calls."""
+        self.sessions = clients.sessions
+        self._clients, self._node, self._statements = clients, clients.node, clients.statements
+        self._success, self._done = success, done
+
+    def close_session(self, request: object, session: Session) -> Status:
+        self.sessions.close(session.id)
+        return self._success
+
+    def request_statement_id(self, session_id: int, connection: Caller) -> int:
+        """A fresh number; the session is not checked, as in IoTDB."""
+        return self.sessions.statement_id()
+
+    def cancel_operation(self, request: Any, session: Session) -> Status:
+        """End a query, even while a call waits for its rows."""
+        self._statements.queries.end_query(session.id, request.queryId, "the query was cancelled")
+        return self._success
+
+    async def delete_timeseries(self, session_id: int, patterns: Sequence[str], session: Session) -> Status:
+        return await self._carry_out(sql.DeleteTimeseries(stored(patterns)), session)
+
+    async def delete_storage_groups(self, session_id: int, storage_groups: Sequence[str], session: Session) -> Status:
+        return await self._carry_out(sql.DeleteStorageGroups(stored(storage_groups)), session)
+
+    async def _carry_out(self, statement: sql.Statement, session: Session) -> Status:
+        await self._statements.change(session).carry_out(statement)
+        return self._done
