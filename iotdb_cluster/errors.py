@@ -110,6 +110,14 @@ class MetadataRefused(RequestError):
     code = StatusCode.METADATA_ERROR
 
 
+class RollupExists(MetadataRefused):
+    """A continuous query has this name already."""
+
+
+class NoSuchRollup(MetadataRefused):
+    """No continuous query has this name."""
+
+
 class StorageGroupUnknown(RequestError):
     """No storage group exists for this path."""
 

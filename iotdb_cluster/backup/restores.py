@@ -9,19 +9,23 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import groupby
 
-from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of
+from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of, time_of
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.rows import final_rows, overlapping
 from iotdb_cluster.backup.sources import Calls, state_of
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
+from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.metagroup.backups import AccountsRestored, RestoreBegun, RestoreDone, encode_step
+from iotdb_cluster.metagroup.rollups import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.schema.tree import measurement_of
+from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.paths import check_storage_group, is_prefix, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
@@ -78,13 +82,9 @@ class Restorer:
         return True
 
     def would_expire(self, path: str, now_ms: int) -> bool:
-        """True if the time to live of a database deletes some of its points at once."""
-        saved = self.generation.state
-        ttl_ms = dict(saved.ttls).get(path)
-        if ttl_ms is None:
-            return False
-        until = (now_ms - ttl_ms) * saved.precision.per_ms - 1
-        return any(True for _ in self._rows(self.generation.databases[path], until))
+        """True if a time to live in a database may delete some of its points at once."""
+        until = max(expiry_in(path, expiry_of(self.generation.state, now_ms * 1_000_000)).values())
+        return until != LEAST_TIME and any(True for _ in self._rows(self.generation.databases[path], until))
 
     def restore(self, path: str, *, with_ttl: bool) -> int:
         """Restore one database, which becomes visible at the end. Returns the number of its points."""
@@ -109,7 +109,14 @@ class Restorer:
         tag_keys = TagKeys(
             tuple((renamed(each), keys) for each, keys in saved.tag_keys.entries if is_prefix(path, each))
         )
-        ttl_ms = dict(saved.ttls).get(path) if with_ttl else None
+        # Continuous queries must know which points had expired, even if the times to live are not restored.
+        made_ns = int(time_of(self.generation.name).timestamp()) * 1_000_000_000
+        expired = saved.rollups.after(RulesAdded(expired=tuple(expiry_of(saved, made_ns).items()))).expired
+        times = tuple((renamed(rule), time) for rule, time in expiry_in(path, dict(expired)).items() if expired)
+        ttls = {renamed(rule): ttl_ms for rule, ttl_ms in saved.ttls if with_ttl and is_prefix(path, rule)}
+        ttl_ms = ttls.pop(target, None)
+        if times or ttls:
+            self.calls.call("backupStep", RulesAdded((), times, tuple(ttls.items()), is_restore=True).encode())
         self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)))
         return points
 
@@ -117,6 +124,21 @@ class Restorer:
         """Add the users and roles that the cluster lacks. Its administrator keeps the password."""
         accounts = replace(self.generation.state.accounts, main_secret="")
         self.calls.call("backupStep", encode_step(AccountsRestored(accounts)))
+
+    def restore_rules(self, *, with_ttl: bool) -> None:
+        """Add the continuous queries that the cluster lacks, and the times to live that belong to no one database."""
+        state, saved, ttls = state_of(self.calls), self.generation.state, []
+        for rule, ttl_ms in saved.ttls if with_ttl else ():
+            above = rule.removesuffix(BELOW)
+            others = {*state.storage_groups_below(above), state.storage_group_of(above)} - {None, *self.targets}
+            if saved.storage_group_of(rule) is None and others:
+                self.progress.say(f"the TTL of {rule} is not restored, since it would apply to other databases, too")
+            elif saved.storage_group_of(rule) is None:
+                ttls.append((rule, ttl_ms))
+        # The databases were copied one after the other, so results may be older than their points.
+        queries = tuple(one._replace(backlog=one.backlog.with_changes([ALL_TIMES])) for one in saved.rollups.queries)
+        if queries or ttls:
+            self.calls.call("backupStep", RulesAdded(queries, (), tuple(ttls), is_restore=True).encode())
 
     def _origin(self, path: str) -> str:
         return f"{self.generation.state.cluster_id.hex()} {self.generation.name} {path}"

@@ -131,7 +131,7 @@ def restore(
     """Restore a backup into a running cluster of any size.
 
     It never overwrites a database or changes a user. After an interruption, repeat the command. Without --database,
-    it also adds the users and roles that the cluster lacks.
+    it also adds the users, roles and continuous queries that the cluster lacks.
     """
     if with_ttl and without_ttl:
         raise CommandRefused("choose one of --with-ttl and --without-ttl")
@@ -161,6 +161,7 @@ def restore(
             say(f"{restorer.targets[path]}: {counted(points, 'point')} restored")
         if not (databases or as_):
             restorer.restore_accounts()
+            restorer.restore_rules(with_ttl=not without_ttl)
 
 
 def publish(

@@ -21,8 +21,9 @@ from iotdb_cluster.sql.rules import RULES, Rules
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.sql.tokens import pieces
 from iotdb_cluster.sql.tree import Query
-from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
+from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern
 from iotdb_cluster.types.paths import ROOT, WILDCARD, nodes_of, stored_path
+from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.report import counted
 
 _MOST_CHECKED = 10
@@ -53,8 +54,9 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
             databases = schema.databases(patterns)
             series = sum(schema.count([schema.below(each)]) for each in databases)
             message = f"This deletes {counted(len(databases), 'database')} with {{:,}} series, including all points."
-        case sql.SetTtl(database):
-            series = sum(schema.count([schema.below(each)]) for each in schema.databases([database]))
+        case sql.SetTtl(path, ttl_ms) if ttl_ms != FOR_EVER:
+            is_device = not path.endswith(BELOW) and not schema.databases([path])
+            series = schema.count([f"{path}.{WILDCARD}" if is_device else schema.below(path.removesuffix(BELOW))])
             message = "This deletes the older points of {:,} series."
         case _:
             return None

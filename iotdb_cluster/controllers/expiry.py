@@ -1,4 +1,4 @@
-"""Expires points by the time to live of their storage group.
+"""Expires points by the time to live of their storage group, device or pattern.
 
 Only the leader of a group looks at the time. It proposes entries that say up to which time a storage group has
 expired, so all members drop the same points. Expired points never return, even if the time to live is extended. So the
@@ -13,6 +13,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import NoLeader, RequestError
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.plans import encode_plan
@@ -23,7 +24,9 @@ from iotdb_cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.identity import Node
-from iotdb_cluster.types.plans import ExpirePlan
+from iotdb_cluster.types.node_patterns import BELOW, expired_for
+from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
 from iotdb_cluster.types.precision import Precision
 
 log = structlog.get_logger()
@@ -63,9 +66,25 @@ async def _time_of(context: Context, node: Node) -> int | None:
 
 def expired_until(wall_ns: int, ttl_ms: int | None, precision: Precision) -> int:
     """The last expired time. The minimum time if points never expire."""
-    if ttl_ms is None:
+    if ttl_ms is None or ttl_ms == FOR_EVER:
         return LEAST_TIME
     return max(LEAST_TIME, precision.from_ns(wall_ns) - ttl_ms * precision.per_ms - 1)
+
+
+def expiry_of(state: MetaState, wall_ns: int) -> dict[str, int]:
+    """The last expired time of each device or pattern with a time to live."""
+    return {rule: expired_until(wall_ns, ttl_ms, state.precision) for rule, ttl_ms in state.ttl_rules.items()}
+
+
+def expiry_in(storage_group: str, expiry: Mapping[str, int]) -> dict[str, int]:
+    """The same times for the devices of one storage group, by rules that lie in it."""
+    rules = {storage_group, storage_group + BELOW, *(rule for rule in expiry if is_prefix(storage_group, rule))}
+    return {rule: expired_for(rule, expiry) for rule in sorted(rules)}
+
+
+def expire_plan(storage_group: str, expiry: Mapping[str, int]) -> ExpirePlan:
+    times = expiry_in(storage_group, expiry)
+    return ExpirePlan(storage_group, min(times.values()), tuple(times.items()) if len({*times.values()}) > 1 else ())
 
 
 class ExpiryController:
@@ -105,15 +124,17 @@ class ExpiryController:
             return
         for member in self._groups:
             if member.raft.is_leader and member.raft.has_committed_own_term:
-                self._expire_in(member, dict(meta.state.ttls), time_ns)
+                self._expire_in(member, expiry_of(meta.state, time_ns))
 
-    def _expire_in(self, member: DataGroupMember, ttls: Mapping[str, int], time_ns: int) -> None:
-        slots, precision = member.slots.states, self._cluster.state.precision
+    def _expire_in(self, member: DataGroupMember, expiry: Mapping[str, int]) -> None:
+        slots, store, state = member.slots.states, member.store, self._cluster.state
+        # The points of a storage group that is being restored do not expire yet.
+        plans = [expire_plan(path, expiry) for path in store.storage_groups() if state.storage_group_of(path) == path]
         due = [
-            ExpirePlan(path, until)
-            for path in member.store.storage_groups()
-            if slots.state_of(slot_of(path)).is_serving
-            and member.store.expires(path, until := expired_until(time_ns, ttls.get(path), precision))
+            plan
+            for plan in plans
+            if slots.state_of(slot_of(plan.path)).is_serving
+            and (dict(plan.devices) != store.marks_of(plan.path).expired or store.expires(plan.path, plan.until))
         ]
         if due:
             payloads = tuple(Payload(member.plan_kind, encode_plan(plan)) for plan in due)

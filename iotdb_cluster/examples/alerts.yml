@@ -98,6 +98,13 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} is full within a day"
           description: "Add a node or a larger disk, or let old data expire with SET TTL."
+      - alert: ContinuousQueryLags
+        expr: min by (job, query) (iotdb_continuous_query_lag_seconds) > 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "the continuous query {{ $labels.query }} is {{ $value | humanizeDuration }} behind"
+          description: "SHOW CONTINUOUS QUERIES has its last error. Raw points may expire before their results exist."
       - alert: BackupTooOld
         expr: min by (job) (iotdb_backup_age_seconds) > 26 * 3600
         labels: {severity: warning}

@@ -7,6 +7,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.metagroup.backups import BackupStep, decode_step
 from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.metagroup.rollups import RollupStep, read_rollup_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
 from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step
 from iotdb_cluster.payloads.nodes import decode_node
@@ -89,6 +90,7 @@ MetaChange = (
     | NewTagKeys
     | FormatChange
     | BackupStep
+    | RollupStep
     | AccountChange
     | Intent
     | Progress
@@ -134,5 +136,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(FormatChange.read, "FORMAT", body)
         case EntryKind.BACKUP:
             return decode_step(body)
+        case EntryKind.ROLLUP:
+            return read_all(read_rollup_step, "ROLLUP", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

@@ -13,6 +13,7 @@ from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutcomeUnknown, 
 from iotdb_cluster.metagroup.entries import decode_change, format_needed
 from iotdb_cluster.metagroup.founding import nodes_named_by
 from iotdb_cluster.metagroup.majorities import checked_change
+from iotdb_cluster.metagroup.rollups import RollupStep
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
@@ -29,6 +30,7 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, LogIndex, Node
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.node_patterns import check_rule
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, PlanKind, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.snapshots import MetaSnapshot
 
@@ -220,6 +222,7 @@ _OWN_KINDS = frozenset(
         EntryKind.ACCOUNT,
         EntryKind.TAG_KEYS,
         EntryKind.BACKUP,
+        EntryKind.ROLLUP,
     }
 )
 
@@ -229,6 +232,10 @@ def plan_of(payload: Payload) -> bytes:
     return bytes((PlanKind.META_ENTRY, payload.kind)) + payload.body
 
 
+def rollup_plan(step: RollupStep) -> bytes:
+    return plan_of(Payload(EntryKind.ROLLUP, step.encode()))
+
+
 def _payload(data: bytes) -> Payload:
     if data[:1] == bytes((PlanKind.NODE_STARTED,)):
         return Payload(EntryKind.NODE_STARTED, data[1:])
@@ -236,6 +243,6 @@ def _payload(data: bytes) -> Payload:
         return Payload(EntryKind(data[1]), data[2:])
     plan = decode_plan(data)
     if isinstance(plan, SetStorageGroupPlan | DeleteStorageGroupPlan | SetTtlPlan):
-        paths.check_storage_group(plan.path)
+        (check_rule if isinstance(plan, SetTtlPlan) else paths.check_storage_group)(plan.path)
         return Payload(EntryKind.PHYSICAL_PLAN, data)
     raise Unsupported(f"{type(plan).__name__} does not belong to the meta group")

@@ -35,12 +35,21 @@ from iotdb_cluster.metagroup.entries import (
     decode_change,
 )
 from iotdb_cluster.metagroup.founding import Founding, read_precision
+from iotdb_cluster.metagroup.rollups import (
+    PointsChanged,
+    RollupAdvanced,
+    RollupDropped,
+    Rollups,
+    RulesAdded,
+    read_rollup_step,
+)
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.partition.moves import Decision, MoveBook
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, read_book, write_book
+from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, i32, read_all, text
 from iotdb_cluster.payloads.roster import (
     read_roster,
@@ -50,9 +59,10 @@ from iotdb_cluster.payloads.roster import (
 )
 from iotdb_cluster.payloads.writer import Writer
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, release_too_old
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Slot, Start
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, Plan, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.precision import Precision
@@ -67,6 +77,7 @@ TAG_KEYS_SECTION = "tag keys"
 PRECISION_SECTION = "timestamp precision"
 FORMAT_SECTION = "format"
 BACKUPS_SECTION = "backups"
+ROLLUPS_SECTION = "continuous queries"
 
 Outcome = RequestError | None
 """None if the entry was applied, else the error that every replica reports."""
@@ -87,7 +98,8 @@ class MetaState:
     moves: MoveBook = field(default_factory=MoveBook)
     accounts: Accounts = field(default_factory=Accounts)
     ttls: tuple[tuple[str, int], ...] = ()
-    """Storage groups with a time to live in milliseconds, sorted."""
+    """Times to live in milliseconds, sorted: of storage groups, and since format 4 of devices and patterns."""
+    rollups: Rollups = field(default_factory=Rollups)
     tag_keys: TagKeys = field(default_factory=TagKeys)
     backups: Backups = field(default_factory=Backups)
     format: int = FORMAT_2
@@ -237,6 +249,11 @@ class MetaState:
                 return self._after_restore_done(change)
             case AccountsRestored(accounts):
                 return replace(self, accounts=self.accounts.with_missing(accounts))
+            case RulesAdded():
+                ttls = tuple(sorted(dict((*change.ttls, *self.ttls)).items()))
+                return replace(self, ttls=ttls, rollups=self.rollups.after(change))
+            case RollupDropped() | PointsChanged() | RollupAdvanced():
+                return replace(self, rollups=self.rollups.after(change))
             case _:
                 return self._after_plan(change)
 
@@ -333,15 +350,36 @@ class MetaState:
                 if self.claimed_group_of(path) != path:
                     raise MetadataRefused(f"{path} is not a storage group")
                 kept = tuple(each for each in self.storage_groups if each != path)
-                ttls, tag_keys = self._ttls_with(path, None), self.tag_keys.without(path)
-                backups = self.backups.with_restore(path, None)
-                return replace(self, storage_groups=kept, ttls=ttls, tag_keys=tag_keys, backups=backups)
+                ttls = tuple(entry for entry in self.ttls if not is_prefix(path, entry[0]))
+                state = replace(self, storage_groups=kept, ttls=ttls, rollups=self.rollups.without(path))
+                return replace(
+                    state, tag_keys=self.tag_keys.without(path), backups=self.backups.with_restore(path, None)
+                )
             case SetTtlPlan(path, ttl_ms):
-                if path not in self.storage_groups:
-                    raise MetadataRefused(f"{path} is not a storage group")
-                return replace(self, ttls=self._ttls_with(path, ttl_ms))
+                return self.with_ttl(path, ttl_ms)
             case _:
                 raise Unsupported(f"the meta group has no use for a plan of type {type(plan).__name__}")
+
+    def with_ttl(self, path: str, ttl_ms: int | None) -> "MetaState":
+        """Set or remove the time to live of a storage group, of a device in one, or of a pattern that ends in `**`."""
+        if path in self.storage_groups:
+            # A pattern from before the storage group existed has the same meaning.
+            return replace(self, ttls=tuple(each for each in self._ttls_with(path, ttl_ms) if each[0] != path + BELOW))
+        if self.format < FORMAT_4:
+            raise MetadataRefused(f"{path} is not a storage group")
+        if not path.endswith(BELOW) and self.storage_group_of(path) is None:
+            raise MetadataRefused(f"{path} is not a storage group, and not in one. For all below it, use {path}{BELOW}")
+        return replace(self, ttls=self._ttls_with(path, ttl_ms))
+
+    @cached_property
+    def ttl_rules(self) -> dict[str, int]:
+        """The times to live by device or pattern. A storage group stands for both."""
+        below = {path + BELOW: ttl_ms for path, ttl_ms in self.ttls if self.storage_group_of(path) == path}
+        return below | dict(self.ttls)
+
+    def require_format_4(self, feature: str) -> None:
+        if self.format < FORMAT_4:
+            raise Unsupported(f"{feature} need release 0.3.0 on all nodes: finish the upgrade ('iotdb-cluster status')")
 
     def _ttls_with(self, path: str, ttl_ms: int | None) -> tuple[tuple[str, int], ...]:
         others = [entry for entry in self.ttls if entry[0] != path]
@@ -402,7 +440,9 @@ class MetaState:
         if not self.accounts.is_empty:
             _write_section(writer, ACCOUNTS_SECTION, self.accounts.encode())
         if self.ttls:
-            _write_section(writer, TTLS_SECTION, _encode_ttls(self.ttls))
+            _write_section(writer, TTLS_SECTION, encode_path_times(self.ttls))
+        if self.rollups != Rollups():
+            _write_section(writer, ROLLUPS_SECTION, RulesAdded(self.rollups.queries, self.rollups.expired).encode())
         if self.tag_keys.entries:
             _write_section(writer, TAG_KEYS_SECTION, self.tag_keys.encode())
         if self.precision is not Precision.MS:
@@ -436,7 +476,9 @@ class MetaState:
         if name == ACCOUNTS_SECTION:
             return replace(self, accounts=Accounts.decode(data))
         if name == TTLS_SECTION:
-            return replace(self, ttls=read_all(_read_ttls, "times to live", data))
+            return replace(self, ttls=read_all(read_path_times, "times to live", data))
+        if name == ROLLUPS_SECTION and isinstance(saved := read_all(read_rollup_step, name, data), RulesAdded):
+            return replace(self, rollups=Rollups(saved.queries, saved.expired))
         if name == TAG_KEYS_SECTION:
             return replace(self, tag_keys=TagKeys.decode(data))
         if name == PRECISION_SECTION and self.founding is not None:
@@ -463,18 +505,3 @@ def _only(values: Iterable[T]) -> T | None:
     if len(items) > 1:
         raise MalformedInput(f"{len(items)} values where there is at most one")
     return items[0] if items else None
-
-
-def _encode_ttls(ttls: Iterable[tuple[str, int]]) -> bytes:
-    writer = Writer()
-    writer.each(tuple(ttls), lambda entry: _write_ttl(writer, *entry))
-    return writer.bytes()
-
-
-def _write_ttl(writer: Writer, path: str, ttl_ms: int) -> None:
-    writer.text(path)
-    writer.i64(ttl_ms)
-
-
-def _read_ttls(reader: PayloadReader) -> tuple[tuple[str, int], ...]:
-    return reader.each(lambda: (reader.text(), reader.i64()), 12)

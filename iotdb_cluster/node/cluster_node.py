@@ -21,6 +21,7 @@ from iotdb_cluster.controllers.loop import ControlLoop
 from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.controllers.repair import RepairController
 from iotdb_cluster.controllers.replicas import ReplicaController
+from iotdb_cluster.controllers.rollups import RollupController
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import NodeHooks
 from iotdb_cluster.datagroup.readers import Readers
@@ -45,6 +46,7 @@ from iotdb_cluster.replication.context import Context, Submit
 from iotdb_cluster.replication.reach import LocalMember, Reach
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import Proposal
+from iotdb_cluster.requests.statements.rollup_run import RollupRun
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.rpc.transport import Transport
 from iotdb_cluster.services.peers.calls import PeerCalls
@@ -277,8 +279,16 @@ class ClusterNode:
         """Check the data files and repair damaged ones; runs beside `live`, and returns soon after `end`."""
         await self._repairs.run(self._end)
 
+    async def roll_up(self) -> None:
+        """Run continuous queries; runs beside `live`, and returns soon after `end`."""
+        parts = self.parts()
+        controller = RollupController(self.context, self.cluster, self.groups, self.reach)
+        await controller.run(
+            lambda rollup, windows: RollupRun(parts.node, parts.writes, rollup).compute(windows), self._end
+        )
+
     def end(self) -> None:
-        """Let `live`, `move_slots` and `look_after_files` return soon; from any thread."""
+        """Let `live` and the tasks beside it return soon; from any thread."""
         self._end.resolve(None)
         self.copies.end()
         self._looks_again.notify()

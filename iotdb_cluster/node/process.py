@@ -115,6 +115,7 @@ class NodeProcess:
                 ("life", self._node.live),
                 ("moves", self._node.move_slots),
                 ("files", self._node.look_after_files),
+                ("rollups", self._node.roll_up),
             )
         ]
 

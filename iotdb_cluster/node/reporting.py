@@ -10,6 +10,7 @@ from pathlib import Path
 
 from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.controllers.move_files import CopyProgress
+from iotdb_cluster.controllers.rollups import lag_seconds
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
@@ -80,12 +81,15 @@ def node_report(
             *context.metrics.samples(),
             *_resources(),
             Sample("log_bytes", {}, journal.total_bytes),
-            *_backup_age(context, state),
+            *_ages(context, state),
         ),
     )
 
 
-def _backup_age(context: Context, state: MetaState) -> Iterator[Sample]:
+def _ages(context: Context, state: MetaState) -> Iterator[Sample]:
+    for rollup in state.rollups.queries:
+        lag = lag_seconds(rollup, state.precision, state.precision.from_ns(context.clock.wall_ns()))
+        yield Sample("continuous_query_lag_seconds", {"query": rollup.name}, lag)
     if state.backups.last_made_ms:
         yield Sample("backup_age_seconds", {}, context.clock.wall_ns() // 10**9 - state.backups.last_made_ms // 1_000)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from iotdb_cluster.columns.tablets import split_columns
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.blocks import encode_block, read_block
-from iotdb_cluster.payloads.reader import PayloadReader, i32, i64, nullable_text, read_all, text
+from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, nullable_text, read_all, text
 from iotdb_cluster.types.paths import stored_node, stored_path
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
@@ -154,8 +154,8 @@ def _encode_tablet(plan: TabletPlan) -> bytes:
 
 def _encode_create_series(plan: CreateSeriesPlan) -> bytes:
     parts = [_kind(PlanKind.CREATE_SERIES), text(plan.storage_group), i32(len(plan.measurements))]
-    for each in plan.measurements:
-        parts += (text(each.name), bytes((each.data_type, each.encoding, each.compression)), _props(each.props))
+    for one in plan.measurements:
+        parts += (text(one.name), bytes((one.data_type, one.encoding, one.compression)), _props(one.props))
     parts.append(text("\n".join(plan.devices)))
     return b"".join(parts)
 
@@ -216,7 +216,7 @@ def _read_set_ttl(reader: PayloadReader) -> SetTtlPlan:
 
 def encode_path_times(pairs: Sequence[tuple[str, int]]) -> bytes:
     """`i32 n | (str path, i64 time)[n]`."""
-    return i32(len(pairs)) + b"".join(text(path) + i64(time) for path, time in pairs)
+    return each(pairs, lambda pair: text(pair[0]) + i64(pair[1]))
 
 
 def read_path_times(reader: PayloadReader) -> tuple[tuple[str, int], ...]:

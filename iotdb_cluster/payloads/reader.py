@@ -2,7 +2,7 @@
 
 import math
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import IntEnum
 from typing import TypeVar
 
@@ -198,6 +198,11 @@ def blob(value: bytes) -> bytes:
 def text(value: str) -> bytes:
     """An i32 length, then UTF-8."""
     return blob(value.encode())
+
+
+def each(values: Sequence[T], encode: Callable[[T], bytes]) -> bytes:
+    """An i32 count, then the values."""
+    return i32(len(values)) + b"".join(map(encode, values))
 
 
 def nullable_text(value: str | None) -> bytes:

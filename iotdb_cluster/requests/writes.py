@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import cast
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.expiry import agreed_time_ns, expired_until
+from iotdb_cluster.controllers.expiry import agreed_time_ns, expire_plan, expiry_of
 from iotdb_cluster.errors import (
     MalformedInput,
     MetadataRefused,
@@ -18,7 +18,8 @@ from iotdb_cluster.errors import (
     StorageGroupUnknown,
 )
 from iotdb_cluster.metagroup.backups import RestoreBegun, encode_step
-from iotdb_cluster.metagroup.member import plan_of
+from iotdb_cluster.metagroup.member import plan_of, rollup_plan
+from iotdb_cluster.metagroup.rollups import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import PathKeys, encode_path_keys
 from iotdb_cluster.metagroup.view import ClusterView
@@ -29,14 +30,14 @@ from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.ingest.router import Router
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.formats import FORMAT_3
+from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
 from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
     CreateSeriesPlan,
     DeletePlan,
     DeleteTimeseriesPlan,
-    ExpirePlan,
     InsertPlan,
     PlanKind,
     SetStorageGroupPlan,
@@ -232,25 +233,30 @@ class Writes:
 
     # -- times to live -----------------------------------------------------------------------------------------------
 
-    async def set_ttl(self, storage_group: str, ttl_ms: int | None, deadline: Deadline) -> None:
-        """Let a storage group's points live `ttl_ms` from their time on, for ever with None.
-
-        What is older is gone when this returns. Raises `MetadataRefused` for what is no storage
-        group.
-        """
-        time_ns = 0 if ttl_ms is None else await agreed_time_ns(self._context, self._cluster)
-        plan = encode_plan(SetTtlPlan(storage_group, ttl_ms))
-        await self.execute(PlanKind.SET_TTL, storage_group, plan, deadline)
-        until = expired_until(time_ns, ttl_ms, self._cluster.state.precision)
-        expire = encode_plan(ExpirePlan(storage_group, until))
-        try:
-            await self.execute(PlanKind.EXPIRE, storage_group, expire, deadline)
-        except StorageGroupUnknown:
-            # Nothing was written to it yet. Its first rows must not be older than its time to live, either.
-            if ttl_ms is not None:
-                no_series = encode_plan(CreateSeriesPlan(storage_group, (storage_group,), ()))
-                await self._to_owner(storage_group, no_series, deadline)
-                await self.execute(PlanKind.EXPIRE, storage_group, expire, deadline)
+    async def set_ttl(self, path: str, ttl_ms: int | None, deadline: Deadline) -> None:
+        """Set or remove the time to live of a storage group, device or pattern. Older points are gone afterwards."""
+        await self._cluster.catch_up(deadline)
+        before, above = self._cluster.ready_state(), path.removesuffix(BELOW)
+        if above in before.storage_groups:
+            path = above
+        elif path != above or before.storage_group_of(path):
+            before.require_format_4("times to live of devices and patterns")
+        after = before.with_ttl(path, ttl_ms)
+        time_ns = await agreed_time_ns(self._context, self._cluster) if before.ttls or after.ttls else 0
+        if before.ttls and before.format >= FORMAT_4:
+            # Continuous queries must not compute windows from what is left of them.
+            expired = RulesAdded(expired=tuple(expiry_of(before, time_ns).items()))
+            await self._reach.one(META_GROUP, rollup_plan(expired), deadline)
+        await self.execute(PlanKind.SET_TTL, path, encode_plan(SetTtlPlan(path, ttl_ms)), deadline)
+        for each in filter(None, (after.storage_group_of(above), *after.storage_groups_below(above))):
+            expire = encode_plan(expire_plan(each, expiry_of(after, time_ns)))
+            try:
+                await self.execute(PlanKind.EXPIRE, each, expire, deadline)
+            except StorageGroupUnknown:
+                # Nothing was written to it yet. Its first rows must not be older than its time to live, either.
+                if ttl_ms is not None:
+                    await self._to_owner(each, encode_plan(CreateSeriesPlan(each, (each,), ())), deadline)
+                    await self.execute(PlanKind.EXPIRE, each, expire, deadline)
 
 
 def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequence[str]) -> InsertPlan:

@@ -4,6 +4,7 @@ The called node passes them on to the members of the data groups, so the command
 """
 
 from collections.abc import Sequence
+from typing import cast
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import (
@@ -16,15 +17,17 @@ from iotdb_cluster.errors import (
     Unsupported,
 )
 from iotdb_cluster.metagroup.backups import BackupMade, BackupStep, Restore, RestoreBegun, decode_step, encode_step
-from iotdb_cluster.metagroup.member import plan_of
+from iotdb_cluster.metagroup.member import plan_of, rollup_plan
+from iotdb_cluster.metagroup.rollups import RulesAdded, read_rollup_step
 from iotdb_cluster.payloads.plans import target_of
+from iotdb_cluster.payloads.reader import read_all
 from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.formats import FORMAT_3
+from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.wire import structs
@@ -110,16 +113,23 @@ class BackupService:
 
     async def log_step(self, session_id: int, body: bytes, session: Session) -> None:
         """Enter a step into the meta log. Each one may be repeated."""
-        step = decode_step(body)
+        is_rules = body[:1] == RulesAdded().encode()[:1]
+        step = cast(RulesAdded, read_all(read_rollup_step, "ROLLUP", body)) if is_rules else decode_step(body)
         with audited(type(step).__name__, getattr(step, "path", ""), session.user, session.login.address):
             await self._enter(step, self._admitted(session))
 
-    async def _enter(self, step: BackupStep, deadline: Deadline) -> None:
+    async def _enter(self, step: BackupStep | RulesAdded, deadline: Deadline) -> None:
         await self._node.cluster.catch_up(deadline)
         if self._node.cluster.ready_state().format < FORMAT_3:
             if isinstance(step, BackupMade):
                 return  # a backup works during an upgrade, but its age cannot be recorded yet
             raise Unsupported("a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')")
+        if isinstance(step, RulesAdded):
+            if step.queries or step.ttls or self._node.cluster.state.format >= FORMAT_4:
+                self._node.cluster.state.require_format_4("continuous queries and times to live of devices")
+                queries = tuple(query._replace(started=self._node.now()) for query in step.queries)
+                await self._node.reach.one(META_GROUP, rollup_plan(step._replace(queries=queries)), deadline)
+            return
         if isinstance(step, BackupMade):
             # The age is measured by the clocks of the nodes.
             step = BackupMade(self._context.clock.wall_ns() // 1_000_000)

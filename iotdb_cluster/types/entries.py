@@ -34,6 +34,8 @@ class EntryKind(IntEnum):
     """Meta log: all nodes can read a newer format, so the cluster uses it from here on."""
     BACKUP = 25
     """Meta log: a backup was made, or a step of a restore."""
+    ROLLUP = 30
+    """Meta log: a step of continuous queries."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -49,7 +51,12 @@ PLAN_FORMATS: Mapping[int, int] = {
 PLAN_KINDS: Mapping[int, int] = {number: kind for kind, number in PLAN_FORMATS.items()}
 """The kind of the plans that a cluster of each format writes."""
 
-FIRST_FORMATS: Mapping[int, int] = {**PLAN_FORMATS, EntryKind.FORMAT: FORMAT_3, EntryKind.BACKUP: FORMAT_3}
+FIRST_FORMATS: Mapping[int, int] = {
+    **PLAN_FORMATS,
+    EntryKind.FORMAT: FORMAT_3,
+    EntryKind.BACKUP: FORMAT_3,
+    EntryKind.ROLLUP: FORMAT_4,
+}
 """The first format with each kind of entry. Format 2 has all other kinds."""
 
 

@@ -4,11 +4,13 @@
 pattern of the 2020 interface (`paths.Pattern`) also matches everything below.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import NamedTuple
 
-from iotdb_cluster.types.paths import WILDCARD, check_pattern, name_of, nodes_of
+from iotdb_cluster.errors import PathIllegal
+from iotdb_cluster.types.paths import ROOT, WILDCARD, check_pattern, check_storage_group, name_of, nodes_of
 
 ANY_NODES = "**"
 WILDCARDS = frozenset({WILDCARD, ANY_NODES})
@@ -97,15 +99,43 @@ class Places(NamedTuple):
         return None if ANY_NODES in self.nodes[:at] or any(map(_is_wild, names)) else names
 
 
-def rules_for(device: str) -> list[str]:
-    """The paths whose time to live can apply to a device, the most specific one first."""
-    nodes = nodes_of(device)
-    return [device, *(".".join(nodes[:level]) + BELOW for level in range(len(nodes) - 1, 0, -1))]
+def check_rule(path: str) -> None:
+    """Raise `PathIllegal` unless a path can have a time to live."""
+    above = path.removesuffix(BELOW)
+    if any(map(_is_wild, nodes_of(above))):
+        raise PathIllegal(f"{path[:200]}: the only wildcard in the path of a TTL is ** at its end, as in root.plant.**")
+    if path != ROOT + BELOW:
+        check_storage_group(above)
 
 
 def rule_for(device: str, rules: Container[str]) -> str:
-    """The rule that applies to a device; empty if none does."""
-    return next((rule for rule in rules_for(device) if rule in rules), "")
+    """The most specific rule for a device: its path, or a pattern that ends in `**`. Empty if there is none."""
+    nodes = nodes_of(device)
+    patterns = (".".join(nodes[:level]) + BELOW for level in range(len(nodes) - 1, 0, -1))
+    return device if device in rules else next((rule for rule in patterns if rule in rules), "")
+
+
+def expired_for(device: str, times: Mapping[str, int]) -> int:
+    """The time of the most specific rule for a device, or else the least time."""
+    return times.get(rule_for(device, times), -(1 << 63))
+
+
+def overlap(patterns: Sequence[str], others: Sequence[str]) -> bool:
+    """True if a path may match one of the patterns and one of the others."""
+    return any(_may_meet(nodes_of(one), nodes_of(other)) for one in patterns for other in others)
+
+
+@lru_cache(8_192)
+def _may_meet(one: tuple[str, ...], other: tuple[str, ...]) -> bool:
+    if not (one and other):
+        return one == other
+    if not (_agree(one[0], other[0]) or _agree(other[0], one[0]) or (_is_wild(one[0]) and _is_wild(other[0]))):
+        return False
+    return (
+        _may_meet(one[1:], other[1:])
+        or (one[0] == ANY_NODES and _may_meet(one, other[1:]))
+        or (other[0] == ANY_NODES and _may_meet(one[1:], other))
+    )
 
 
 def _is_wild(node: str) -> bool:

@@ -11,6 +11,8 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurem
 from iotdb_cluster.types.values import value
 
 LEAST_TIME = -(1 << 63)
+FOR_EVER = (1 << 63) - 1
+"""The time to live INF. Unlike none at all, it overrides that of a wider pattern."""
 
 
 class PlanKind(IntEnum):

@@ -16,7 +16,7 @@ from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage import disk
 from tests.backup.conftest import Server, command, fill_plant
-from tests.nodes.rig import one_node
+from tests.nodes.rig import one_node, wait_for
 
 
 @pytest.fixture
@@ -230,6 +230,34 @@ def test_a_time_to_live_does_not_silently_delete_restored_points(server, other, 
         other.run("restore", dest, "--with-ttl", "--as", "root.b")
     assert [("root.b", "3600000")] == other.sql("SHOW ALL TTL")
     assert [(1,)] == other.sql("SELECT count(s) FROM root.a.d")
+
+
+def test_continuous_queries_and_all_times_to_live_are_restored(server, other, dest):
+    hour = 3_600_000
+    start = (time.time_ns() // 10**6 // hour - 10) * hour
+    server.sql(
+        "SET TIME_ZONE = 'UTC'",
+        f"INSERT INTO root.raw.d(time, s) VALUES (0, 8), ({start}, 1), ({start + hour - 1}, 2)",
+        "CREATE CQ c BEGIN SELECT sum(s) INTO root.sums.d(s) FROM root.raw.d GROUP BY(1h) END",
+    )
+    sums, results = "SELECT s FROM root.sums.d", [(0, 8), (start, 3)]
+    wait_for(lambda: results == server.sql(sums), "the results")
+    ttl_ms = time.time_ns() // 10**6 - start - hour // 2
+    server.sql(f"SET TTL TO root.raw.d {ttl_ms}", "SET TTL TO root.** 100y")
+    server.run("backup", dest)
+
+    other.run("restore", dest, "--with-ttl")
+    assert server.sql("SHOW ALL TTL") == other.sql("SHOW ALL TTL")
+    other.sql("DROP CQ c", "DROP DATABASE root.**", "UNSET TTL TO root.**", "CREATE DATABASE root.own")
+    assert "root.** is not restored" in command("restore", dest, "--with-ttl", "--node", other.address).err
+    assert [("root.raw.d", str(ttl_ms))] == other.sql("SHOW ALL TTL")
+
+    other.sql("DROP CQ c", "DROP DATABASE root.**")
+    other.run("restore", dest, "--without-ttl")
+    assert [] == other.sql("SHOW ALL TTL")
+    other.sql(f"INSERT INTO root.raw.d(time, s) VALUES ({start + 5}, 5), ({start + hour}, 4)")
+    wait_for(lambda: len(other.sql(sums)) == 3, "a new result")
+    assert [*results, (start + hour, 4)] == other.sql(sums)
 
 
 def test_only_the_administrator_may_copy_or_restore(server, dest, tmp_path):

@@ -56,6 +56,9 @@ def texts(rows: list[list[object]]) -> list[list[object]]:
         ("SELECT heat INTO ALIGNED root.t6.a(x), root.t6.b(y) FROM root.oven.* ALIGN BY DEVICE",
          [["root.oven.a", "heat", "root.t6.a.x", 2], ["root.oven.b", "heat", "root.t6.b.y", 1]],
          "SHOW DEVICES root.t6.*", [["root.t6.a", "true", None, "INF"], ["root.t6.b", "false", None, "INF"]]),
+        ("SELECT max_value(heat) INTO root.t9.::(::) FROM root.oven.*",
+         [["max_value(root.oven.a.heat)", "root.t9.a.heat", 1], ["max_value(root.oven.b.heat)", "root.t9.b.heat", 1]],
+         "SELECT heat FROM root.t9.a, root.t9.b", [[0, 5, 7]]),
         ("SELECT none INTO root.t7.d(n) FROM root.oven.a", [], "SHOW DEVICES root.t7.*", []),
         ("SELECT heat INTO root.t7.d(n) FROM root.oven.a WHERE time > 9", [], "SHOW DEVICES root.t7.*", []),
         ("SELECT heat AS warm INTO root.t10.d(::) FROM root.oven.b", [["warm", "root.t10.d.warm", 1]],
@@ -81,7 +84,7 @@ def test_a_query_is_written(
     [
         ("SELECT heat, note INTO root.t8.d(h) FROM root.oven.a", 701),
         ("SELECT heat, note INTO root.t8.d(h, h) FROM root.oven.a", 701),
-        ("SELECT heat + 1 INTO root.t8.d(::) FROM root.oven.a", 701),
+        ("SELECT a.heat + b.heat INTO root.t8.d(::) FROM root.oven", 701),
         ("SELECT heat INTO root.t8.${9}(h) FROM root.oven.a", 701),
         ("SELECT heat INTO root.t8.a(h), root.t8.b(h), root.t8.c(h) FROM root.oven.* ALIGN BY DEVICE", 701),
         ("SELECT LAST heat INTO root.t8.d(h) FROM root.oven.a", 701),
@@ -111,7 +114,7 @@ def test_clients_are_not_told_to_repeat_what_was_written_in_part(
         pages.append(rows)
         return await insert_rows(self, rows, deadline) if len(pages) == 1 else {0: NoLeader("the leader is gone")}
 
-    monkeypatch.setattr(select_into, "_PAGE_ROWS", 1)
+    monkeypatch.setattr(select_into, "PAGE_ROWS", 1)
     monkeypatch.setattr(Writes, "insert_rows", lose_the_leader)
     session, _ = oven
     status = session.run("SELECT heat INTO root.t12.d(h) FROM root.oven.a").status

@@ -9,7 +9,7 @@ from iotdb_cluster.errors import StatusError
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.schema import DataType
-from tests.nodes.rig import CLUSTER, code, members_of, one_node, read, said, stock, wait_for
+from tests.nodes.rig import CLUSTER, code, members_of, one_node, read, running, said, stock, wait_for
 
 HOUR_MS = 3_600_000
 
@@ -77,4 +77,58 @@ def test_the_leader_of_a_group_lets_things_expire_by_itself(tmp_path):
         assert 200 == code(execute(node, SetTtlPlan("root.a", HOUR_MS)))
         wait_for(
             lambda: [(now + HOUR_MS, 1)] == read(node, "root.a.d.s", DataType.INT64), "what is too old has expired"
+        )
+
+
+def test_the_most_specific_time_to_live_applies_to_a_device(tmp_path):
+    devices = ["root.a", "root.a.x", "root.a.x.y", "root.a.x.z", "root.a.k", "root.b.d"]
+    now = time.time_ns() // 1_000_000
+
+    def counts(session):
+        return [len(list(session.query(f"SELECT s FROM {device}"))) for device in devices]
+
+    def insert(session, device, hours):
+        session.insert_tablet(device, ["s"], ["INT32"], [now - age * HOUR_MS for age in hours], [list(hours)])
+
+    with one_node(tmp_path) as node, Session([node.client_address], dialect="current") as session:
+        for device in devices:
+            insert(session, device, (0, 2, 4, 6))
+        session.execute("SET TTL TO root.a.x 1h")
+        assert [4, 1, 4, 4, 4, 4] == counts(session)
+        session.execute("SET TTL TO root.a.x.z INF")
+        session.execute("SET TTL TO root.a.x.** 3h")
+        assert [4, 1, 2, 4, 4, 4] == counts(session)
+        session.execute("SET TTL TO root.** 5h")
+        assert [3, 1, 2, 4, 3, 3] == counts(session)
+        session.execute("FLUSH")
+    with running([node]), Session([node.client_address], dialect="current") as session:
+        rules = [("root.**", 5), ("root.a.x", 1), ("root.a.x.**", 3), ("root.a.x.z", None)]
+        shown = [(path, str(hours * HOUR_MS) if hours else "INF") for path, hours in rules]
+        assert shown == list(session.query("SHOW ALL TTL"))
+        assert shown[2:] == list(session.query("SHOW TTL ON root.a.x.**"))
+        assert [str(3 * HOUR_MS), "INF"] == [row[-1] for row in session.query("SHOW DEVICES root.a.x.*")]
+        with pytest.raises(StatusError, match="1 row was not written.*SHOW ALL TTL"):
+            insert(session, "root.a.x.y", (4, 1))
+        with pytest.raises(StatusError, match="expired"):
+            session.insert_row("root.a.x", now - 2 * HOUR_MS, ["s"], [1])
+        with pytest.raises(StatusError, match=r"root.\*\* keeps points for 5 hours"):
+            insert(session, "root.b.d", (7,))
+        insert(session, "root.a.x.z", (100,))
+        session.execute("UNSET TTL FROM root.a.x.**")
+        insert(session, "root.a.x.y", (4,))
+        assert [3, 1, 4, 5, 3, 3] == counts(session)
+        session.execute("DROP DATABASE root.a")
+        assert shown[:1] == list(session.query("SHOW ALL TTL"))
+        for path, reason in (("root.*.d", "only wildcard"), ("root.b.d*", "only wildcard"), ("root.c", "use root.c.")):
+            with pytest.raises(StatusError, match=reason):
+                session.execute(f"SET TTL TO {path} 1h")
+
+
+def test_the_points_of_a_pattern_expire_as_time_passes(tmp_path):
+    with one_node(tmp_path, ttl_check_interval_ms=20) as node, Session([node.client_address]) as session:
+        session.execute("SET TTL TO root.a.short.** 500")
+        for device in ("short.d", "long.d"):
+            session.insert_row(f"root.a.{device}", time.time_ns() // 1_000_000 + 500, ["s"], [1])
+        wait_for(
+            lambda: [(0, 1)] == list(session.query("SELECT count(s) FROM root.a.short.d, root.a.long.d")), "expiry"
         )

@@ -3,6 +3,7 @@
 A page runs from top to bottom. Fenced blocks of `sh`, `python` and `sql` are examples:
 - `sql` has one statement a line, in the current dialect. `sql 2020` uses the other one.
 - `skip` after the language marks what a test cannot run, such as an installation.
+- `eventually` after `sql` repeats the example until it has the expected output.
 - A `text` block directly after an example is its expected output. For SQL, that is the whole last result, with two
   spaces between cells. Otherwise, each of its lines must occur in the output, in this order.
 """
@@ -21,6 +22,7 @@ from pathlib import Path
 
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
+from tests.nodes.rig import wait_for
 
 PROJECT = Path(__file__).resolve().parents[2]
 MANUAL = [PROJECT / "README.md", *sorted((PROJECT / "docs").glob("*.md"))]
@@ -65,8 +67,11 @@ class Reader:
             code = code.replace(written, actual)
         if example.language == "sql":
             rows = self._sql(code, is_current="2020" not in example.options)
-            if example.expected:
-                assert [re.split(r" {2,}", line) for line in example.expected] == rows, code
+            expected = [re.split(r" {2,}", line) for line in example.expected]
+            if "eventually" in example.options:
+                wait_for(lambda: expected == self._sql(code, is_current=True), code)
+            elif expected:
+                assert expected == rows, code
             return ""
         output = self.shell(code) if example.language == "sh" else self._python(code)
         rest = " ".join(output.split())

@@ -82,6 +82,17 @@ def from_format_2(session, turn):
     session.execute(f"GRANT WRITE_DATA ON root.db7.** TO USER user{turn}")
 
 
+def from_format_4(session, turn):
+    if turn == 1:
+        session.insert_row("root.expiring.kept", YEAR_2100, ["v"], [1])
+        session.execute("SET TTL TO root.expiring.kept INF")
+        # No window is due before 2100, so the points of a fixture do not depend on when it is opened.
+        session.execute(
+            f"CREATE CQ sums RESAMPLE BOUNDARY {YEAR_2100} "
+            "BEGIN SELECT sum(v) INTO root.db6.sums(v) FROM root.expiring.d GROUP BY(1h) END"
+        )
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     with Session(address) as session:
@@ -91,3 +102,5 @@ if __name__ == "__main__":
     if number >= 2:
         with Session(address, todays_sql=True) as session:
             from_format_2(session, turn)
+            if number >= 4:
+                from_format_4(session, turn)

@@ -26,8 +26,9 @@ from iotdb_cluster.sql.tree import Item, Query
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.hash_order import in_hash_order
-from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
+from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern, rule_for
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, split_series
+from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, TimeseriesSchema
 
 T = TypeVar("T")
@@ -137,9 +138,17 @@ class SchemaListing:
         state, named = await self._catalog.level_with_meta(), self._statement.patterns
         is_2020, ttls = self._dialect is Dialect.V2020, dict(state.ttls)
         wanted = [NodePattern.parse(each) for each in named if not is_2020 or ANY_NODES in each]
-        found = [path for path in state.storage_groups if path in named or any(each.matches(path) for each in wanted)]
-        shown = [path for path in filter(self._sees, found) if is_2020 or ttls.get(path) is not None]
-        return self._answer(columns.TTLS, [{"database": self._text(path), "ttl": ttls.get(path)} for path in shown])
+        named += tuple(path for path in state.storage_groups if path + BELOW in named)
+        known = sorted({*ttls, *(state.storage_groups if is_2020 else ())})
+        found = [path for path in known if path in named or any(each.matches(path) for each in wanted)]
+        shown = [path for path in found if self._sees is None or self._sees(path.removesuffix(BELOW))]
+        rows = [{"database": self._text(path), "ttl": self._ttl(path, None if is_2020 else "INF")} for path in shown]
+        return self._answer(columns.TTLS, rows)
+
+    def _ttl(self, path: str, for_ever: str | None) -> int | str | None:
+        rules = self._node.cluster.ready_state().ttl_rules
+        ttl_ms = rules.get(rule_for(path, rules), FOR_EVER)
+        return for_ever if ttl_ms == FOR_EVER else ttl_ms
 
     def _database_of(self, path: str) -> str:
         return self._node.cluster.ready_state().storage_group_of(path) or ""
@@ -205,12 +214,11 @@ class SchemaListing:
     def _device_row(self, found: Listed) -> Row:
         device, aligned = found.path, found.kind is Kind.ALIGNED_DEVICE
         database = self._database_of(device)
-        ttl = next((ttl for path, ttl in self._node.cluster.ready_state().ttls if path == database), "INF")
         return {
             "path": self._text(device),
             "database": self._text(database),
             "aligned": str(aligned).lower(),
-            "ttl": ttl,
+            "ttl": self._ttl(device, "INF"),
         }
 
     async def _last_times(self, pattern: str, condition: Expression | None = None) -> dict[str, int]:

@@ -27,7 +27,6 @@ _NEVER_EXIST = {
         "ID", "CreationTime", "State", "PipeSource", "PipeProcessor", "PipeSink", "ExceptionMessage",
         "RemainingEventCount", "EstimatedRemainingSeconds",
     ),
-    "continuous queries": ("CQId", "Query", "State"),
     "device templates": ("TemplateName",),
 }  # fmt: skip
 """Other objects of Apache IoTDB. Nobody can create them here, but tools may ask for a list."""

@@ -7,6 +7,8 @@ from iotdb_cluster.errors import OutOfTtl, RequestError, RowsNotWritten, StatusC
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.node_patterns import BELOW, rule_for
+from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.report import counted
 
 _UNITS = {86_400_000: "day", 3_600_000: "hour", 60_000: "minute", 1_000: "second", 1: "millisecond"}
@@ -20,10 +22,12 @@ def with_ttl(outcome: Outcome, storage_group: str, state: MetaState) -> Outcome:
 
 
 def _with_ttl(error: RequestError, storage_group: str, state: MetaState) -> RequestError:
-    ttl_ms = dict(state.ttls).get(storage_group)
-    if error.code != StatusCode.OUT_OF_TTL_ERROR or ttl_ms is None:
+    if error.code != StatusCode.OUT_OF_TTL_ERROR:
         return error
-    path = path_text(storage_group)
+    rule = rule_for(storage_group + BELOW, state.ttl_rules)
+    if not rule or any(is_prefix(storage_group, each) and each != storage_group for each, _ in state.ttls):
+        return OutOfTtl(f"{error.message}: 'SHOW ALL TTL' lists how long its devices keep points")
+    ttl_ms, path = state.ttl_rules[rule], path_text(storage_group if storage_group in state.ttl_rules else rule)
     return OutOfTtl(
         f"{path} keeps points for {_duration(ttl_ms)} only (its TTL), and these are older. A longer TTL, or "
         f"'UNSET TTL TO {path}', lets them in"

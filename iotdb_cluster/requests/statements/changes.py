@@ -31,15 +31,17 @@ from iotdb_cluster.requests.ingest.router import with_likely_times
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
+from iotdb_cluster.requests.statements.rollups import change_rollups
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.tags import altered
 from iotdb_cluster.requests.writes import Writes, row_plan
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQuery
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
+from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern, check_rule
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
     CreateTimeseriesPlan,
@@ -59,6 +61,8 @@ _AUDITED = (
     | sql.DeleteStorageGroups
     | sql.SetTtl
     | sql.UnsetTtl
+    | CreateContinuousQuery
+    | DropContinuousQuery
 )
 _LONGEST_DATABASE = 64
 """The longest path that Apache IoTDB 2 gives to a database."""
@@ -129,6 +133,8 @@ class Change:
             case sql.StatementSequence(statements):
                 for each in statements:
                     await self.carry_out(each)
+            case CreateContinuousQuery() | DropContinuousQuery():
+                await change_rollups(statement, self._node, self._writes, self._session)
             case sql.Flush(storage_groups):
                 await self._flush(storage_groups)
             case sql.KillQueries(query_id):
@@ -273,7 +279,11 @@ class Change:
             raise StorageGroupsBelow(f"some children of {path} have already been created as database")
 
     async def _set_ttl(self, path: str, ttl_ms: int | None) -> None:
-        paths.check_storage_group(path)
+        if self._session.is_strict:
+            paths.check_storage_group(path)
+            if path not in (await self._finder.level_with_meta()).storage_groups:
+                raise MetadataRefused(f"{path} is not a storage group")
+        check_rule(path)
         await self._writes.set_ttl(path, ttl_ms, self._deadline)
 
     async def _flush(self, storage_groups: Sequence[str]) -> None:

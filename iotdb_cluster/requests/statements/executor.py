@@ -18,6 +18,7 @@ from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Per
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
 from iotdb_cluster.requests.statements.changes import Change
+from iotdb_cluster.requests.statements.rollups import show_rollups
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.requests.writes import Writes
@@ -130,6 +131,9 @@ class Statements:
             listing = SchemaListing(statement, self._node, context, session.rules, session.sql, permissions.visible())
             return await listing.answer()
         assert isinstance(statement, sql.ShowInfo), "there is no other kind of query"
+        if statement.what == "continuous queries":
+            await self._node.cluster.catch_up(context.deadline)
+            return show_rollups(self._node.cluster.ready_state(), self._node, session)
         if statement.what == "queries":
             return await self._running.answer(session)
         return await show_server(statement.what, self._node, session.sql, session.user)

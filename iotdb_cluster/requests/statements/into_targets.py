@@ -6,9 +6,10 @@ from typing import NamedTuple, NoReturn
 
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
-from iotdb_cluster.sql.expressions import Expression, Path, text_of
-from iotdb_cluster.sql.tree import REST, IntoDevice
-from iotdb_cluster.types.paths import name_of, node_of, nodes_of, series_path, split_series
+from iotdb_cluster.sql.expressions import Call, Expression, paths_in, text_of
+from iotdb_cluster.sql.tree import REST, IntoDevice, Query
+from iotdb_cluster.types.node_patterns import ANY_NODES
+from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, node_of, nodes_of, series_path, split_series
 
 _LEVEL = re.compile(r"\$\{([0-9]{1,4})\}")
 """`${2}`: the node of the source at level 2; root is level 0."""
@@ -25,7 +26,10 @@ class Copy(NamedTuple):
     place: int
     device: str
     measurement: str
-    aligned: bool
+    aligned: bool = False
+    reads: tuple[str, ...] = ()
+    """The series on which the column depends."""
+    is_count: bool = False
 
     @property
     def path(self) -> str:
@@ -58,6 +62,20 @@ def copies_of(bound: BoundQuery) -> list[Copy]:
     return found
 
 
+def target_patterns(query: Query) -> tuple[str, ...]:
+    """Patterns that match all targets of a query, whatever series it finds."""
+    rest = [WILDCARD if item.alias is None else node_of(item.alias) for item in query.items]
+    found: list[str] = []
+    for into in query.into:
+        nodes = [_LEVEL.sub(WILDCARD, node) for node in into.nodes if node != REST] or [ROOT]
+        names = [
+            name for each in into.measurements for name in (rest if each == REST else [_LEVEL.sub(WILDCARD, each)])
+        ]
+        for device in [nodes, [*nodes, ANY_NODES]] if into.nodes[-1] == REST else [nodes]:
+            found += [".".join([*device, name]) for name in names]
+    return tuple(dict.fromkeys(found))
+
+
 def _of(
     scope: Scope, into: Sequence[IntoDevice], columns: Sequence[tuple[str, int]], aliases: Mapping[str, str]
 ) -> list[Copy]:
@@ -77,14 +95,17 @@ def _of(
             measurement = node_of(label)
         row_label = scope.labels[0] if scope.labels else None
         column = aliases.get(label, label) if scope.labels else label
-        copies.append(Copy((*scope.labels, column), row_label, place, device, measurement, target.aligned))
+        reads = tuple(paths_in(output, scope.where, scope.having) or [series.path for series in scope.series])
+        is_count = isinstance(output, Call) and output.name in ("count", "count_time")
+        source = (*scope.labels, column)
+        copies.append(Copy(source, row_label, place, device, measurement, target.aligned, reads, is_count))
     return copies
 
 
 def _source(scope: Scope, output: Expression) -> tuple[tuple[str, ...], str | None]:
-    """The device and the measurement that placeholders stand for; what is computed has only the device of its scope."""
-    if isinstance(output, Path):
-        device, measurement = split_series(output.path)
+    """The device and the measurement that placeholders stand for. A column of several series has no measurement."""
+    if len(paths := paths_in(output)) == 1:
+        device, measurement = split_series(paths[0])
         return nodes_of(device), measurement
     return nodes_of(split_series(scope.series[0].path)[0]) if scope.labels else (), None
 
@@ -92,7 +113,7 @@ def _source(scope: Scope, output: Expression) -> tuple[tuple[str, ...], str | No
 def _target(into: IntoDevice, name: str, source: tuple[tuple[str, ...], str | None]) -> tuple[str, str]:
     above, measurement = source
     if (_is_template(name) and measurement is None) or (_varies(into) and not above):
-        _refuse("placeholders can only be used in raw timeseries data queries.")
+        _refuse("placeholders can only be used for columns that are computed from one series.")
     nodes = (*above, measurement) if measurement is not None else above
     device = [_filled(node, nodes) for node in into.nodes if node != REST]
     if into.nodes[-1] == REST:

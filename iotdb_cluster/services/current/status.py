@@ -6,8 +6,10 @@ from typing import NamedTuple
 from iotdb_cluster.errors import (
     AliasExists,
     NoLeader,
+    NoSuchRollup,
     NotReady,
     RequestError,
+    RollupExists,
     SeriesExists,
     SqlError,
     StatusCode,
@@ -81,6 +83,8 @@ _BY_CLASS: tuple[tuple[type[RequestError], Codes], ...] = (
     (StorageGroupsBelow, Codes(300, 529)),
     (StorageGroupExists, Codes(300, 501)),
     (SqlDialectRefused, Codes(703, 205)),
+    (NoSuchRollup, Codes(303, 1400)),
+    (RollupExists, Codes(303, 1402)),
     (NoSuchQuery, Codes(414, 714)),
     (QueryKilled, Codes(412, 715)),
 )

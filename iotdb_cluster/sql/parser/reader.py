@@ -63,6 +63,8 @@ class Reader:
         self.source = source
         self.is_2020 = source.rules.has_2020_syntax
         self.is_strict = source.is_strict
+        self.is_continuous = False
+        """True in a continuous query, whose GROUP BY has no range of times."""
         self.position = 0
         """The index of the next token."""
         self._tokens, self._invalid = split(source.text, source.rules, is_strict=source.is_strict)

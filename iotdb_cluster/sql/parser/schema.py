@@ -6,6 +6,7 @@ from iotdb_cluster.sql.parse_error import shown
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.statements import Alteration, AlterTimeseries, StatementSequence
 from iotdb_cluster.types.paths import node_of, series_path
+from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import (
     ALIAS,
@@ -202,17 +203,13 @@ def alter(reader: Reader) -> sql.Statement:
 
 def set_ttl(reader: Reader) -> sql.Statement:
     """`SET TTL TO path 3600000`. The time can also be `3d` or `INF`."""
-    path = _database(reader)
+    path = reader.pattern()
     if reader.accept_new("INF"):
-        return sql.UnsetTtl(path)
+        return sql.SetTtl(path, FOR_EVER)
     is_duration = reader.next.kind == "duration"
     return sql.SetTtl(path, reader.duration(Precision.MS) if is_duration else reader.integer("the time to live"))
 
 
 def unset_ttl(reader: Reader) -> sql.Statement:
     """UNSET TTL TO path."""
-    return sql.UnsetTtl(_database(reader))
-
-
-def _database(reader: Reader) -> str:
-    return reader.pattern() if reader.is_strict else reader.pattern().removesuffix(".**")
+    return sql.UnsetTtl(reader.pattern())

@@ -198,6 +198,9 @@ def _ignores_null(reader: Reader) -> bool:
 
 
 def _time_groups(reader: Reader) -> tree.TimeGroups:
+    if reader.is_continuous:
+        unit = _length(reader, "time interval")
+        return tree.TimeGroups(0, 1, unit, _length(reader, "sliding step") if reader.accept(",") else unit)
     if reader.next.kind == "duration":
         reader.invalid(reader.next, "The query time range should be specified in the GROUP BY TIME clause.")
     left_open = reader.accept_new("(")

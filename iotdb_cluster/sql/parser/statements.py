@@ -9,11 +9,12 @@ from functools import lru_cache
 from iotdb_cluster.errors import SqlError, Unsupported
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.continuous import DropContinuousQuery
 from iotdb_cluster.sql.limits import MAX_CACHED_CHARACTERS, MAX_CACHED_STATEMENTS, MAX_STATEMENT_CHARACTERS
 from iotdb_cluster.sql.parse_error import ParseError
-from iotdb_cluster.sql.parser import accounts, data, schema, select, show
+from iotdb_cluster.sql.parser import accounts, continuous, data, schema, select, show
 from iotdb_cluster.sql.parser.reader import Reader, Source, raise_semantic_error
-from iotdb_cluster.sql.rules import V2020, Rules
+from iotdb_cluster.sql.rules import CURRENT, V2020, Rules
 from iotdb_cluster.sql.statements import Statement
 from iotdb_cluster.sql.tree import ExplainQuery
 from iotdb_cluster.sql.v2020 import STRING
@@ -66,6 +67,8 @@ _parse_cached = lru_cache(MAX_CACHED_STATEMENTS)(_parse)
 
 
 def _statement(reader: Reader) -> Statement:
+    if not reader.is_strict and reader.next.key == "CREATE" and reader.peek(1).key in ("CQ", "CONTINUOUS"):
+        reader = Reader(reader.source._replace(rules=CURRENT))  # It is stored, and has one meaning for all sessions.
     rest = next((rest for words, rest in (_OF_2020 if reader.is_strict else _ALL) if reader.accept(*words)), None)
     statement = rest(reader) if rest else None
     if statement is None:
@@ -176,6 +179,8 @@ _ALL = _OF_2020 + _table({
     "DROP STORAGE GROUP": schema.delete_databases,
     "ALTER TIMESERIES": schema.alter,
     "UNSET TTL FROM": schema.unset_ttl,
+    **dict.fromkeys(("CREATE CONTINUOUS QUERY", "CREATE CQ"), continuous.create),
+    **dict.fromkeys(("DROP CONTINUOUS QUERY", "DROP CQ"), lambda reader: DropContinuousQuery(reader.name())),
     "KILL QUERY": _kill,
     "KILL ALL QUERIES": lambda reader: sql.KillQueries(),
     "CLEAR CACHE": lambda reader: sql.Maintenance(),
@@ -187,8 +192,7 @@ _UNSUPPORTED = {
     "TEMPLATE": "device templates are", "TEMPLATES": "device templates are", "TRIGGER": "triggers are",
     "TRIGGERS": "triggers are", "FUNCTION": "user-defined functions are", "PIPE": "pipes are", "PIPES": "pipes are",
     "PIPEPLUGIN": "pipes are", "PIPEPLUGINS": "pipes are", "TOPIC": "subscriptions are", "TOPICS": "subscriptions are",
-    "SUBSCRIPTIONS": "subscriptions are", "CQ": "continuous queries are", "CQS": "continuous queries are",
-    "CONTINUOUS": "continuous queries are", "MODEL": "models are", "MODELS": "models are", "VIEW": "views are",
+    "SUBSCRIPTIONS": "subscriptions are", "MODEL": "models are", "MODELS": "models are", "VIEW": "views are",
     "TABLE": "the table model is", "TABLES": "the table model is",
 }  # fmt: skip
 _VERBS = frozenset({"CREATE", "DROP", "DELETE", "SHOW", "ALTER", "SET", "UNSET", "START", "STOP", "DEACTIVATE"})

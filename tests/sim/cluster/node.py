@@ -356,6 +356,7 @@ class SimNode:
             return
         self.run(process.node.live(), self._live_ended)
         self.run(process.node.look_after_files(), self._work_ended)
+        self.run(process.node.roll_up(), self._work_ended)
         if self.moves is not None:
             self.run(process.node.move_slots(), self._work_ended)
         self.wake()

@@ -1,0 +1,62 @@
+"""The statements of continuous queries, and the windows that they compute."""
+
+from bisect import bisect_right
+from dataclasses import dataclass, field
+from datetime import tzinfo
+
+from iotdb_cluster.sql.statements import Statement
+from iotdb_cluster.sql.times import CalendarDuration, add_duration
+from iotdb_cluster.sql.tree import Query
+from iotdb_cluster.types.precision import Precision
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """Window 0 begins at `boundary`. A window is due at the first run that comes at least `delay` after its end."""
+
+    boundary: int
+    unit: CalendarDuration
+    step: CalendarDuration
+    every: CalendarDuration
+    delay: int
+    zone: tzinfo
+    precision: Precision
+
+    def start_of(self, window: int) -> int:
+        return add_duration(self.boundary, self.step, window, self.zone, self.precision)
+
+    def end_of(self, window: int) -> int:
+        return add_duration(self.start_of(window), self.unit, 1, self.zone, self.precision)
+
+    def window_at(self, time: int) -> int:
+        """The last window that begins at or before a time, or else the first one."""
+        return max(0, bisect_right(self._up_to(time, self.step), time, key=self.start_of) - 1)
+
+    def due(self, now: int) -> int:
+        """How many windows are due."""
+
+        def run(number: int) -> int:
+            return add_duration(self.boundary, self.every, number, self.zone, self.precision)
+
+        limit = run(bisect_right(self._up_to(now, self.every), now, key=run) - 1) - self.delay
+        return bisect_right(self._up_to(limit, self.step), limit, key=self.end_of)
+
+    def _up_to(self, time: int, length: CalendarDuration) -> range:
+        least = (28 * length.months + length.days) * self.precision.per_day + length.fixed
+        return range(min((time - self.boundary) // least + 2, 1 << 62))
+
+
+@dataclass(frozen=True, slots=True)
+class CreateContinuousQuery(Statement):
+    """CREATE CONTINUOUS QUERY. The windows of `query` have no range of times yet."""
+
+    name: str
+    text: str
+    now: int
+    query: Query = field(repr=False)
+    schedule: Schedule = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class DropContinuousQuery(Statement):
+    name: str

@@ -1,0 +1,59 @@
+"""Parses CREATE CONTINUOUS QUERY."""
+
+from contextlib import suppress
+
+from iotdb_cluster.sql import tree
+from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
+from iotdb_cluster.sql.expressions import Time, parts_of
+from iotdb_cluster.sql.parser import select
+from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
+from iotdb_cluster.sql.times import add_months, timestamp_of
+from iotdb_cluster.types.datetimes import to_datetime
+
+
+def create(reader: Reader) -> CreateContinuousQuery:
+    """Parse the part after CREATE CQ. No window is ever skipped, so the start of RANGE and the policy do not matter."""
+    source, name = reader.source, reader.name()
+    every, boundary, delay = None, timestamp_of("1970-01-01", source.zone, source.precision), 0
+    if reader.accept("RESAMPLE"):
+        every = reader.calendar_duration() if reader.accept("EVERY") else None
+        boundary = reader.timestamp() if reader.accept("BOUNDARY") else boundary
+        if reader.accept("RANGE"):
+            start = reader.duration()
+            if reader.accept(",") and start <= (delay := reader.duration()):
+                raise_semantic_error("CQ: The start time offset should be greater than end time offset.")
+    if reader.accept("TIMEOUT", "POLICY"):
+        reader.expect_one_of("BLOCKED", "DISCARD")
+    reader.expect("BEGIN", "SELECT")
+    reader.is_continuous = True
+    query = select.query(reader)
+    reader.expect("END")
+    _check(query)
+    unit, step = (
+        (query.grouping.unit, query.grouping.step) if isinstance(query.grouping, tree.TimeGroups) else (every,) * 2
+    )
+    if unit is None or step is None:
+        raise_semantic_error("CQ: At least one of RESAMPLE EVERY and GROUP BY(interval) needs to be specified.")
+    schedule = Schedule(boundary, unit, step, every or step, delay, source.zone, source.precision)
+    months = max(unit.months, step.months, schedule.every.months)
+    with suppress(OverflowError):
+        add_months(max(boundary, source.now), 3 * months, source.zone, source.precision)
+        if to_datetime(boundary, source.zone, source.precision)[0].day <= 28 or not months:
+            return CreateContinuousQuery(name, source.text, source.now, query, schedule)
+    raise_semantic_error("CQ: Windows must lie in the years 1 to 9998, and those of months begin on day 1 to 28.")
+
+
+def _check(query: tree.Query) -> None:
+    """The result of a window must follow from its own points, whenever it is computed."""
+    if not query.into:
+        raise_semantic_error("CQ: The query body misses an INTO clause.")
+    if query.where is not None and any(isinstance(part, Time) for part in parts_of(query.where)):
+        raise_semantic_error("CQ: Specifying time filters in the query body is prohibited.")
+    if query.grouping is not None and not isinstance(query.grouping, tree.TimeGroups):
+        raise_semantic_error("CQ: Only windows of time are possible, such as GROUP BY(1h).")
+    is_cut = query.limit or query.offset or query.series_limit or query.series_offset
+    if is_cut or query.order or (query.fill and query.fill.method is not tree.FillMethod.CONSTANT):
+        raise_semantic_error(
+            "CQ: ORDER BY, limits, offsets, FILL(PREVIOUS) and FILL(LINEAR) depend on other windows. Use them in the "
+            "queries that read the results."
+        )

@@ -1,0 +1,271 @@
+"""CREATE, SHOW and DROP CONTINUOUS QUERY on a real node. tests/sim/test_rollup_scenes.py has the faults."""
+
+import time
+
+import pytest
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.controllers import rollups
+from iotdb_cluster.errors import RequestError
+from tests.nodes.current_client import current_session
+from tests.nodes.recorded_sql import answer_of
+from tests.nodes.rig import one_node, wait_for
+
+HOUR = 3_600_000
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(rollups, "CHECK_MS", 20)
+        patch.setattr(rollups, "GRACE_MS", 40)
+        with one_node(tmp_path_factory.mktemp("rollups"), enable_auto_create_schema=True) as running:
+            yield running
+
+
+@pytest.fixture
+def db(node):
+    with Session([node.client_address], time_zone="UTC", dialect="current") as session:
+        yield session
+        for name, *_ in rows(session, "SHOW CQS"):
+            session.execute(f"DROP CQ {name}")
+        session.execute("CREATE DATABASE root.last")
+        session.execute("DROP DATABASE root.**")
+
+
+def rows(session, text):
+    return [tuple(row) for row in session.query(text)]
+
+
+def becomes(session, text, expected):
+    try:
+        wait_for(lambda: rows(session, text) == expected, text, 20)
+    finally:
+        assert expected == rows(session, text), rows(session, "SHOW CQS")
+
+
+def run(session, *texts):
+    for text in texts:
+        session.execute(text)
+
+
+def test_history_new_devices_late_points_overwrites_and_deletes(db):
+    run(
+        db,
+        f"INSERT INTO root.raw.a(time, s, t) VALUES (1, 1, 10), (2, 3, null), ({HOUR}, 5, null)",
+        f"INSERT INTO root.raw.a(time, s) VALUES ({9_000 * HOUR}, 7)",
+        "INSERT INTO root.raw.a(time, note, ok) VALUES (1, 'text', true)",
+        "CREATE CONTINUOUS QUERY means BEGIN SELECT avg(*) INTO root.means.::(::) FROM root.raw.** "
+        "GROUP BY(1h) ALIGN BY DEVICE END",
+    )
+    query = "SELECT s, t FROM root.means.a"
+    becomes(db, query, [(0, 2.0, 10.0), (HOUR, 5.0, None), (9_000 * HOUR, 7.0, None)])
+    run(
+        db,
+        "INSERT INTO root.raw.a(time, s) VALUES (2, 5), (3, 6)",
+        f"DELETE FROM root.raw.a.s WHERE time >= {HOUR} AND time < {2 * HOUR}",
+        "DELETE FROM root.raw.a.t",
+        "INSERT INTO root.raw.hall.b(time, u) VALUES (5, 8)",
+    )
+    becomes(db, query, [(0, 4.0, None), (9_000 * HOUR, 7.0, None)])
+    becomes(db, "SELECT u FROM root.means.hall.b", [(0, 8.0)])
+
+
+def test_results_beside_their_source_come_to_rest(db, node):
+    run(
+        db,
+        "INSERT INTO root.ln.a(time, s) VALUES (1, 1), (2, 3), (25000, 4)",
+        "CREATE CQ c RESAMPLE EVERY 20s RANGE 40s TIMEOUT POLICY DISCARD BEGIN SELECT max_value(s), count(s) "
+        "INTO root.ln.a(most, n) FROM root.ln.* GROUP BY(10s) END",
+    )
+    becomes(db, "SELECT most, n FROM root.ln.a", [(0, 3.0, 2), (20_000, 4.0, 1)])
+    run(db, "DELETE FROM root.ln.a.s WHERE time < 10")
+    becomes(db, "SELECT most, n FROM root.ln.a", [(20_000, 4.0, 1)])
+
+    def is_idle():
+        before = node.report().groups
+        time.sleep(0.2)
+        return before == node.report().groups
+
+    wait_for(is_idle, "no more entries")
+
+
+@pytest.mark.parametrize(
+    ("resample", "body", "before", "after"),
+    [
+        ("", "sum(s) {} GROUP BY(20ms, 10ms)", [(0, 3), (10, 6), (20, 4)], [(0, 3), (10, 2)]),
+        ("", "sum(s) {} GROUP BY(10ms, 20ms)", [(0, 1), (20, 4)], [(0, 1)]),
+        ("", "sum(s) {} GROUP BY(1h) HAVING sum(s) > 5", [(0, 7)], []),
+        ("RESAMPLE BOUNDARY 12", "sum(s) {} GROUP BY(1h)", [(12, 6)], [(12, 2)]),
+        ("RESAMPLE EVERY 1m", "s * 2 {} WHERE s > 1", [(15, 4), (25, 8)], [(15, 4)]),
+    ],
+)
+def test_other_kinds_of_query(db, resample, body, before, after):
+    select = body.format("INTO root.out.d(r) FROM root.raw.d")
+    run(
+        db,
+        "INSERT INTO root.raw.d(time, s) VALUES (5, 1), (15, 2), (25, 4)",
+        f"CREATE CQ c {resample} BEGIN SELECT {select} END",
+    )
+    becomes(db, "SELECT r FROM root.out.d", before)
+    run(db, "DELETE FROM root.raw.d.s WHERE time = 25")
+    becomes(db, "SELECT r FROM root.out.d", after)
+
+
+def test_an_overwrite_that_fails_the_condition_removes_the_result(db):
+    run(
+        db,
+        "INSERT INTO root.raw.d(time, s) VALUES (5, 9)",
+        "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(r) FROM root.raw.d WHERE s > 5 GROUP BY(1h) END",
+    )
+    becomes(db, "SELECT r FROM root.out.d", [(0, 9)])
+    run(db, "INSERT INTO root.raw.d(time, s) VALUES (5, 1)")
+    becomes(db, "SELECT r FROM root.out.d", [])
+
+
+def test_new_windows_follow_the_clock_and_can_be_filled(db):
+    run(
+        db,
+        "INSERT INTO root.raw.d(s) VALUES (1)",
+        "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(r) FROM root.raw.d GROUP BY(100ms) FILL(0) END",
+    )
+    becomes(
+        db,
+        "SELECT r FROM root.out.d WHERE r > 0 LIMIT 1",
+        [(rows(db, "SELECT s FROM root.raw.d")[0][0] // 100 * 100, 1)],
+    )
+    wait_for(lambda: len(rows(db, "SELECT r FROM root.out.d WHERE r = 0")) >= 3, "empty windows")
+
+
+def test_days_and_months_follow_the_zone_of_the_creator_and_queries_can_be_chained(db):
+    run(
+        db,
+        "SET TIME_ZONE = 'Europe/Berlin'",
+        "INSERT INTO root.raw.d(time, s) VALUES (2024-03-31 00:30, 1), (2024-03-31 23:30, 2), (2024-04-01 00:30, 4)",
+        "CREATE CQ days BEGIN SELECT sum(s) INTO root.days.d(s) FROM root.raw.d GROUP BY(1d) END",
+        "CREATE CQ months BEGIN SELECT sum(s) INTO root.months.d(s) FROM root.days.d GROUP BY(1mo) END",
+    )
+    march, last_day, april = 1_709_247_600_000, 1_711_839_600_000, 1_711_922_400_000
+    becomes(db, "SELECT s FROM root.days.d", [(last_day, 3), (april, 4)])
+    becomes(db, "SELECT s FROM root.months.d", [(march, 3), (april, 4)])
+    run(db, "DELETE FROM root.raw.d.s WHERE time >= 2024-04-01")
+    becomes(db, "SELECT s FROM root.months.d", [(march, 3)])
+
+
+def test_older_results_without_points_stay(db):
+    run(
+        db,
+        "INSERT INTO root.out.a(time, s) VALUES (0, 9)",
+        f"INSERT INTO root.raw.a(time, s) VALUES ({HOUR}, 1)",
+        "INSERT INTO root.raw.b(time, s) VALUES (0, 2)",
+        "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.::(s) FROM root.raw.* GROUP BY(1h) ALIGN BY DEVICE END",
+    )
+    becomes(
+        db,
+        "SELECT s FROM root.out.a, root.out.b ALIGN BY DEVICE",
+        [(0, "root.out.a", 9), (HOUR, "root.out.a", 1), (0, "root.out.b", 2)],
+    )
+    run(db, "DELETE FROM root.raw.b.s")
+    becomes(db, "SELECT s FROM root.out.a, root.out.b ALIGN BY DEVICE", [(0, "root.out.a", 9), (HOUR, "root.out.a", 1)])
+
+
+def test_expiry_changes_no_result(db):
+    start = (time.time_ns() // 1_000_000 // HOUR - 10) * HOUR
+    points = f"(time, s) VALUES ({start}, 1), ({start + HOUR - 1}, 2), ({start + HOUR}, 4)"
+    run(
+        db,
+        *(f"INSERT INTO root.raw.{device}{points}" for device in "ab"),
+        "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.::(s) FROM root.raw.* GROUP BY(1h) ALIGN BY DEVICE END",
+    )
+    becomes(db, "SELECT s FROM root.out.a", [(start, 3), (start + HOUR, 4)])
+    run(
+        db,
+        "SET TTL TO root.raw.b INF",
+        f"SET TTL TO root.raw {time.time_ns() // 1_000_000 - start - HOUR // 2}",
+        "DELETE FROM root.raw.**",
+    )
+    becomes(db, "SELECT s FROM root.out.b", [])
+    assert [(start, 3)] == rows(db, "SELECT s FROM root.out.a")
+
+
+def test_a_query_has_the_privileges_of_its_creator(db, node):
+    create = "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1h) END"
+    run(db, "CREATE USER maker 'maker12345'", "INSERT INTO root.raw.d(time, s) VALUES (1, 1)")
+    with Session([node.client_address], "maker", "maker12345", dialect="current") as maker:
+        for privilege, path in (("USE_CQ", "root"), ("READ_DATA", "root.raw"), ("WRITE_DATA", "root.out")):
+            with pytest.raises(RequestError, match=privilege):
+                maker.execute(create)
+            run(db, f"GRANT {privilege} ON {path}.** TO USER maker")
+        maker.execute(create)
+    becomes(db, "SELECT s FROM root.out.d", [(0, 1)])
+    run(db, "REVOKE READ_DATA ON root.raw.** FROM USER maker", "INSERT INTO root.raw.d(time, s) VALUES (2, 2)")
+    wait_for(lambda: "READ_DATA on [root.raw.d.s]" in str(rows(db, "SHOW CQS")[0][-1]), "the error")
+    assert [(0, 1)] == rows(db, "SELECT s FROM root.out.d")
+    run(db, "GRANT READ_DATA ON root.raw.** TO USER maker")
+    becomes(db, "SELECT s FROM root.out.d", [(0, 3)])
+    wait_for(lambda: rows(db, "SHOW CQS")[0][-1] is None, "no error")
+    run(db, "DROP USER maker", "INSERT INTO root.raw.d(time, s) VALUES (3, 2)")
+    wait_for(lambda: "maker was dropped" in str(rows(db, "SHOW CQS")[0][-1]), "the error")
+
+
+def test_show_and_the_codes_of_iotdb(db, node):
+    create = "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1y) END"
+    with current_session(node, zoneId="UTC") as session:
+        assert ["ok"] == answer_of(session, create)
+        becomes(
+            db,
+            "SHOW CONTINUOUS QUERIES",
+            [("c", create, "ACTIVE", f"{time.gmtime().tm_year}-01-01T00:00:00+00:00", None)],
+        )
+        assert answer_of(session, create)[0].startswith("refused 1402: CQ c has already been created")
+        assert ["ok"] == answer_of(session, "DROP CONTINUOUS QUERY c")
+        assert answer_of(session, "DROP CQ c")[0].startswith("refused 1400: CQ c doesn't exist")
+
+
+def test_a_session_of_2020_creates_a_query_in_the_current_dialect(db, node):
+    create = "CREATE CQ c BEGIN SELECT sum(*) INTO root.out.::(::) FROM root.raw{} GROUP BY(1h) END"
+    with Session([node.client_address], time_zone="UTC", dialect="2020") as session:
+        session.execute("INSERT INTO root.raw.d(time, s) VALUES (1, 1)")
+        with pytest.raises(RequestError, match="finds no series.*current dialect"):
+            session.execute(create.format(""))
+        session.execute(create.format(".**"))
+        becomes(db, "SELECT s FROM root.out.d", [(0, 1)])
+        assert ["c"] == [row[0] for row in rows(session, "SHOW CQS")]
+
+
+@pytest.mark.parametrize(
+    ("rest", "reason"),
+    [
+        ("BEGIN SELECT sum(s) FROM root.a.d GROUP BY(1h) END", "misses an INTO"),
+        ("BEGIN SELECT s INTO root.x.d(s) FROM root.a.d END", "EVERY and GROUP BY"),
+        ("RESAMPLE EVERY 1h BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d END", "need windows"),
+        ("RESAMPLE EVERY 1h BEGIN SELECT diff(s) INTO root.x.d(s) FROM root.a.d END", "other windows"),
+        ("RESAMPLE EVERY 1h RANGE 1h, 2h BEGIN SELECT s INTO root.x.d(s) FROM root.a.d END", "start time offset"),
+        (
+            "RESAMPLE BOUNDARY 2024-01-31 BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d GROUP BY(1mo) END",
+            "day 1 to 28",
+        ),
+        ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d GROUP BY(9000y) END", "years 1 to 9998"),
+        ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d WHERE time > 5 GROUP BY(1h) END", "time filters"),
+        ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d GROUP BY SESSION(1h) END", "windows of time"),
+        ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d GROUP BY([0, 5), 1h) END", "a duration"),
+        ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d GROUP BY(1h) FILL(PREVIOUS) END", "other windows"),
+        ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d GROUP BY(1h) LIMIT 1 END", "other windows"),
+        ("BEGIN SELECT sum(s) INTO root.x.d(s, t) FROM root.a.d GROUP BY(1h) END", "number of source columns"),
+        ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.** GROUP BY(1h) END", "the cycle c -> c"),
+        ("BEGIN SELECT sum(s) INTO root.a.d(s) FROM root.c.d GROUP BY(1h) END", "the cycle c -> ab -> bc -> c"),
+        ("BEGIN SELECT sum(s) INTO root.b.::(s) FROM root.y.* GROUP BY(1h) END", "same series as ab"),
+    ],
+)
+def test_a_query_is_refused(db, rest, reason):
+    run(
+        db,
+        "INSERT INTO root.a.d(time, s) VALUES (1, 1)",
+        *(
+            f"CREATE CQ {a}{b} BEGIN SELECT sum(s) INTO root.{b}.d(s) FROM root.{a}.d GROUP BY(1h) END"
+            for a, b in ("ab", "bc")
+        ),
+    )
+    with pytest.raises(RequestError, match=reason):
+        db.execute(f"CREATE CQ c {rest}")
+    assert ["ab", "bc"] == [row[0] for row in rows(db, "SHOW CQS")]
