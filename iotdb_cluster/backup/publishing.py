@@ -6,9 +6,12 @@
 A day is made again if a data file or a deletion that concerns it is new or gone. It is replaced only if it differs.
 """
 
+import filecmp
 import hashlib
 import json
+import shutil
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from typing import Any
@@ -21,8 +24,7 @@ from iotdb_cluster.backup.sources import Database, Source
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
-from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedFile
-from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 
 RECORDS = ".published"
 DAY_FILE = "data.parquet"
@@ -136,16 +138,12 @@ class Publisher:
         with new.open("wb") as file:
             form.write(tables, file)
         place.fetch(path)
-        if place.disk.exists(path) and _sha256(place.disk, path) == _sha256(self.scratch, DAY_FILE):
+        if place.disk.exists(path) and filecmp.cmp(place.disk.root / path, new, shallow=False):
             place.release(path)
             return False
-        part = place.disk.append(_PART, truncate_to=0)
-        try:
-            for block in _blocks(self.scratch, DAY_FILE):
-                part.write(block)
+        with new.open("rb") as source, closing(place.disk.append(_PART, truncate_to=0)) as part:
+            shutil.copyfileobj(source, part)
             part.sync()
-        finally:
-            part.close()
         place.disk.rename(_PART, path)
         place.store(path)
         return True
@@ -185,14 +183,3 @@ def _windows(stale: Sequence[Span], days_of: dict[SealedFile, Span]) -> list[tup
             needed = [file for file in files if days_of[file][0] < end and start <= days_of[file][1]]
             windows.append(((max(start, FIRST_DAY), min(end - 1, LAST_DAY)), needed))
     return windows
-
-
-def _blocks(disk: Disk, path: str) -> Iterator[bytes]:
-    return (disk.read(path, offset, CHECK_BLOCK_BYTES) for offset in range(0, disk.size(path), CHECK_BLOCK_BYTES))
-
-
-def _sha256(disk: Disk, path: str) -> bytes:
-    digest = hashlib.sha256()
-    for block in _blocks(disk, path):
-        digest.update(block)
-    return digest.digest()

@@ -1,5 +1,8 @@
 """Typed scalars: a class byte, then a value."""
 
+from collections.abc import Callable
+from typing import Any
+
 from iotdb_cluster.payloads import reader as payload
 from iotdb_cluster.payloads.reader import PayloadReader
 from iotdb_cluster.types.filters import Scalar, ValueClass
@@ -13,10 +16,20 @@ _CLASSES = {
     DataType.DOUBLE: ValueClass.DOUBLE,
     DataType.TEXT: ValueClass.BINARY,
 }
+_FORMS: dict[ValueClass, tuple[Callable[[PayloadReader], Any], Callable[[Any], bytes]]] = {
+    ValueClass.LONG: (PayloadReader.i64, lambda value: payload.i64(int(value))),
+    ValueClass.INTEGER: (PayloadReader.i32, lambda value: payload.i32(int(value))),
+    ValueClass.DOUBLE: (PayloadReader.f64, payload.f64),
+    ValueClass.FLOAT: (PayloadReader.f32, payload.f32),
+    ValueClass.BOOLEAN: (PayloadReader.boolean, lambda value: bytes((bool(value),))),
+    ValueClass.BINARY: (PayloadReader.blob, payload.blob),
+    ValueClass.STRING: (PayloadReader.blob, payload.blob),
+}
 
 
 def encode_scalar(scalar: Scalar) -> bytes:
-    return scalar.value_class.to_bytes() + _encode_value(scalar)
+    _, encode = _FORMS[scalar.value_class]
+    return scalar.value_class.to_bytes() + encode(scalar.value)
 
 
 def encode_value(data_type: DataType, value: float | bool | bytes) -> bytes:
@@ -25,36 +38,5 @@ def encode_value(data_type: DataType, value: float | bool | bytes) -> bytes:
 
 def read_scalar(reader: PayloadReader) -> Scalar:
     value_class = reader.ordinal(ValueClass, reader.u8())
-    value: int | float | bool | bytes
-    match value_class:
-        case ValueClass.LONG:
-            value = reader.i64()
-        case ValueClass.INTEGER:
-            value = reader.i32()
-        case ValueClass.DOUBLE:
-            value = reader.f64()
-        case ValueClass.FLOAT:
-            value = reader.f32()
-        case ValueClass.BOOLEAN:
-            value = reader.boolean()
-        case ValueClass.BINARY | ValueClass.STRING:
-            value = reader.blob()
-    return Scalar(value_class, value)
-
-
-def _encode_value(scalar: Scalar) -> bytes:
-    value = scalar.value
-    if isinstance(value, bytes):
-        return payload.blob(value)
-    match scalar.value_class:
-        case ValueClass.LONG:
-            return payload.i64(int(value))
-        case ValueClass.INTEGER:
-            return payload.i32(int(value))
-        case ValueClass.DOUBLE:
-            return payload.f64(value)
-        case ValueClass.FLOAT:
-            return payload.f32(value)
-        case ValueClass.BOOLEAN:
-            return bytes((bool(value),))
-    raise TypeError(f"{value!r} is not of type {scalar.value_class.name}")
+    read, _ = _FORMS[value_class]
+    return Scalar(value_class, read(reader))
