@@ -15,8 +15,6 @@ class Clock(Protocol):
 
 
 class MonotonicClock:
-    """The clock of the machine."""
-
     def now_ms(self) -> int:
         return time.monotonic_ns() // 1_000_000
 

@@ -58,8 +58,6 @@ CALL_MAX_BYTES = 4_096
 
 @dataclass(frozen=True, slots=True)
 class NodeHooks:
-    """The parts of a node that its data groups use."""
-
     storage_group_of: Callable[[str], str | None]
     """Returns the storage group of a path, according to the applied meta log."""
     meta_catch_up: Callable[[Deadline], Awaitable[None]]

@@ -96,7 +96,6 @@ class DiskRoom:
 
     @property
     def is_short(self) -> bool:
-        """True if this disk has less free space than its reserve."""
         return self.free_bytes() < self._reserve_bytes
 
     def spare_bytes(self) -> int:

@@ -38,8 +38,6 @@ PHASES = 3
 
 
 class Member(snapshots.Member, Protocol):
-    """The parts of a data group member that sealing needs."""
-
     context: Context
     slots: HeldSlots
     moves: GroupMoveState

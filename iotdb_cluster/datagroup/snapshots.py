@@ -52,8 +52,6 @@ def staged_name(file: SealedFile) -> str:
 
 
 class Member(Protocol):
-    """The parts of a data group member that snapshots need."""
-
     group: GroupId
     header: Node | None
     raft: Raft

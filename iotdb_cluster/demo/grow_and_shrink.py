@@ -27,7 +27,7 @@ FIRST_SITES = 8
 LEAST_MOVES = 8
 """Fewer moved slots with data would prove too little."""
 
-PAUSE_S = 0.25
+PAUSE_S = 0.4
 """The pause between two tablets of a writer. It makes the load last longer than the joining of two nodes."""
 
 JOIN_TIMEOUT_S = 90.0

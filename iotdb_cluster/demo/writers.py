@@ -91,12 +91,13 @@ class Loader(Writers):
             on_progress(len(self.acknowledged))
 
     def _load(self, sites: Sequence[Site]) -> None:
+        # The sites take turns, so that all of them soon have data.
+        writes = [(number, site, tablet) for site in sites for number, tablet in enumerate(site.station.tablets)]
         with closing(connect(self._nodes)) as session:
-            for site in sites:
-                for tablet in site.station.tablets:
-                    with self._timed(site):
-                        session.insert_tablet(site.device, tablet)
-                    time.sleep(self.pause_s)
+            for _, site, tablet in sorted(writes, key=lambda write: write[0]):
+                with self._timed(site):
+                    session.insert_tablet(site.device, tablet)
+                time.sleep(self.pause_s)
 
 
 class SteadyWriters(Writers):

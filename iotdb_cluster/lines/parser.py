@@ -73,8 +73,6 @@ _Line = tuple[int, str, str, str]
 
 @dataclass(slots=True)
 class _Split:
-    """Lines in their three parts."""
-
     end: int
     next_number: int
     lines: list[_Line] = field(default_factory=list)

@@ -21,11 +21,8 @@ _OF_WHOLE_LINES = (StatusCode.NO_PERMISSION_ERROR, StatusCode.OUT_OF_TTL_ERROR, 
 
 @dataclass(slots=True)
 class Outcome:
-    """The result of a write."""
-
     line_count: int = 0
     points: int = 0
-    """The values that were written."""
     refused: dict[int, str] = field(default_factory=dict)
     """Why a line, or a field of it, can never be written, by line number."""
 

@@ -72,11 +72,9 @@ class TagKeys:
         return {TAG + key: name_of(value) for key, value in zip(keys or (), values, strict=False)}
 
     def without(self, path: str) -> "TagKeys":
-        """Remove a path and everything below it."""
         return replace(self, entries=tuple(entry for entry in self.entries if not is_prefix(path, entry[0])))
 
     def encode(self) -> bytes:
-        """Encode the keys for a snapshot."""
         writer = Writer()
         writer.each(self.entries, lambda entry: writer.raw(encode_path_keys(entry)))
         return writer.bytes()

@@ -34,8 +34,6 @@ class Decision(Enum):
 
 
 class Role(Enum):
-    """The part of a group in a move."""
-
     SOURCE = "source"
     TARGET = "target"
 
@@ -235,7 +233,6 @@ class GroupSlots:
         return (*runs, (first, count, last)) if count else ()
 
     def lowest_rank(self, move: Move) -> Rank:
-        """The lowest rank among the slots of a move."""
         lowest = self._lowest.get(move.number)
         if lowest is None:
             lowest = min(map(_RANK_OF, map(self.state_of, move.slots)))
@@ -279,8 +276,6 @@ def due_steps(slots: GroupSlots, book: MoveBook, group: GroupId) -> tuple[tuple[
 
 
 class Report(Enum):
-    """A report of a group's leader to the meta log."""
-
     FLIP = "flip"
     ENDED = "ended"
 

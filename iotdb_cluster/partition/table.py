@@ -102,7 +102,6 @@ class PartitionTable:
         return replace(self, meta_index=meta_index)
 
     def with_node(self, node: Node) -> "PartitionTable":
-        """Add a node without slots."""
         return replace(self, nodes=ring_order((*self.nodes, node)))
 
     def without_node(self, identifier: NodeId) -> "PartitionTable":

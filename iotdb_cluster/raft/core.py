@@ -208,7 +208,6 @@ class Raft(RaftView):
             self._watch.lost(state.now_ms, state.settings.election_timeout_min_ms)
 
     def _announce(self) -> None:
-        """Emit `RoleChanged` if role, term or leader changed."""
         state = self._state
         now = (state.role, state.hard_state.term, state.leader)
         if now != self._announced:

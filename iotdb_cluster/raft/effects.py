@@ -24,8 +24,6 @@ class Role(Enum):
 
 @value
 class SaveHardState:
-    """Make term and vote durable."""
-
     hard_state: HardState
 
 
@@ -108,8 +106,6 @@ class ReadConfirmed:
 
 @value
 class RoleChanged:
-    """Role, term or known leader has changed."""
-
     role: Role
     term: Term
     leader: NodeId | None

@@ -45,7 +45,6 @@ class Follower:
         self.acknowledged = 0
 
     def _new_entries(self, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
-        """The part of `entries` that is not in the log yet."""
         log = self._state.log
         last_index = log.last_index
         for position, entry in enumerate(entries):

@@ -184,7 +184,6 @@ class RaftLog:
         return True
 
     def check(self) -> None:
-        """Assert the invariants of this class, entry by entry."""
         previous = self.snapshot
         for entry in self._entries:
             assert entry.index == previous.index + 1, f"{entry.id} follows {previous}"

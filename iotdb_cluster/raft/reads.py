@@ -69,7 +69,6 @@ class ReadQueue:
         return confirmed
 
     def take_older_than(self, asked_before_ms: int) -> list[PendingRead]:
-        """Remove and return the reads that came before `asked_before_ms`."""
         late: list[PendingRead] = []
         while self._waiting and self._waiting[0].asked_at_ms < asked_before_ms:
             late.append(self._waiting.popleft())

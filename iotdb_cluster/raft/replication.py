@@ -377,7 +377,6 @@ class Leadership:
         return min(self._next_beat_ms, self._sender.next_delayed_ms)
 
     def has_contact(self, within_ms: int) -> bool:
-        """True if a quorum answered within that time."""
         heard_after = self._state.now_ms - within_ms
         who = {peer for peer, progress in self.progress.items() if progress.last_contact_ms > heard_after}
         return self._state.has_quorum(who | {self._state.me})
@@ -415,7 +414,6 @@ class Leadership:
             self._state.emit(Refused(read.token, Refusal.NOT_LEADER, None))
 
     def check(self) -> None:
-        """Assert the invariants of this class."""
         state = self._state
         assert state.membership is not None
         assert self.progress.keys() == state.membership.members - {state.me}

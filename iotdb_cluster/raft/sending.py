@@ -40,7 +40,6 @@ class Sender:
         """When to send a delayed call: a new commit index, or the entries for a spare voter."""
 
     def note_appended(self, entries: Sequence[Entry]) -> None:
-        """The leader has appended these entries now."""
         state, now_ms = self._state, self._state.now_ms
         for entry in entries:
             if entry.kind not in PLAN_FORMATS:

@@ -79,7 +79,6 @@ class GroupState:
             self._is_founded = True
 
     def has_quorum(self, who: set[NodeId]) -> bool:
-        """True if these members can elect, commit or confirm."""
         membership = self.membership
         if membership is None:
             return False
@@ -189,7 +188,6 @@ class GroupState:
         return effects
 
     def check(self) -> None:
-        """Assert the invariants of this class."""
         log = self.log
         assert log.snapshot.index <= self.commit_index <= self.durable_index <= log.last_index, (
             f"{log.snapshot.index} <= {self.commit_index} <= {self.durable_index} <= {log.last_index}"

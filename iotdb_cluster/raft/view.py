@@ -17,8 +17,6 @@ from iotdb_cluster.types.membership import Membership
 
 
 class RaftView:
-    """Read-only properties of `Raft`."""
-
     _state: GroupState
     _watch: LeaderWatch
     _follower: Follower

@@ -63,14 +63,12 @@ class ProposalBatcher:
         return True
 
     def collect(self) -> None:
-        """Sort new proposals by group."""
         self.is_due = False
         for _ in range(len(self._arrived)):
             group, proposal = self._arrived.popleft()
             self._of(group).batch.proposals.append(proposal)
 
     def waiting_groups(self) -> list[GroupId]:
-        """Groups with proposals."""
         return [group for group, each in self._groups.items() if each.batch.proposals]
 
     def missing(self, group: GroupId, now_ms: int) -> int:

@@ -243,7 +243,6 @@ class RaftMember(ABC):
 
     @staticmethod
     async def outcomes_of(proposal: Proposal, deadline: Deadline) -> list[Outcome]:
-        """Wait for the outcomes of a proposal."""
         return await proposal.pending.within(deadline, OutcomeUnknown("not applied in time; it may still take effect"))
 
     async def read_index(self, deadline: Deadline) -> LogIndex:
@@ -267,7 +266,6 @@ class RaftMember(ABC):
             attempt += 1
 
     async def wait_applied(self, index: LogIndex, deadline: Deadline) -> None:
-        """Wait until this member has applied everything up to `index`."""
         if self.applied.index >= index:
             return
         pending: Pending[LogIndex] = Pending()

@@ -39,8 +39,6 @@ _UNAVAILABLE = frozenset({StatusCode.NO_LEADER, StatusCode.TIME_OUT, StatusCode.
 
 
 class LocalMember(Protocol):
-    """This node's member of a group."""
-
     @property
     def leader(self) -> NodeId | None:
         """The presumed leader."""

@@ -30,8 +30,6 @@ IDLE_MS = 1_000
 
 
 class Steppable(Protocol):
-    """A member of a group, as the runtime sees it."""
-
     group: GroupId
 
     @property
@@ -129,7 +127,6 @@ class Runtime:
         assert is_alone, "this may only happen in a turn: use `call_soon`"
 
     def add(self, member: Steppable) -> None:
-        """Add a member to the following turns."""
         self.assert_in_turn()
         self._members[member.group] = member
         self._ordered = tuple(self._members[group] for group in sorted(self._members))
@@ -272,6 +269,5 @@ class Runtime:
 
 
 def unknown_group(group: GroupId) -> UnknownGroup:
-    """The error for a call to a group that has no member here."""
     name = "the meta group" if group == META_GROUP else f"the data group of header {group}"
     return UnknownGroup(f"this node is not a member of {name}")

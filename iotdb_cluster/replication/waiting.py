@@ -135,14 +135,12 @@ class WaitingReads:
         self._waiting: list[tuple[LogIndex, Pending[LogIndex]]] = []
 
     def add(self, index: LogIndex, applied: LogIndex, pending: Pending[LogIndex]) -> None:
-        """Resolve `pending` once `index` is applied."""
         if index <= applied:
             pending.resolve(applied)
         else:
             self._waiting.append((index, pending))
 
     def applied(self, applied: LogIndex) -> None:
-        """Resolve all reads up to this index."""
         if not self._waiting:
             return
         ready = [pending for index, pending in self._waiting if index <= applied]

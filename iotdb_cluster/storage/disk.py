@@ -89,14 +89,12 @@ class RealAppendFile:
             os.fdatasync(self._descriptor)
 
     def sync(self) -> None:
-        """Make everything written durable."""
         self._guarded("sync", lambda: os.fdatasync(self._descriptor))
 
     def size(self) -> int:
         return self._size
 
     def cut(self) -> None:
-        """Durably remove what `reuse` left behind the end."""
         self._guarded("cut", self._cut)
 
     def _cut(self) -> None:
@@ -197,7 +195,6 @@ class RealDisk:
             return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
 
     def reader(self, path: str) -> BinaryIO:
-        """Open a file for reading. A bad sector raises `OSError`."""
         with _refusals("read", path):
             return cast(BinaryIO, open(self._at(path), "rb", buffering=0))
 

@@ -61,7 +61,6 @@ class Identity:
 
     @property
     def start(self) -> Start:
-        """The current start."""
         if not self.starts:
             raise Fault(f"node {self.identifier} was never started")
         return self.starts[-1]
@@ -136,14 +135,12 @@ class IdentityStore:
         return self._current
 
     def load(self) -> Identity | None:
-        """Read the file; None if there is none."""
         if not self._disk.exists(self._path):
             return None
         self._current = decode_identity(self._disk.read(self._path), self._path)
         return self._current
 
     def create(self, identifier: NodeId, address: LocalAddress, *, joins: bool = False) -> Identity:
-        """Give a new folder its identity."""
         if self._disk.exists(self._path):
             raise StartRefused(f"{self._path} exists already: this directory has an identity")
         return self._write(Identity(identifier, address, joins=joins))

@@ -208,7 +208,6 @@ class Journal:
 
     @property
     def needed_bytes(self) -> int:
-        """Bytes of entries that some group still needs."""
         return self._state.use.total
 
     @property

@@ -147,7 +147,6 @@ def _base(base: GroupBase) -> bytes:
 
 
 def decode_records(data: bytes, start: int, end: int) -> Iterator[Record]:
-    """The records of a batch."""
     while start < end:
         if start + _FRAME.size > end:
             raise MalformedInput("a record is cut off")
@@ -160,8 +159,6 @@ def decode_records(data: bytes, start: int, end: int) -> Iterator[Record]:
 
 
 class _Reader:
-    """Reads the payload of a record."""
-
     def __init__(self, data: bytes, position: int, end: int) -> None:
         self._data = data
         self._position = position
@@ -204,7 +201,6 @@ class _Reader:
         return GroupBase(present, hard_state, snapshot, membership, mark)
 
     def entries(self) -> list[Entry]:
-        """Read entries up to the end of the record."""
         data, position, end = self._data, self._position, self._end
         unpack, overhead = _ENTRY.unpack_from, _ENTRY.size
         entries: list[Entry] = []

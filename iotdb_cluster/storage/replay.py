@@ -94,8 +94,6 @@ class _GroupReplay:
 
 
 class Replay:
-    """All groups during the replay."""
-
     def __init__(self) -> None:
         self._groups: dict[GroupId, _GroupReplay] = {}
 

@@ -37,7 +37,6 @@ class MetaSnapshotFile:
         self._disk.write_durably(self._path, b"".join((fields, checksum.to_bytes(4, "big"), data)))
 
     def load(self) -> StoredSnapshot | None:
-        """The snapshot, or None if there is none."""
         if not self._disk.exists(self._path):
             return None
         content = self._disk.read(self._path)

@@ -66,7 +66,6 @@ class OfferedFiles:
             offer.release()
 
     def expire(self) -> None:
-        """End all idle offers."""
         now_ms = self._clock.now_ms()
         with self._guard:
             ended = [offer for offer in self._offers if offer.ends_at_ms <= now_ms]

@@ -43,7 +43,6 @@ class RateLimit:
 
 
 def pulled_bytes(disk: Disk, path: str) -> int:
-    """How much of a file is here already."""
     return next((disk.size(each) for each in (path, path + PART_SUFFIX) if disk.exists(each)), 0)
 
 
