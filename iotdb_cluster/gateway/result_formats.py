@@ -6,11 +6,9 @@ import math
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-import numpy as np
 import pyarrow as pa
 import pyarrow.csv
 
-from iotdb_cluster.client.pages import Column
 from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.errors import RequestError
@@ -49,7 +47,7 @@ def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
             times.append(_json_items(page.times.tolist()))
             size += len(times[-1])
         for texts, column, type_name in zip(columns, page.columns, result.type_names, strict=True):
-            texts.append(_json_items(_json_values(column, type_name, has_bytes=result.keeps_bytes)))
+            texts.append(_json_items(_json_values(column.to_list(), type_name, has_bytes=result.keeps_bytes)))
             size += len(texts[-1])
         if size > JSON_MAX_BYTES:
             raise TooManyRows(
@@ -59,22 +57,21 @@ def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
     return _json_list(times), _json_list(list(map(_json_list, columns)) if row_count else [])
 
 
-def _json_values(column: Column, type_name: str, *, has_bytes: bool) -> list[Any]:
-    """The values of a column for `json.dumps`. Missing values, NaN and infinities are None.
-
-    With `has_bytes`, strings have surrogates for their bytes that are not UTF-8.
-    """
-    values = column.to_list()
-    if column.values.dtype.kind == "f":
+def _json_values(values: list[Any], type_name: str, *, has_bytes: bool) -> list[Any]:
+    """The values of a column for `json.dumps`. Missing values, NaN and infinities are None."""
+    if type_name in ("FLOAT", "DOUBLE"):
         return [value if value is not None and math.isfinite(value) else None for value in values]
     if type_name == DATE:
         return [None if value is None else date_text(value) for value in values]
     if has_bytes and type_name in AS_STRINGS:
-        stored = [value and value.encode(errors="surrogateescape") for value in values]
-        if type_name == BLOB:
-            return [None if value is None else f"0x{(value or b'').hex()}" for value in stored]
-        return [value and value.decode(errors="replace") for value in stored]
+        return [None if value is None else shown_bytes(value, type_name) for value in values]
     return values
+
+
+def shown_bytes(value: str | bytes, type_name: str) -> str:
+    """A stored string or BLOB for JSON. A string has surrogates for its bytes that are not UTF-8."""
+    stored = value.encode(errors="surrogateescape") if isinstance(value, str) else value
+    return f"0x{stored.hex()}" if type_name == BLOB else stored.decode(errors="replace")
 
 
 def csv_parts(result: Result, *, guard: bool = False) -> Iterator[bytes]:
@@ -97,13 +94,15 @@ def arrow_parts(result: Result) -> Iterator[bytes]:
 
 
 def _parts(writer_of: Callable[..., Any], schema: pa.Schema, tables: Iterator[pa.Table]) -> Iterator[bytes]:
-    out = _PartBuffer()
+    out = io.BytesIO()
     with writer_of(out, schema) as writer:
-        yield out.take()
+        yield out.getvalue()
         for table in tables:
+            out.truncate(out.seek(0))
             writer.write_table(table)
-            yield out.take()
-    yield out.take()
+            yield out.getvalue()
+        out.truncate(out.seek(0))
+    yield out.getvalue()
 
 
 def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schema, Iterator[pa.Table]]:
@@ -119,25 +118,11 @@ def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schem
             return column.cast(pa.binary())
         if name not in wanted and column.type == field.type:
             return column
-        values = column.to_pylist()
-        if column.type == pa.binary():
-            values = [value if value is None else value.decode(errors="surrogateescape") for value in values]
-        return pa.array(_json_values(Column(np.array(values, object)), name, has_bytes=True), pa.string())
+        return pa.array(_json_values(column.to_pylist(), name, has_bytes=True), pa.string())
 
     return schema, (
         pa.table(list(map(converted, each.columns, schema, names)), schema=schema) for each in result.tables()
     )
-
-
-class _PartBuffer(io.BytesIO):
-    """A file for writers. It holds only what has not been sent yet."""
-
-    def take(self) -> bytes:
-        """Remove the content and return it."""
-        content = self.getvalue()
-        self.seek(0)
-        self.truncate()
-        return content
 
 
 def _json_items(values: list[Any]) -> str:

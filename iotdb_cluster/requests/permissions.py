@@ -1,7 +1,6 @@
 """Checks what the user of a session may do (interface page "Users and roles")."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import assert_never
 
 import numpy as np
 
@@ -13,15 +12,7 @@ from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.sessions import NotLoggedIn, Session
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.sql.account_statements import (
-    AccountQuery,
-    Grantee,
-    ListPrivileges,
-    ListRoles,
-    ListRolesOfUser,
-    ListUsers,
-    ListUsersOfRole,
-)
+from iotdb_cluster.sql.account_statements import Grantee
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
@@ -36,6 +27,15 @@ MAINTAIN = "MAINTAIN"
 SHOW_SCHEMA = ("READ_SCHEMA", INSERT_TIMESERIES, CREATE_TIMESERIES, DELETE_TIMESERIES, SET_STORAGE_GROUP)
 """Users who may change series also see them: imports and the question before a delete depend on that."""
 
+_NEEDED = {
+    account_sql.CreateUser: "CREATE_USER",
+    account_sql.DropUser: "DELETE_USER",
+    account_sql.AlterUser: "MODIFY_PASSWORD",
+    account_sql.CreateRole: "CREATE_ROLE",
+    account_sql.DropRole: "DELETE_ROLE",
+    account_sql.GrantRole: "GRANT_USER_ROLE",
+    account_sql.RevokeRole: "REVOKE_USER_ROLE",
+}
 _REFUSED = "No permissions for this operation, please add privilege"
 """How Apache IoTDB begins such a refusal."""
 _MOST_SHOWN = 20
@@ -137,11 +137,6 @@ class Permissions:
             case _ if isinstance(statement, account_sql.AccountChange):
                 self._check_account(statement)
 
-    @property
-    def _roles(self) -> tuple[str, ...]:
-        user = self._checked_accounts().user(self._user)
-        return () if user is None else user.roles
-
     def _check_account(self, statement: account_sql.AccountChange) -> None:
         self._checked_accounts()
         if isinstance(statement, account_sql.AlterUser):
@@ -153,42 +148,24 @@ class Permissions:
             options = [GRANT_OPTIONS.get(privilege) for privilege in statement.privileges]
             if all(option is not None and self.on_paths(option)(statement.path) for option in options):
                 return
-        self.require(*_needed(statement))
+            verb = "GRANT" if isinstance(statement, account_sql.GrantPrivileges) else "REVOKE"
+            self.require(f"{verb}_{statement.grantee.name}_PRIVILEGE", [statement.path])
+        else:
+            self.require(_NEEDED[type(statement)], [ROOT])
 
-    def check_list(self, statement: AccountQuery) -> None:
+    def check_list(self, statement: account_sql.AccountQuery) -> None:
+        user = self._checked_accounts().user(self._user)
         match statement:
-            case ListPrivileges(Grantee.USER, name) | ListRolesOfUser(name) if name == self._user:
+            case account_sql.ListPrivileges(Grantee.USER, name) | account_sql.ListRolesOfUser(name) if (
+                name == self._user
+            ):
                 return
-            case ListPrivileges(Grantee.ROLE, name) if name in self._roles:
+            case account_sql.ListPrivileges(Grantee.ROLE, name) if user and name in user.roles:
                 return
-            case ListUsers() | ListPrivileges(Grantee.USER) | ListUsersOfRole():
+            case account_sql.ListUsers() | account_sql.ListPrivileges(Grantee.USER) | account_sql.ListUsersOfRole():
                 self.require("LIST_USER", [ROOT])
-            case ListRoles() | ListPrivileges(Grantee.ROLE) | ListRolesOfUser():
+            case _:
                 self.require("LIST_ROLE", [ROOT])
-
-
-def _needed(statement: account_sql.AccountChange) -> tuple[str, list[str]]:
-    match statement:
-        case account_sql.CreateUser():
-            return "CREATE_USER", [ROOT]
-        case account_sql.DropUser():
-            return "DELETE_USER", [ROOT]
-        case account_sql.AlterUser():
-            return "MODIFY_PASSWORD", [ROOT]
-        case account_sql.CreateRole():
-            return "CREATE_ROLE", [ROOT]
-        case account_sql.DropRole():
-            return "DELETE_ROLE", [ROOT]
-        case account_sql.GrantPrivileges(grantee, path=path):
-            return f"GRANT_{grantee.name}_PRIVILEGE", [path]
-        case account_sql.RevokePrivileges(grantee, path=path):
-            return f"REVOKE_{grantee.name}_PRIVILEGE", [path]
-        case account_sql.GrantRole():
-            return "GRANT_USER_ROLE", [ROOT]
-        case account_sql.RevokeRole():
-            return "REVOKE_USER_ROLE", [ROOT]
-        case _:
-            assert_never(statement)
 
 
 def permitted_rows(rows: RowBlocks, permissions: Permissions) -> RowBlocks:

@@ -15,8 +15,6 @@ from iotdb_cluster.wire.idl import FieldType, Kind, Struct
 from iotdb_cluster.wire.walk import Budget
 
 _HEAD = struct.Struct(">3sBI")
-_UNPACKED_STRINGS = range(8, 4_096)
-"""Fewer strings gain nothing from one call. More would need much memory meanwhile, 135 bytes for each."""
 
 Reader = Callable[[bytes, int, Budget], tuple[Any, int]]
 """Reads a value at an offset. Returns the value and the offset after it."""
@@ -41,14 +39,6 @@ def read_head(data: bytes) -> tuple[int, str, int, int]:
 
 def read_strings(data: bytes, at: int, count: int, longest: int) -> tuple[list[bytes], int]:
     """Read strings of at most `longest` bytes, and return the offset after them. Raises one of `GAVE_UP`."""
-    if count in _UNPACKED_STRINGS:
-        # Often all have the same length, such as the columns of an answer. Then one call unpacks them.
-        (length,) = LENGTH.unpack_from(data, at)
-        end = at + count * (LENGTH.size + length)
-        if 0 <= length <= longest and end <= len(data):
-            lengths, strings = zip(*struct.iter_unpack(f">i{length}s", memoryview(data)[at:end]), strict=True)
-            if lengths.count(length) == count:
-                return list(strings), end
     found = []
     for _ in range(count):
         (length,) = LENGTH.unpack_from(data, at)

@@ -3,10 +3,10 @@
 Only this module knows how thriftpy2 describes them.
 """
 
-import dataclasses
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
@@ -63,17 +63,17 @@ class Field:
     required: bool
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, eq=False)
 class Struct:
     """A struct. `make` takes the values of `fields`, which are in the order of their ids."""
 
     name: str
     make: Callable[..., Any]
     fields: tuple[Field, ...]
-    by_id: dict[int, Field] = dataclasses.field(init=False)
 
-    def __post_init__(self) -> None:
-        object.__setattr__(self, "by_id", {field.id: field for field in self.fields})
+    @cached_property
+    def by_id(self) -> dict[int, Field]:
+        return {field.id: field for field in self.fields}
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -100,65 +100,44 @@ def thrift_folder() -> Path:
     return inside if inside.is_dir() else package.parent / "thrift"
 
 
-class _Loader:
-    """Converts thriftpy2's specifications, each struct once."""
-
-    def __init__(self) -> None:
-        self._structs: dict[Any, Struct] = {}
-
-    def struct(self, made: Any) -> Struct:
-        if made not in self._structs:
-            self._structs[made] = Struct(made.__name__, made, self.fields(made.thrift_spec))
-        return self._structs[made]
-
-    def fields(self, spec: dict[int, tuple[Any, ...]]) -> tuple[Field, ...]:
-        return tuple(
-            Field(number, field[1], self.type(field[0], field[2] if len(field) == 4 else None), field[-1])
-            for number, field in sorted(spec.items())
-        )
-
-    def type(self, ttype: int, detail: Any) -> FieldType:
-        match ttype:
-            case TType.STRUCT:
-                return FieldType(Kind.STRUCT, struct=self.struct(detail))
-            case TType.LIST:
-                return FieldType(Kind.LIST, inner=(self._inner(detail),))
-            case TType.MAP:
-                return FieldType(Kind.MAP, inner=(self._inner(detail[0]), self._inner(detail[1])))
-            case TType.BINARY:
-                return FieldType(Kind.STRING, is_binary=True)
-            case TType.I32 if detail is not None:
-                return FieldType(Kind.I32, enum_values=frozenset(detail._VALUES_TO_NAMES))
-        return FieldType(Kind(ttype))
-
-    def _inner(self, detail: Any) -> FieldType:
-        """The type of an element, given as a type number or as a pair with its detail."""
-        return self.type(*detail) if isinstance(detail, tuple) else self.type(detail, None)
-
-    def service(self, made: Any) -> Service:
-        methods = {}
-        for name in made.thrift_services:
-            args = self.fields(getattr(made, f"{name}_args").thrift_spec)
-            result = self.fields(getattr(made, f"{name}_result").thrift_spec)
-            methods[name] = Method(
-                name,
-                Struct(f"{name}_args", _arguments, tuple(_argument(field) for field in args)),
-                Struct(f"{name}_result", _result, tuple(replace(field, required=True) for field in result)),
-            )
-        return Service(made.__name__, methods)
+@cache
+def _struct(made: Any) -> Struct:
+    return Struct(made.__name__, made, _fields(made))
 
 
-def _arguments(*values: Any) -> tuple[Any, ...]:
-    return values
+def _fields(made: Any) -> tuple[Field, ...]:
+    return tuple(
+        Field(number, field[1], _type((field[0], field[2]) if len(field) == 4 else field[0]), field[-1])
+        for number, field in sorted(made.thrift_spec.items())
+    )
 
 
-def _result(value: Any = None) -> Any:
-    return value
+def _type(spec: Any) -> FieldType:
+    """thriftpy2 gives a type as its number, or as a pair with its detail."""
+    ttype, detail = spec if isinstance(spec, tuple) else (spec, None)
+    match ttype:
+        case TType.STRUCT:
+            return FieldType(Kind.STRUCT, struct=_struct(detail))
+        case TType.LIST:
+            return FieldType(Kind.LIST, inner=(_type(detail),))
+        case TType.MAP:
+            return FieldType(Kind.MAP, inner=tuple(map(_type, detail)))
+        case TType.BINARY:
+            return FieldType(Kind.STRING, is_binary=True)
+        case TType.I32 if detail is not None:
+            return FieldType(Kind.I32, enum_values=frozenset(detail._VALUES_TO_NAMES))
+    return FieldType(Kind(ttype))
 
 
-def _argument(field: Field) -> Field:
+def _method(service: Any, name: str) -> Method:
     """Thrift has no required arguments. Here only `header` may be absent, which means the meta group."""
-    return replace(field, required=field.name != "header")
+    args, result = (
+        tuple(replace(field, required=field.name != "header") for field in _fields(getattr(service, f"{name}_{part}")))
+        for part in ("args", "result")
+    )
+    return Method(
+        name, Struct(f"{name}_args", lambda *args: args, args), Struct(f"{name}_result", lambda one=None: one, result)
+    )
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -172,16 +151,13 @@ class Interface:
 def load_interface(file: str) -> Interface:
     """Read an IDL file. Takes a tenth of a second, so only processes that need an interface load it."""
     top = thriftpy2.load(str(thrift_folder() / file))
-    loader = _Loader()
     interface = Interface({}, {})
-    for module in (*_declared(top, "includes"), top):
-        interface.structs.update({made.__name__: loader.struct(made) for made in _declared(module, "structs")})
-        interface.services.update({made.__name__: loader.service(made) for made in _declared(module, "services")})
+    for module in (*top.__thrift_meta__.get("includes", ()), top):
+        interface.structs.update({made.__name__: _struct(made) for made in module.__thrift_meta__.get("structs", ())})
+        for made in module.__thrift_meta__.get("services", ()):
+            methods = {name: _method(made, name) for name in made.thrift_services}
+            interface.services[made.__name__] = Service(made.__name__, methods)
     return interface
-
-
-def _declared(module: Any, what: str) -> Iterator[Any]:
-    yield from module.__thrift_meta__.get(what, ())
 
 
 MIRRORED = load_interface("extension.thrift")

@@ -65,6 +65,16 @@ def test_start_without_a_configuration_prints_the_address_to_open(at_home: tuple
     assert (0, False) == (get(port, "/"), gateway.is_running())
 
 
+def test_a_node_logs_the_address_that_its_own_gateway_names(at_home, tmp_path: Path) -> None:
+    _, port = at_home
+    wait_for(lambda: get(port, "/readyz") == 200, "the node is ready")
+    refused = Http(f"http://{LOOPBACK}:{port}").get("/api/tree", headers={}, u="anna", p="wrong", source="127.0.0.2")
+    assert 401 == refused.status
+    (log,) = tmp_path.rglob("node.log")
+    failed = [line for line in map(json.loads, log.read_text().splitlines()) if line["event"] == "login_failed"]
+    assert [("anna", "127.0.0.2")] == [(line["user"], line["address"]) for line in failed]
+
+
 def test_a_gateway_ends_with_a_node_that_is_killed(at_home: tuple[subprocess.Popen[str], int]) -> None:
     process, port = at_home
     assert process.stdout is not None

@@ -1,4 +1,4 @@
-"""Lists of strings. One call reads many strings of the same length, and must find what the general walk finds."""
+"""Lists of strings. The fast reader must find what the general walk finds."""
 
 import struct
 import tracemalloc

@@ -10,10 +10,9 @@ from starlette.responses import JSONResponse, Response
 from iotdb_cluster.client.advice import confirmation_for, hints_for
 from iotdb_cluster.client.session import FETCH_ROWS, Session
 from iotdb_cluster.client.statuses import is_transient
-from iotdb_cluster.client.tables import TYPE_NAME
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.gateway.requests import Call, HttpRefused
-from iotdb_cluster.gateway.result_formats import JSON_MAX_BYTES
+from iotdb_cluster.gateway.result_formats import JSON_MAX_BYTES, shown_bytes
 
 ROW_LIMIT = 1_000
 SAFE_INTEGER = 2**53 - 1
@@ -56,8 +55,8 @@ def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
     result = session.execute(sql, fetch_size=min(limit + 1, FETCH_ROWS))
     if result is None:
         return {}
-    fields = list(result.schema)[result.has_time :]
-    types = ["TIMESTAMP" if pa.types.is_timestamp(each.type) else each.metadata[TYPE_NAME].decode() for each in fields]
+    fields = zip(result.schema.types[result.has_time :], result.type_names, strict=True)
+    types = ["TIMESTAMP" if pa.types.is_timestamp(kind) else name for kind, name in fields]
     result.keeps_bytes = True
     kinds = ["TIMESTAMP"] * result.has_time + types
     columns: list[list[Any]] = [[] for _ in kinds]
@@ -76,8 +75,7 @@ def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
 def _exact(value: Any, kind: str) -> Any:
     """A value for JSON. What JSON or JavaScript cannot hold becomes a string; the column's type tells them apart."""
     if isinstance(value, str):
-        stored = value.encode(errors="surrogateescape")
-        return f"0x{stored.hex()}" if kind == "BLOB" else stored.decode(errors="replace")
+        return shown_bytes(value, kind)
     if isinstance(value, float) and not math.isfinite(value):
         return str(value).replace("nan", "NaN").replace("inf", "Infinity")
     return str(value) if isinstance(value, int) and abs(value) > SAFE_INTEGER else value
