@@ -1,7 +1,6 @@
 """Rates of writes. The systems take turns, so that a change in the machine's speed affects all of them."""
 
 import itertools
-import re
 import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -13,6 +12,7 @@ import psutil
 from bench import writers
 from bench.load import Burst, Load
 from bench.run import Run
+from bench.systems.cluster import Cluster
 from bench.systems.system import Protocol
 
 ROUNDS = 3
@@ -38,13 +38,17 @@ def lines(run: Run) -> None:
         _rates(run, name, {Protocol.LINES: partial(writers.lines, measurements=count)})
     if run.only in (case := "meta log entries for 1,000 known measurements"):
         for cluster in run.clusters:
-            arguments = cluster.port(Protocol.LINES, "known"), "known"
-            next(writers.lines(*arguments, measurements=1_000, changing=False))
-            # A new gateway has to look up the measurements again. The election adds an entry, too.
-            cluster.restart(with_gateways=True)
-            before = cluster.report().groups[0].last_index
-            next(writers.lines(cluster.port(Protocol.LINES, "known"), "known", measurements=1_000, changing=False))
-            run.add(case, cluster, cluster.report().groups[0].last_index - before)
+            run.add(case, cluster, _meta_entries(cluster))
+
+
+def _meta_entries(cluster: Cluster) -> int:
+    """The entries that a batch causes when it comes again, to a gateway whose caches are empty."""
+    for _ in range(2):
+        cluster.restart(with_gateways=True)
+        cluster.flush()  # Meanwhile the start adds its own entries.
+        before = cluster.report().groups[0].last_index
+        next(writers.lines(cluster.port(Protocol.LINES, "known"), "known", measurements=1_000, changing=False))
+    return cluster.report().groups[0].last_index - before
 
 
 def repeated(run: Run) -> None:
@@ -66,7 +70,8 @@ def _rates(run: Run, name: str, by_protocol: Writers, clients: int = 1, rows: in
     case = f"{name}, {clients} clients" if clients > 1 else name
     if run.only not in case:
         return
-    databases = [f"{re.sub(r'[^a-zA-Z0-9]', '', f'w{case}')}{number}" for number in range(clients)]
+    # An Apache IoTDB may still have the databases of an earlier run.
+    databases = [f"w{time.time_ns()}_{number}" for number in range(clients)]
     with ExitStack() as running:
         loads = {
             system: running.enter_context(Load([partial(write, system.port(protocol, db), db) for db in databases]))
