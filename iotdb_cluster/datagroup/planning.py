@@ -212,7 +212,7 @@ class Planner:
         data = encode_plan(BlockPlan(storage_group, block))
         plan = cast(BlockPlan, decode_plan(data))
         if not self.has_series(plan):
-            self._add_missing_series(block, prepared)
+            self._add_missing_series(plan, prepared)
         return prepared.add(plan, data)
 
     def _add_requirements(self, plan: Plan, prepared: Prepared) -> None:
@@ -220,7 +220,9 @@ class Planner:
         match plan:
             case InsertPlan() if not self.has_series(plan):
                 # The row goes into the log as it came. Its block only finds the missing series.
-                self._add_missing_series(_block_of_row(plan), prepared)
+                block = _block_of_row(plan)
+                storage_group = self._open_storage_group(block.devices[0], prepared)
+                self._add_missing_series(BlockPlan(storage_group, block), prepared)
             case CreateTimeseriesPlan():
                 paths.check_series(plan.path)
                 self._open_storage_group(plan.path, prepared)
@@ -241,22 +243,20 @@ class Planner:
             case SetStorageGroupPlan() | SetTtlPlan():
                 raise Unsupported(f"{type(plan).__name__} goes to the meta group, not to a data group")
 
-    def _add_missing_series(self, block: Block, prepared: Prepared) -> None:
+    def _add_missing_series(self, plan: BlockPlan, prepared: Prepared) -> None:
         """Add the entries that create the missing series of a row or tablet, or refuse it as a whole."""
-        (device,) = block.devices
+        (device,) = plan.block.devices
         paths.check_device(device)
-        known = self.known_series(block.devices)
-        for column in block.columns:
+        known = self.known_series((device,))
+        for column in plan.block.columns:
             series, given = known.kinds[0].get(column.name), column.data_type
             if series is not None and given is not None and given is not series.data_type:
                 raise ValueRefused(
                     f"{device}.{column.name} is {series.data_type.name}, the tablet has {given.name} values"
                 )
-        plan = BlockPlan(self.storage_group_of(device) or "", block)
         checked = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
         if checked.refusals:
             raise checked.refusals[0][0]
-        self._open_storage_group(device, prepared)
         for creation in checked.creations:
             prepared.add(creation)
 

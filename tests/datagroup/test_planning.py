@@ -136,6 +136,15 @@ def test_a_tablet_without_rows_succeeds_and_creates_no_series():
     assert ([CreateSeriesPlan("root.sg", (DEVICE,), ())], [0]) == (plans, own)
 
 
+def test_series_are_never_created_without_a_storage_group_that_the_leader_learns_meanwhile():
+    answers = iter([None])
+    learning = replace(planner(holds=False), storage_group_of=lambda path: next(answers, "root.sg"))
+    first = learning.prepare([encode_plan(row(x="1"))])
+    assert ([], True) == (first.plans, first.may_be_behind())
+    _, creation, _ = learning.prepare([encode_plan(row(x="1"))]).plans
+    assert "root.sg" == creation.storage_group
+
+
 def test_a_storage_group_is_opened_once_in_front_of_the_first_series():
     plans, _ = prepared(row(x="1"), row("root.sg.e", x="1"), holds=False)
     assert [SetStorageGroupPlan("root.sg")] == [plan for plan in plans if isinstance(plan, SetStorageGroupPlan)]
