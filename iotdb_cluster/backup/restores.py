@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import groupby
 
-from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of, time_of
+from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.rows import final_rows, overlapping
 from iotdb_cluster.backup.sources import Calls, state_of
@@ -26,7 +26,7 @@ from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.schema.tree import measurement_of
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.node_patterns import BELOW
-from iotdb_cluster.types.paths import check_storage_group, is_prefix, split_series
+from iotdb_cluster.types.paths import ROOT, check_storage_group, is_prefix, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
 
@@ -110,12 +110,14 @@ class Restorer:
             tuple((renamed(each), keys) for each, keys in saved.tag_keys.entries if is_prefix(path, each))
         )
         # Continuous queries must know which points had expired, even if the times to live are not restored.
-        made_ns = int(time_of(self.generation.name).timestamp()) * 1_000_000_000
-        expired = saved.rollups.after(RulesAdded(expired=tuple(expiry_of(saved, made_ns).items()))).expired
-        times = tuple((renamed(rule), time) for rule, time in expiry_in(path, dict(expired)).items() if expired)
+        expired = dict(saved.rollups.expired)
+        for group in content.storage_groups:
+            last = group.marks.expired or {ROOT + BELOW: max(group.expired, LEAST_TIME)}
+            expired = dict(saved.rollups.after(RulesAdded(expired=tuple(last.items()))).expired)
+        times = tuple((renamed(rule), time) for rule, time in expiry_in(path, expired).items())
         ttls = {renamed(rule): ttl_ms for rule, ttl_ms in saved.ttls if with_ttl and is_prefix(path, rule)}
         ttl_ms = ttls.pop(target, None)
-        if times or ttls:
+        if ttls or any(time != LEAST_TIME for _, time in times):
             self.calls.call("backupStep", RulesAdded((), times, tuple(ttls.items()), is_restore=True).encode())
         self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)))
         return points

@@ -90,6 +90,8 @@ class RollupController:
         state = self._cluster.state
         now = state.precision.from_ns(self._context.clock.wall_ns())
         watching = [statement_of(one, state.precision).schedule for one in state.rollups.queries if one.watches(path)]
+        if state.storage_group_of(path) != path:
+            return  # It is being restored, and queries do not find its series yet.
         ends = [schedule.end_of(schedule.due(now) - 1) for schedule in watching]
         for _ in range(2 if ends else 0):  # The first step takes the changes, and the second one reports them.
             number, taken, waiting = member.store.marks_of(path).changes

@@ -2,6 +2,7 @@
 
 from collections.abc import Coroutine
 from typing import Any
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
@@ -114,7 +115,8 @@ def test_a_time_to_live_that_is_lifted_while_the_leader_asks_for_the_time_delete
     node = leader.node
     over: list[Exception | None] = []
     leader.run(ExpiryController(node.context, node.cluster, node.groups).run(), lambda _, error: over.append(error))
-    set_ttl(scene, scene.nodes[0], None)
+    with patch("iotdb_cluster.requests.writes.agreed_time_ns", AsyncMock(return_value=leader.clock.wall_ns())):
+        set_ttl(scene, scene.nodes[0], None)
     assert not over
     assert not has_expired(scene, old_ms)
     scene.run_until(lambda: None if over else "it asks for the time", 20_000, "the check")
