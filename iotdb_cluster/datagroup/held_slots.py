@@ -5,9 +5,8 @@ from collections.abc import Callable, Iterable
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.partition.moves import GroupSlots
 from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.moves import GroupStep, read_group_slots, write_group_slots
+from iotdb_cluster.payloads.moves import GroupStep, encode_group_slots, read_group_slots
 from iotdb_cluster.payloads.reader import PayloadReader
-from iotdb_cluster.payloads.writer import Writer
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import ROOT, Pattern, nodes_of
@@ -42,10 +41,7 @@ class HeldSlots:
 
     def context(self, membership: Membership) -> bytes:
         """The bytes that a manifest keeps for the group: `membership | slots`."""
-        writer = Writer()
-        writer.raw(membership.encode())
-        write_group_slots(writer, self.states)
-        return writer.bytes()
+        return membership.encode() + encode_group_slots(self.states)
 
     def restore(self, context: bytes) -> None:
         """Take the slots from a manifest."""

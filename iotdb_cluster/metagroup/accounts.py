@@ -9,8 +9,7 @@ from enum import IntEnum
 
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.metagroup.passwords import salt_of
-from iotdb_cluster.payloads.reader import PayloadReader, text
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, each, i32, text
 from iotdb_cluster.types.format_1_names import respelled
 from iotdb_cluster.types.paths import is_prefix
 
@@ -82,11 +81,7 @@ class AccountChange:
     privileges: tuple[str, ...] = ()
 
     def encode(self) -> bytes:
-        writer = Writer()
-        writer.i32(self.change)
-        writer.raw(text(self.name) + text(self.other) + text(self.secret))
-        writer.each(self.privileges, writer.text)
-        return writer.bytes()
+        return i32(self.change) + text(self.name) + text(self.other) + text(self.secret) + each(self.privileges, text)
 
     @classmethod
     def decode(cls, body: bytes) -> "AccountChange":
@@ -192,11 +187,7 @@ class Accounts:
         return replace(self, users=users.sorted(), roles=roles.sorted())
 
     def encode(self) -> bytes:
-        writer = Writer()
-        writer.each(self.users, lambda user: _write(writer, user))
-        writer.each(self.roles, lambda role: _write(writer, role))
-        writer.text(self.main_secret)
-        return writer.bytes()
+        return each(self.users, _encode) + each(self.roles, _encode) + text(self.main_secret)
 
     @classmethod
     def decode(cls, data: bytes) -> "Accounts":
@@ -253,11 +244,9 @@ def covers(revoked: str, granted: str) -> bool:
     return revoked == granted or (revoked.endswith(".**") and is_prefix(_below(revoked), granted))
 
 
-def _write(writer: Writer, account: Account) -> None:
-    writer.text(account.name)
-    writer.text(account.secret)
-    writer.each(account.grants, lambda grant: writer.raw(text(grant[0]) + text(grant[1])))
-    writer.each(account.roles, writer.text)
+def _encode(account: Account) -> bytes:
+    grants = each(account.grants, lambda grant: text(grant[0]) + text(grant[1]))
+    return text(account.name) + text(account.secret) + grants + each(account.roles, text)
 
 
 def _read(reader: PayloadReader) -> Account:

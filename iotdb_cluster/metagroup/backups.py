@@ -10,8 +10,7 @@ from typing import NamedTuple
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.accounts import Accounts
 from iotdb_cluster.metagroup.tag_keys import TagKeys
-from iotdb_cluster.payloads.reader import PayloadReader, blob, i64, read_all, text
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, read_all, text
 from iotdb_cluster.types.paths import is_prefix
 
 
@@ -104,10 +103,8 @@ class Backups:
         return replace(self, restores=tuple(sorted(others if restore is None else [*others, restore])))
 
     def encode(self) -> bytes:
-        writer = Writer()
-        writer.i64(self.last_made_ms)
-        writer.each(self.restores, lambda one: writer.raw(text(one.path) + text(one.source) + bytes((one.is_done,))))
-        return writer.bytes()
+        restores = each(self.restores, lambda one: text(one.path) + text(one.source) + bytes((one.is_done,)))
+        return i64(self.last_made_ms) + restores
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "Backups":

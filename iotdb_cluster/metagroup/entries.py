@@ -12,9 +12,8 @@ from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
 from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step
 from iotdb_cluster.payloads.nodes import decode_node
 from iotdb_cluster.payloads.plans import decode_plan
-from iotdb_cluster.payloads.reader import PayloadReader, read_all
-from iotdb_cluster.payloads.roster import read_nodes, read_removal, read_replicas, read_report, read_start, write_nodes
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, i32, read_all, text
+from iotdb_cluster.payloads.roster import encode_nodes, read_nodes, read_removal, read_replicas, read_report, read_start
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload, format_of
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
@@ -69,11 +68,7 @@ class FormatChange:
     readers: frozenset[NodeId]
 
     def payload(self) -> Payload:
-        writer = Writer()
-        writer.i32(self.format)
-        writer.text(self.release)
-        write_nodes(writer, self.readers)
-        return Payload(EntryKind.FORMAT, writer.bytes())
+        return Payload(EntryKind.FORMAT, i32(self.format) + text(self.release) + encode_nodes(self.readers))
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "FormatChange":

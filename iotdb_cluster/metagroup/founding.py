@@ -5,9 +5,8 @@ from dataclasses import dataclass, replace
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.nodes import decode_node
-from iotdb_cluster.payloads.reader import PayloadReader
-from iotdb_cluster.payloads.roster import read_table, write_table
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, i32, text
+from iotdb_cluster.payloads.roster import encode_owners, read_table
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, Node
 from iotdb_cluster.types.membership import Membership
@@ -25,18 +24,12 @@ class Founding:
 
     def payload(self) -> Payload:
         """The entry of kind MEMBERSHIP at index 1, with all nodes as voters."""
-        writer = Writer()
-        writer.raw(Membership(self.table.identifiers).encode())
-        self.write(writer)
-        if self.precision is not Precision.MS:
-            writer.text(self.precision)
-        return Payload(EntryKind.MEMBERSHIP, writer.bytes())
+        precision = b"" if self.precision is Precision.MS else text(self.precision)
+        return Payload(EntryKind.MEMBERSHIP, Membership(self.table.identifiers).encode() + self.encode() + precision)
 
-    def write(self, writer: Writer) -> None:
+    def encode(self) -> bytes:
         """`16 bytes cluster id | i32 hash seed | table`. The precision follows in the entry, if it is not `ms`."""
-        writer.raw(self.cluster_id)
-        writer.i32(self.hash_seed)
-        write_table(writer, self.table)
+        return self.cluster_id + i32(self.hash_seed) + encode_owners(self.table)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "Founding":

@@ -1,7 +1,6 @@
 """Continuous queries in the meta log: ROLLUP entries, and their part of the state."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
@@ -121,8 +120,7 @@ def read_rollup_step(reader: PayloadReader) -> RollupStep:
             raise MalformedInput(f"{number} is not a step of continuous queries")
 
 
-@dataclass(frozen=True, slots=True)
-class Rollups:
+class Rollups(NamedTuple):
     """Both are sorted. `expired` has, by device or pattern, how far earlier times to live have deleted points."""
 
     queries: tuple[Rollup, ...] = ()

@@ -48,16 +48,10 @@ from iotdb_cluster.partition.moves import Decision, MoveBook
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, read_book, write_book
+from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, encode_book, read_book
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
-from iotdb_cluster.payloads.reader import PayloadReader, i32, read_all, text
-from iotdb_cluster.payloads.roster import (
-    read_roster,
-    read_start,
-    write_roster,
-    write_start,
-)
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
+from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Slot, Start
@@ -425,29 +419,24 @@ class MetaState:
     @cached_property
     def _snapshot(self) -> bytes:
         """Kept with the state: the log is shortened by the same snapshot that new nodes are sent."""
-        writer = Writer()
-        writer.i32(SNAPSHOT_VERSION)
-        writer.i64(self.applied)
-        writer.each([self.founding] if self.founding else [], lambda founding: founding.write(writer))
-        writer.each([self.roster] if self.roster else [], lambda roster: write_roster(writer, roster))
-        writer.each(self.storage_groups, writer.text)
-        writer.each(self.starts, lambda pair: write_start(writer, *pair))
-        write_book(writer, self.moves)
-        if self.format != FORMAT_2:
-            _write_section(writer, FORMAT_SECTION, i32(self.format))
-        if self.backups != Backups():
-            _write_section(writer, BACKUPS_SECTION, self.backups.encode())
-        if not self.accounts.is_empty:
-            _write_section(writer, ACCOUNTS_SECTION, self.accounts.encode())
-        if self.ttls:
-            _write_section(writer, TTLS_SECTION, encode_path_times(self.ttls))
-        if self.rollups != Rollups():
-            _write_section(writer, ROLLUPS_SECTION, RulesAdded(self.rollups.queries, self.rollups.expired).encode())
-        if self.tag_keys.entries:
-            _write_section(writer, TAG_KEYS_SECTION, self.tag_keys.encode())
-        if self.precision is not Precision.MS:
-            _write_section(writer, PRECISION_SECTION, text(self.precision))
-        return writer.bytes()
+        sections = {
+            FORMAT_SECTION: self.format != FORMAT_2 and i32(self.format),
+            BACKUPS_SECTION: self.backups != Backups() and self.backups.encode(),
+            ACCOUNTS_SECTION: not self.accounts.is_empty and self.accounts.encode(),
+            TTLS_SECTION: bool(self.ttls) and encode_path_times(self.ttls),
+            ROLLUPS_SECTION: self.rollups != Rollups() and RulesAdded(*self.rollups).encode(),
+            TAG_KEYS_SECTION: bool(self.tag_keys.entries) and self.tag_keys.encode(),
+            PRECISION_SECTION: self.precision is not Precision.MS and text(self.precision),
+        }
+        parts = [
+            i32(SNAPSHOT_VERSION) + i64(self.applied),
+            each([self.founding] if self.founding else [], Founding.encode),
+            each([self.roster] if self.roster else [], encode_roster),
+            each(self.storage_groups, text),
+            each(self.starts, lambda pair: started_payload(*pair).body),
+            encode_book(self.moves),
+        ]
+        return b"".join(parts + [text(name) + blob(data) for name, data in sections.items() if data])
 
     @classmethod
     def from_snapshot(cls, data: bytes) -> "MetaState":
@@ -491,13 +480,6 @@ class MetaState:
                 raise UnknownVersion(f"a meta snapshot of format {number}")
             return replace(self, format=number)
         raise UnknownVersion(f"a meta snapshot with the section {name[:40]!r}")
-
-
-def _write_section(writer: Writer, name: str, data: bytes) -> None:
-    """`name | i32 length | bytes`: an optional part of a snapshot."""
-    writer.text(name)
-    writer.i32(len(data))
-    writer.raw(data)
 
 
 def _only(values: Iterable[T]) -> T | None:

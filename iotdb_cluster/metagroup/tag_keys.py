@@ -13,8 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from hashlib import blake2b
 
-from iotdb_cluster.payloads.reader import PayloadReader, read_all
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, each, read_all, text
 from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of
 from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.tag_paths import split_keyed_name
@@ -75,9 +74,8 @@ class TagKeys:
         return replace(self, entries=tuple(entry for entry in self.entries if not is_prefix(path, entry[0])))
 
     def encode(self) -> bytes:
-        writer = Writer()
-        writer.each(self.entries, lambda entry: writer.raw(encode_path_keys(entry)))
-        return writer.bytes()
+        """Encode the keys for a snapshot."""
+        return each(self.entries, encode_path_keys)
 
     @classmethod
     def decode(cls, data: bytes) -> "TagKeys":
@@ -87,10 +85,7 @@ class TagKeys:
 
 def encode_path_keys(entry: PathKeys) -> bytes:
     """The body of a TAG_KEYS entry: `str path | i32 n | str[n] keys`."""
-    writer = Writer()
-    writer.text(entry[0])
-    writer.each(entry[1], writer.text)
-    return writer.bytes()
+    return text(entry[0]) + each(entry[1], text)
 
 
 def read_path_keys(reader: PayloadReader) -> PathKeys:

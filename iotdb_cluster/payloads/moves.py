@@ -3,6 +3,7 @@
 Each entry begins with the number of its step. Slots are written as runs.
 """
 
+import struct
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum
@@ -19,8 +20,7 @@ from iotdb_cluster.partition.moves import (
     MoveStep,
     SlotState,
 )
-from iotdb_cluster.payloads.reader import PayloadReader, read_all
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Slot
 
@@ -90,21 +90,11 @@ class GroupStep:
 
 
 def intend_payload(source: GroupId, target: GroupId, slots: Iterable[Slot]) -> Payload:
-    writer = Writer()
-    writer.raw(MetaStep.INTEND.to_bytes())
-    writer.i32(source)
-    writer.i32(target)
-    write_slots(writer, slots)
-    return Payload(EntryKind.MOVE_STEP, writer.bytes())
+    return Payload(EntryKind.MOVE_STEP, MetaStep.INTEND.to_bytes() + i32(source) + i32(target) + encode_slots(slots))
 
 
 def progress_payload(step: MetaStep, move: int, group: GroupId = META_GROUP) -> Payload:
-    writer = Writer()
-    writer.raw(step.to_bytes())
-    writer.i64(move)
-    if step is MetaStep.ENDED:
-        writer.i32(group)
-    return Payload(EntryKind.MOVE_STEP, writer.bytes())
+    return Payload(EntryKind.MOVE_STEP, step.to_bytes() + i64(move) + (i32(group) if step is MetaStep.ENDED else b""))
 
 
 def read_meta_step(reader: PayloadReader) -> Intent | Progress:
@@ -120,15 +110,10 @@ def read_meta_step(reader: PayloadReader) -> Intent | Progress:
 
 
 def step_payload(step: GroupStep) -> Payload:
-    writer = Writer()
-    writer.raw(_STEPS[step.kind].to_bytes())
-    writer.i64(step.move)
-    write_slots(writer, step.slots)
-    if step.kind is MoveStep.INSTALL:
-        writer.i64(step.fence_index)
-        writer.i32(len(step.content))
-        writer.raw(step.content)
-    return Payload(EntryKind.MOVE_STEP, writer.bytes())
+    files = i64(step.fence_index) + blob(step.content) if step.kind is MoveStep.INSTALL else b""
+    return Payload(
+        EntryKind.MOVE_STEP, _STEPS[step.kind].to_bytes() + i64(step.move) + encode_slots(step.slots) + files
+    )
 
 
 def read_step(body: bytes) -> GroupStep:
@@ -152,20 +137,15 @@ def install_in(kind: int, body: bytes) -> bool:
 # ---- snapshots ----
 
 
-def write_book(writer: Writer, book: MoveBook) -> None:
+def encode_book(book: MoveBook) -> bytes:
     """`i64 newest | records`, in the order of their numbers."""
 
-    def write_record(record: MoveRecord) -> None:
+    def encode(record: MoveRecord) -> bytes:
         move = record.move
-        writer.i64(move.number)
-        writer.i32(move.source)
-        writer.i32(move.target)
-        write_slots(writer, move.slots)
-        writer.raw(bytes((record.copied, _DECISIONS[record.decision])))
-        writer.each(sorted(record.ended), writer.i32)
+        head = i64(move.number) + i32(move.source) + i32(move.target) + encode_slots(move.slots)
+        return head + bytes((record.copied, _DECISIONS[record.decision])) + each(sorted(record.ended), i32)
 
-    writer.i64(book.newest)
-    writer.each(book.records, write_record)
+    return i64(book.newest) + each(book.records, encode)
 
 
 def read_book(reader: PayloadReader) -> MoveBook:
@@ -179,19 +159,14 @@ def read_book(reader: PayloadReader) -> MoveBook:
     return MoveBook(reader.each(read_record, 26), newest)
 
 
-def write_group_slots(writer: Writer, slots: GroupSlots) -> None:
+def encode_group_slots(slots: GroupSlots) -> bytes:
     """`u8 0 | runs (i32 first | i32 count | u8 held | i64 move | u8 step)`, ascending."""
-    writer.raw(b"\0")
 
-    def write_run(run: tuple[Slot, int, SlotState]) -> None:
+    def encode(run: tuple[Slot, int, SlotState]) -> bytes:
         first, count, state = run
-        writer.i32(first)
-        writer.i32(count)
-        writer.raw(bytes((state.is_held,)))
-        writer.i64(state.move)
-        writer.raw(bytes((_STEPS[state.step] if state.step else 0,)))
+        return struct.pack(">ii?qB", first, count, state.is_held, state.move, _STEPS[state.step] if state.step else 0)
 
-    writer.each(slots.runs, write_run)
+    return b"\0" + each(slots.runs, encode)
 
 
 def read_group_slots(reader: PayloadReader) -> GroupSlots:
@@ -212,17 +187,10 @@ def read_group_slots(reader: PayloadReader) -> GroupSlots:
     return GroupSlots(known)
 
 
-def write_slots(writer: Writer, slots: Iterable[Slot]) -> None:
+def encode_slots(slots: Iterable[Slot]) -> bytes:
     """Runs of `i32 first | i32 count`, ascending."""
-    runs = [
-        [slot for _, slot in run] for _, run in groupby(enumerate(sorted(set(slots))), key=lambda at: at[1] - at[0])
-    ]
-
-    def write_run(run: list[Slot]) -> None:
-        writer.i32(run[0])
-        writer.i32(len(run))
-
-    writer.each(runs, write_run)
+    runs = groupby(enumerate(sorted(set(slots))), key=lambda at: at[1] - at[0])
+    return each([[slot for _, slot in run] for _, run in runs], lambda run: i32(run[0]) + i32(len(run)))
 
 
 def read_slots(reader: PayloadReader) -> tuple[Slot, ...]:

@@ -2,7 +2,7 @@
 
 import math
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection
 from enum import IntEnum
 from typing import TypeVar
 
@@ -200,7 +200,7 @@ def text(value: str) -> bytes:
     return blob(value.encode())
 
 
-def each(values: Sequence[T], encode: Callable[[T], bytes]) -> bytes:
+def each(values: Collection[T], encode: Callable[[T], bytes]) -> bytes:
     """An i32 count, then the values."""
     return i32(len(values)) + b"".join(map(encode, values))
 

@@ -3,13 +3,14 @@
 All iteration is sorted, so that equal values have equal bytes on every node.
 """
 
+from collections.abc import Sequence
+
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.partition.roster import GroupRecord, Roster
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.nodes import LEAST_BYTES as NODE_BYTES
 from iotdb_cluster.payloads.nodes import encode_node, read_node
-from iotdb_cluster.payloads.reader import PayloadReader
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
@@ -39,9 +40,7 @@ def read_removal(reader: PayloadReader) -> tuple[Node, bool]:
 
 
 def replicas_payload(count: int) -> Payload:
-    writer = Writer()
-    writer.i32(count)
-    return Payload(EntryKind.REPLICAS, writer.bytes())
+    return Payload(EntryKind.REPLICAS, i32(count))
 
 
 def read_replicas(reader: PayloadReader) -> int:
@@ -50,11 +49,7 @@ def read_replicas(reader: PayloadReader) -> int:
 
 
 def report_payload(header: NodeId, index: LogIndex, members: frozenset[NodeId]) -> Payload:
-    writer = Writer()
-    writer.i32(header)
-    writer.i64(index)
-    write_nodes(writer, members)
-    return Payload(EntryKind.GROUP_MEMBERS, writer.bytes())
+    return Payload(EntryKind.GROUP_MEMBERS, i32(header) + i64(index) + encode_nodes(members))
 
 
 def read_report(reader: PayloadReader) -> tuple[NodeId, LogIndex, frozenset[NodeId]]:
@@ -62,9 +57,9 @@ def read_report(reader: PayloadReader) -> tuple[NodeId, LogIndex, frozenset[Node
     return NodeId(reader.i32()), reader.i64(), read_nodes(reader)
 
 
-def write_nodes(writer: Writer, nodes: frozenset[NodeId]) -> None:
+def encode_nodes(nodes: frozenset[NodeId]) -> bytes:
     """`i32 count`, then identifiers in ascending order."""
-    writer.each(sorted(nodes), writer.i32)
+    return each(sorted(nodes), i32)
 
 
 def read_nodes(reader: PayloadReader) -> frozenset[NodeId]:
@@ -75,37 +70,22 @@ def read_nodes(reader: PayloadReader) -> frozenset[NodeId]:
 
 
 def started_payload(node: NodeId, start: Start) -> Payload:
-    writer = Writer()
-    write_start(writer, node, start)
-    return Payload(EntryKind.NODE_STARTED, writer.bytes())
-
-
-def write_start(writer: Writer, identifier: NodeId, start: Start) -> None:
     """`i32 identifier | i64 count | i64 random`."""
-    writer.i32(identifier)
-    writer.i64(start.count)
-    writer.i64(start.random)
+    return Payload(EntryKind.NODE_STARTED, i32(node) + i64(start.count) + i64(start.random))
 
 
 def read_start(reader: PayloadReader) -> tuple[NodeId, Start]:
     return NodeId(reader.i32()), Start(reader.i64(), reader.i64())
 
 
-def write_roster(writer: Writer, roster: Roster) -> None:
+def encode_roster(roster: Roster) -> bytes:
     """`membership | table | groups | joining | leaving | tombstones`."""
-    writer.raw(roster.membership.encode())
-    write_table(writer, roster.table)
 
-    def write_group(record: GroupRecord) -> None:
-        writer.raw(encode_node(record.header))
-        write_nodes(writer, record.founders)
-        write_nodes(writer, record.members)
-        writer.i64(record.index)
+    def encode(group: GroupRecord) -> bytes:
+        return encode_node(group.header) + encode_nodes(group.founders) + encode_nodes(group.members) + i64(group.index)
 
-    writer.each(roster.groups, write_group)
-    writer.each(map(encode_node, roster.joining), writer.raw)
-    write_nodes(writer, roster.leaving)
-    write_nodes(writer, roster.tombstones)
+    head = roster.membership.encode() + encode_owners(roster.table) + each(roster.groups, encode)
+    return head + each(roster.joining, encode_node) + encode_nodes(roster.leaving) + encode_nodes(roster.tombstones)
 
 
 def read_roster(reader: PayloadReader) -> Roster:
@@ -122,18 +102,14 @@ def read_roster(reader: PayloadReader) -> Roster:
     )
 
 
-def write_table(writer: Writer, table: PartitionTable) -> None:
+def encode_owners(table: PartitionTable) -> bytes:
     """`i32 replicas | i64 meta index | Node[] | runs (i32 length | i32 owner)[] | previous holders`."""
-    writer.i32(table.replica_num)
-    writer.i64(table.meta_index)
-    writer.each(map(encode_node, table.nodes), writer.raw)
-    writer.pairs(table.runs)
+    head = i32(table.replica_num) + i64(table.meta_index) + each(table.nodes, encode_node) + _pairs(table.runs)
+    return head + each(table.previous, lambda holder: i32(holder[0]) + _pairs(holder[1]))
 
-    def write_holder(holder: tuple[NodeId, tuple[tuple[int, NodeId], ...]]) -> None:
-        writer.i32(holder[0])
-        writer.pairs(holder[1])
 
-    writer.each(table.previous, write_holder)
+def _pairs(values: Sequence[tuple[int, int]]) -> bytes:
+    return each(values, lambda pair: i32(pair[0]) + i32(pair[1]))
 
 
 def read_table(reader: PayloadReader) -> PartitionTable:

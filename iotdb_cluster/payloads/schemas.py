@@ -4,7 +4,7 @@ import struct
 from collections.abc import Collection
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.payloads.reader import PayloadReader, i32, read_all, text
+from iotdb_cluster.payloads.reader import PayloadReader, each, read_all, text
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
 
 _ORDINALS = struct.Struct(">hhh")
@@ -13,15 +13,12 @@ LEAST_BYTES = 14
 
 def encode_schema(schema: TimeseriesSchema) -> bytes:
     """`str fullPath | i16 dataType | i16 encoding | i16 compressor | i32 p | p x (str key | str value)`."""
-    parts = [text(schema.path), _ORDINALS.pack(schema.data_type, schema.encoding, schema.compression)]
-    parts.append(i32(len(schema.props)))
-    for key, value in schema.props:
-        parts += (text(key), text(value))
-    return b"".join(parts)
+    props = each(schema.props, lambda pair: text(pair[0]) + text(pair[1]))
+    return text(schema.path) + _ORDINALS.pack(schema.data_type, schema.encoding, schema.compression) + props
 
 
 def encode_schemas(schemas: Collection[TimeseriesSchema]) -> bytes:
-    return i32(len(schemas)) + b"".join(map(encode_schema, schemas))
+    return each(schemas, encode_schema)
 
 
 def decode_schemas(data: bytes) -> tuple[TimeseriesSchema, ...]:

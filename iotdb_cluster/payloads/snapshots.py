@@ -4,8 +4,8 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads import entries
 from iotdb_cluster.payloads.nodes import LEAST_BYTES as LEAST_NODE_BYTES
 from iotdb_cluster.payloads.nodes import encode_node, read_node
-from iotdb_cluster.payloads.plans import read_plan
-from iotdb_cluster.payloads.reader import PayloadReader, blob, i32, i64, text
+from iotdb_cluster.payloads.plans import encode_path_times, read_path_times, read_plan
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, text
 from iotdb_cluster.payloads.schemas import encode_schemas, read_schemas
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, MetaSnapshot, RemoteFile
@@ -15,15 +15,7 @@ _LEAST_FILE_BYTES = LEAST_NODE_BYTES + 21
 
 def encode_meta_snapshot(snapshot: MetaSnapshot) -> bytes:
     """`i32 n | logEntry[n] | i32 g | str[g] storageGroups`, then the extension."""
-    return b"".join(
-        (
-            i32(len(snapshot.entries)),
-            *snapshot.entries,
-            i32(len(snapshot.storage_groups)),
-            *map(text, snapshot.storage_groups),
-            snapshot.extension,
-        )
-    )
+    return each(snapshot.entries, bytes) + each(snapshot.storage_groups, text) + snapshot.extension
 
 
 def decode_meta_snapshot(data: bytes) -> MetaSnapshot:
@@ -35,11 +27,8 @@ def decode_meta_snapshot(data: bytes) -> MetaSnapshot:
 
 def encode_data_snapshot(snapshot: DataSnapshot) -> bytes:
     """`i32 s | s x (i32 slot | fileSnapshot) | i64 lastLogIndex | i64 lastLogTerm`, then the extension."""
-    parts = [i32(len(snapshot.slots))]
-    for slot, files in snapshot.slots:
-        parts += (i32(slot), encode_file_snapshot(files))
-    parts += (i64(snapshot.last_index), i64(snapshot.last_term), snapshot.extension)
-    return b"".join(parts)
+    slots = each(snapshot.slots, lambda pair: i32(pair[0]) + encode_file_snapshot(pair[1]))
+    return slots + i64(snapshot.last_index) + i64(snapshot.last_term) + snapshot.extension
 
 
 def decode_data_snapshot(data: bytes) -> DataSnapshot:
@@ -50,19 +39,13 @@ def decode_data_snapshot(data: bytes) -> DataSnapshot:
 
 def encode_file_snapshot(snapshot: FileSnapshot) -> bytes:
     """`i32 n | schema[n] | i32 f | remoteFile[f]`: one slot."""
-    files = map(encode_remote_file, snapshot.files)
-    return encode_schemas(snapshot.schemas) + i32(len(snapshot.files)) + b"".join(files)
+    return encode_schemas(snapshot.schemas) + each(snapshot.files, encode_remote_file)
 
 
 def encode_remote_file(file: RemoteFile) -> bytes:
-    parts = [encode_node(file.source), blob(file.md5), text(file.path)]
-    for times in (file.start_times, file.end_times):
-        parts.append(i32(len(times)))
-        for device, time in times:
-            parts += (text(device), i64(time))
-    parts += (bytes((file.with_modification,)), i32(len(file.historical_versions)))
-    parts += map(i64, file.historical_versions)
-    return b"".join(parts)
+    times = encode_path_times(file.start_times) + encode_path_times(file.end_times)
+    versions = bytes((file.with_modification,)) + each(file.historical_versions, i64)
+    return encode_node(file.source) + blob(file.md5) + text(file.path) + times + versions
 
 
 def _read_entry(reader: PayloadReader) -> bytes:
@@ -94,12 +77,8 @@ def read_remote_file(reader: PayloadReader) -> RemoteFile:
         source=read_node(reader),
         md5=reader.blob(),
         path=reader.text(),
-        start_times=_read_times(reader),
-        end_times=_read_times(reader),
+        start_times=read_path_times(reader),
+        end_times=read_path_times(reader),
         with_modification=reader.boolean(),
         historical_versions=reader.i64s(reader.count(8)),
     )
-
-
-def _read_times(reader: PayloadReader) -> tuple[tuple[str, int], ...]:
-    return reader.each(lambda: (reader.text(), reader.i64()), 12)

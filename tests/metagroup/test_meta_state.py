@@ -23,7 +23,6 @@ from iotdb_cluster.payloads.roster import (
     report_payload,
     started_payload,
 )
-from iotdb_cluster.payloads.writer import Writer
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
@@ -43,10 +42,7 @@ def founding(*identifiers: int) -> Founding:
 
 
 def plan(kind: PlanKind, path: str) -> Payload:
-    writer = Writer()
-    writer.raw(bytes([kind]))
-    writer.text(path)
-    return Payload(EntryKind.PHYSICAL_PLAN, writer.bytes())
+    return Payload(EntryKind.PHYSICAL_PLAN, bytes([kind]) + text(path))
 
 
 class Story:

@@ -11,6 +11,8 @@ from iotdb_cluster.payloads.moves import (
     Intent,
     MetaStep,
     Progress,
+    encode_book,
+    encode_group_slots,
     install_in,
     intend_payload,
     progress_payload,
@@ -19,11 +21,8 @@ from iotdb_cluster.payloads.moves import (
     read_meta_step,
     read_step,
     step_payload,
-    write_book,
-    write_group_slots,
 )
-from iotdb_cluster.payloads.reader import PayloadReader
-from iotdb_cluster.payloads.writer import Writer
+from iotdb_cluster.payloads.reader import PayloadReader, i32
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId
 
@@ -73,9 +72,7 @@ def test_the_slots_of_a_group_come_back(
     held = GroupSlots.founded(own)
     for step, move, moved in steps:
         held, _ = held.after(step, move, moved)
-    writer = Writer()
-    write_group_slots(writer, held)
-    reader = PayloadReader(writer.bytes(), "test")
+    reader = PayloadReader(encode_group_slots(held), "test")
     assert held == read_group_slots(reader)
     reader.expect_end()
 
@@ -83,9 +80,7 @@ def test_the_slots_of_a_group_come_back(
 def test_a_book_comes_back() -> None:
     book = MoveBook().plan(A, B, [1, 2, 5]).plan(B, A, [7]).plan(A, B, [9])
     book = book.report_copied(1).decide(1, Decision.FLIPPED).report_ended(1, B).decide(2, Decision.ABORTED)
-    writer = Writer()
-    write_book(writer, book)
-    reader = PayloadReader(writer.bytes(), "test")
+    reader = PayloadReader(encode_book(book), "test")
     assert book == read_book(reader)
     reader.expect_end()
 
@@ -97,11 +92,6 @@ def test_an_invalid_step_is_refused(body: bytes) -> None:
 
 
 def test_an_impossible_run_of_slots_reserves_no_memory() -> None:
-    writer = Writer()
-    writer.raw(b"\0")
-    writer.i32(1)
-    writer.i32(0)
-    writer.i32(2_000_000_000)
-    writer.raw(bytes(10))
+    data = b"\0" + i32(1) + i32(0) + i32(2_000_000_000) + bytes(10)
     with pytest.raises(MalformedInput):
-        read_group_slots(PayloadReader(writer.bytes(), "test"))
+        read_group_slots(PayloadReader(data, "test"))

@@ -1,7 +1,6 @@
 """Continuous queries keep their results right while nodes crash, leaders change and slots move."""
 
 from contextlib import contextmanager
-from dataclasses import replace
 from random import Random
 from unittest.mock import AsyncMock, Mock, patch
 
@@ -238,7 +237,7 @@ def watch_only_sources(patch):
 
 def forget_earlier_expiry(patch):
     after = Rollups.after
-    patch.setattr(Rollups, "after", lambda rollups, step: replace(after(rollups, step), expired=()))
+    patch.setattr(Rollups, "after", lambda rollups, step: after(rollups, step)._replace(expired=()))
 
 
 STORIES = [

@@ -2,9 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
-from iotdb_cluster.payloads.reader import PayloadReader, read_all
+from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.schemas import encode_schema, read_schema
-from iotdb_cluster.payloads.writer import Writer
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
 
 _ONE_SERIES = -1
@@ -12,11 +11,8 @@ _ONE_SERIES = -1
 
 def encode_listing(listing: Listing) -> bytes:
     """`str pattern | 5 x i64`: matches below, kind, in creation order, summed level, limit. -1 is none."""
-    writer = Writer()
-    writer.text(listing.pattern)
-    for number in (listing.matches_below, listing.kind, listing.in_creation_order, listing.summed_level, listing.limit):
-        writer.i64(-1 if number is None else min(number, 1 << 62))
-    return writer.bytes()
+    numbers = listing.matches_below, listing.kind, listing.in_creation_order, listing.summed_level, listing.limit
+    return text(listing.pattern) + b"".join(i64(-1 if number is None else min(number, 1 << 62)) for number in numbers)
 
 
 def decode_listing(data: bytes) -> Listing:
@@ -30,18 +26,13 @@ def decode_listing(data: bytes) -> Listing:
 
 def encode_rows(rows: Iterable[Listed]) -> bytes:
     """`i32 count`, then for each row `i32 kind | str path | i64 matches`, or `i32 -1 | schema`."""
-    writer = Writer()
 
-    def write(row: Listed) -> None:
-        writer.i32(_ONE_SERIES if row.schema else row.kind)
+    def encode(row: Listed) -> bytes:
         if row.schema:
-            writer.raw(encode_schema(row.schema))
-        else:
-            writer.text(row.path)
-            writer.i64(row.matches)
+            return i32(_ONE_SERIES) + encode_schema(row.schema)
+        return i32(row.kind) + text(row.path) + i64(row.matches)
 
-    writer.each(list(rows), write)
-    return writer.bytes()
+    return each(list(rows), encode)
 
 
 def decode_rows(data: bytes) -> Sequence[Listed]:
