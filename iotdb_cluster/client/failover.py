@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Generic, Protocol, TypeVar
 
-from iotdb_cluster.client.statuses import had_no_effect, typed
+from iotdb_cluster.client.statuses import had_no_effect, is_over_time_limit, typed
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, RequestError, StatusCode, Unreachable
 
 FIRST_PAUSE_S = 0.02
@@ -97,8 +97,8 @@ class Failover(Generic[C]):
         An attempt that certainly had no effect is repeated at the next node. After each round over all nodes there is a
         longer pause. An attempt with an unknown outcome is repeated only if the call is `repeatable`: a repetition must
         be harmless, even if another client wrote in between. A `patient` call gives one node all the remaining time.
-        If it was slow there, it never goes to that node again: more copies would only add to the load. `timeout_ms`
-        replaces the timeout of the constructor.
+        If it was slow there, it never goes to that node again: more copies would only add to the load. A query that
+        a node has ended for its time limit is never repeated. `timeout_ms` replaces the timeout of the constructor.
         """
         begun_s = self._now_s()
         ends_at_s = begun_s + (self._timeout_ms if timeout_ms is None else timeout_ms) / 1000
@@ -112,7 +112,8 @@ class Failover(Generic[C]):
                     attempt, left_ms if patient or not repeatable else min(left_ms, ATTEMPT_TIMEOUT_MS)
                 )
             except RequestError as error:
-                may_repeat = repeatable if isinstance(error, OutcomeUnknown) else had_no_effect(error)
+                may_help = repeatable and not is_over_time_limit(error)
+                may_repeat = may_help if isinstance(error, OutcomeUnknown) else had_no_effect(error)
                 failures += 1
                 if isinstance(error, Unreachable) and not self._has_met_one and failures >= len(self._addresses):
                     ends_at_s = min(ends_at_s, begun_s + FIRST_CONTACT_S)

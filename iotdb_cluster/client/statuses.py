@@ -20,6 +20,13 @@ _KINDS: dict[int, type[RequestError]] = {
 }
 
 _NO_EFFECT = frozenset({NotReady.code, NoLeader.code, ReadOnly.code, StatusCode.NOT_LOGIN_ERROR})
+
+
+def is_over_time_limit(error: RequestError) -> bool:
+    """True if a node has ended a query for its time limit. The code is that of any timeout, so the message decides."""
+    return "query_timeout_ms" in error.message
+
+
 _TRANSIENT = _NO_EFFECT | {
     OutcomeUnknown.code,
     DiskNearlyFull.code,

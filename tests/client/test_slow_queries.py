@@ -7,8 +7,11 @@ import pytest
 from iotdb_cluster.client import logins
 from iotdb_cluster.client.failover import Failover
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.errors import OutcomeUnknown
+from iotdb_cluster.query.context import QueryContext, QueryTooLong
 from iotdb_cluster.rpc import channel
+from iotdb_cluster.settings import Settings
 from tests.client.rig import client_ports, status
 
 
@@ -58,3 +61,16 @@ def test_a_session_waits_for_its_only_node_even_if_that_answers_no_probe(monkeyp
         port.answers.append(slow)
         session.query("COUNT TIMESERIES root").close()
     assert ["statement"] == [method for method, _ in port.calls]
+
+
+def test_a_query_that_the_node_ends_for_its_time_limit_is_not_sent_again():
+    context = QueryContext(1, MonotonicClock(), Settings(), None)
+    context.deadline = Deadline(0)
+    with pytest.raises(QueryTooLong) as ended:
+        context.check()
+    with client_ports(2) as (ports, servers), Session([server.address for server in servers]) as session:
+        for port in ports:
+            port.answers.append(status(ended.value.code, ended.value.message))
+        with pytest.raises(OutcomeUnknown, match="ask for less at once"):
+            session.query("SELECT * FROM root")
+    assert ["statement"] == [method for port in ports for method, _ in port.calls]
