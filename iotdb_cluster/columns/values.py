@@ -13,9 +13,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.errors import MalformedInput, ValueRefused, WrongType
 from iotdb_cluster.types.block import Packed
-from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, WIDTH_BYTES, DataType
 
 Times = NDArray[np.int64]
 Values = NDArray[Any]
@@ -46,6 +46,7 @@ _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
 _LENGTH = struct.Struct(">i")
 _FLOAT = struct.Struct("<f")
 _SHOWN_CHARACTERS = 60
+_LARGE_DIGITS, _INT64_CHARACTERS = 16, 20
 
 
 def converted(text: str, data_type: DataType, measurement: str) -> Value:
@@ -64,6 +65,23 @@ def refused(text: str, data_type: DataType, measurement: str) -> ValueRefused:
     shown = text if len(text) <= _SHOWN_CHARACTERS else text[:_SHOWN_CHARACTERS] + "..."
     advice = ": put it in quotes, as in 'text'" if data_type is DataType.TEXT else ""
     return ValueRefused(f"{measurement}: {shown!r} is not a valid {data_type.name} value{advice}")
+
+
+def is_large_integer(text: str) -> bool:
+    """True for an INT64 beyond 2^53."""
+    if not _LARGE_DIGITS <= len(text) <= _INT64_CHARACTERS or not _INTEGER.fullmatch(text):
+        return False
+    return abs(number := int(text)) > EXACT_IN_DOUBLE and -(2**63) <= number < 2**63
+
+
+def rounding_error(text: str, data_type: DataType, measurement: str) -> WrongType | None:
+    """The error for an INT64 beyond 2^53 that a FLOAT or DOUBLE series would change. None for any other text."""
+    if data_type not in DECIMALS or not is_large_integer(text) or CONVERTERS[data_type](text) == int(text):
+        return None
+    return WrongType(
+        f"{measurement} is {data_type.name} and would round the integer {text}: "
+        f"use an INT64 series, or send the decimal {text}.0 to accept that"
+    )
 
 
 def _boolean(text: str) -> bool:
@@ -135,12 +153,13 @@ WIDER: dict[DataType, frozenset[DataType]] = {
     DataType.INT64: frozenset({DataType.DOUBLE}),
     DataType.FLOAT: frozenset({DataType.DOUBLE}),
 }
-"""The types of series that take typed values of another type, as in Apache IoTDB. Large integers lose digits."""
+"""The types of series that take typed values of another type, as in Apache IoTDB."""
 
 _WHOLE = {DataType.BOOLEAN: (0, 2), DataType.INT32: (-(2**31), 2**31), DataType.INT64: (-(2**63), 2**63)}
 """The least whole number of each type, and the one after the greatest."""
 
-NUMBERS = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
+DECIMALS = frozenset({DataType.FLOAT, DataType.DOUBLE})
+NUMBERS = DECIMALS | {DataType.INT32, DataType.INT64}
 
 CONVERTERS: dict[DataType, Callable[[str], Value]] = {
     DataType.BOOLEAN: _boolean,

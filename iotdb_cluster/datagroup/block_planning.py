@@ -4,8 +4,9 @@ The leader converts the values, because only the group knows the type of a serie
 and all replicas contain values of the right types only.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
+from itertools import product
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,14 +14,14 @@ from numpy.typing import NDArray
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, Ends, block_of, counts_of, rows_of
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.texts import Texts, numbers_of
-from iotdb_cluster.columns.values import NUMBERS, WIDER, Values, blank, fitting
+from iotdb_cluster.columns.values import DECIMALS, NUMBERS, WIDER, Values, blank, fitting, rounding_error
 from iotdb_cluster.errors import PathNotFound, RequestError, RowsNotWritten, WrongType
 from iotdb_cluster.timeseries.schema.shapes import wrong_type
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import check_device, check_measurement, series_path
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
-from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement
 from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES
 
@@ -129,6 +130,10 @@ class BlockPlanner:
                     if not fits.any():
                         continue
                     here = fits
+                if data_type is DataType.INT64 and series_type in DECIMALS:
+                    here[self._refuse_rounded(name, series_type, Column(column.values, here), column.values.item)] = (
+                        False
+                    )
                 if series_type not in found:
                     found[series_type] = blank(len(rows), series_type), np.zeros(len(rows), np.bool_)
                 values, filled = found[series_type]
@@ -138,6 +143,14 @@ class BlockPlanner:
             (name, data_type): Column(values, None if filled.all() else filled)
             for data_type, (values, filled) in found.items()
         }
+
+    def _refuse_rounded(self, name: str, kind: DataType, column: Column, given: Callable[[int], object]) -> list[int]:
+        """Refuse the large integers that a series of this type would round. `given` returns what a row has sent."""
+        is_large = (column.values >= EXACT_IN_DOUBLE) | (column.values <= -EXACT_IN_DOUBLE)
+        rows = np.flatnonzero(is_large if column.valid is None else is_large & column.valid).tolist()
+        errors = {row: error for row in rows if (error := rounding_error(str(given(row)), kind, name))}
+        self._refusals += [(error, np.array([row])) for row, error in errors.items()]
+        return list(errors)
 
     def _fits(self, values: Values, data_type: DataType, series_type: DataType) -> Mask | bool:
         """Which values a series of a narrower type takes."""
@@ -184,6 +197,9 @@ class BlockPlanner:
                 columns |= {(each.name, data_type): column for each, column in zip(members, numbers, strict=True)}
         for each in others:
             columns |= self._converted_alone(each, ends)
+        for each, data_type in () if self._block.rules.rounds_texts else product(texts, DECIMALS):
+            if (each.name, data_type) in columns:
+                self._refuse_rounded(each.name, data_type, columns[each.name, data_type], each.at)
         return {key: column for key, column in columns.items() if column.valid is None or column.valid.any()}
 
     def _converted_alone(self, texts: Texts, ends: Ends) -> dict[ColumnKey, Column]:

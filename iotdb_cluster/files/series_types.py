@@ -6,6 +6,7 @@ from functools import lru_cache
 import numpy as np
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.columns.values import DECIMALS
 from iotdb_cluster.files.cells import values as kind
 from iotdb_cluster.files.cells.values import SHOWS_MARK, Reading
 from iotdb_cluster.files.columns import ValueColumn
@@ -89,6 +90,11 @@ class SeriesTypes:
                 f"column '{shown(column.heading)}': {path_text(series)} is {there.name} in the cluster, not {given}"
             )
             self.problems.append(f"{problem}. {_removal_of(series)}")
+        if own == "INT64" and kinds & kind.BEYOND_DOUBLE and there in DECIMALS and not given:
+            self.problems.append(
+                f"column '{shown(column.heading)}': {path_text(series)} is {there.name} and would round its integers "
+                f"beyond 2^53; --types '{shown(column.heading)}={there.name}' accepts that. {_removal_of(series)}"
+            )
         is_same = column.declared and STORED_AS[column.declared] is there
         name = given or (column.declared if is_same else there.name)
         return name, f", the type of {path_text(series)} in the cluster. {_removal_of(series)}"

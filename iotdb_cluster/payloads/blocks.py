@@ -17,12 +17,12 @@ from iotdb_cluster.types.block import Block, BlockColumn, Packed, are_inside
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
-from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES, WriteRules
+from iotdb_cluster.types.write_rules import CURRENT_WRITES, EXACT_TEXT_WRITES, V2020_WRITES, WriteRules
 
 _WHAT = "block"
 _KIND = PlanKind.BLOCK.to_bytes()
 _UNTYPED = 255
-_RULES = (V2020_WRITES, CURRENT_WRITES)
+_RULES = (V2020_WRITES, CURRENT_WRITES, EXACT_TEXT_WRITES)
 _ENDS = np.dtype("<i4")
 _AFTER_NAME = struct.Struct(">B?i")
 """The head of a column goes on with its type, whether it has `present` bits, and the number of properties."""
@@ -163,11 +163,13 @@ def _decode_layout(data: bytes) -> _Layout:
     if not 0 < ends[0] <= ends[-1] == rows or (ends[1:] <= ends[:-1]).any():
         raise MalformedInput(f"{_WHAT}: the rows of the devices do not add up to {rows}")
     columns = tuple(_read_head(reader) for _ in range(reader.count(10)))
-    rules = _RULES[reader.boolean()]
+    number = reader.u8()
+    if number >= len(_RULES) or not (_RULES[number].rounds_texts or all(each.data_type is None for each in columns)):
+        raise MalformedInput(f"{_WHAT}: the rules {number} do not exist for these columns")
     reader.expect_end()
     if not columns or len({(column.name, column.data_type) for column in columns}) < len(columns):
         raise MalformedInput(f"{_WHAT}: no columns, or the same one twice")
-    return _Layout(rows, devices, row_ends, columns, rules)
+    return _Layout(rows, devices, row_ends, columns, _RULES[number])
 
 
 def _read_head(reader: PayloadReader) -> _ColumnHead:

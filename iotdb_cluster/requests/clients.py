@@ -9,7 +9,7 @@ from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotReady, RequestError
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.requests.ingest.layout import RowBlocks
+from iotdb_cluster.requests.ingest.layout import RowBlocks, with_exact_texts
 from iotdb_cluster.requests.ingest.router import with_likely_times
 from iotdb_cluster.requests.logins import Logins
 from iotdb_cluster.requests.permissions import Permissions, permitted_rows
@@ -66,6 +66,7 @@ class Clients:
 
     async def insert_rows(self, rows: RowBlocks, session: Session) -> dict[int, RequestError]:
         """Write the rows that the user may write. Returns the errors of the others, and of values that did not fit."""
+        rows = with_exact_texts(rows, session.rules, self.node.cluster.state.format)
         permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
         return await self.writes.insert_rows(permitted, self.write_deadline())
 

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.metagroup.accounts import Accounts
-from iotdb_cluster.sql.rules import CURRENT, V2020, Rules
+from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020, V2020, Rules
 from iotdb_cluster.types.dialect import Dialect
 
 SESSIONS_MAX_COUNT = 100_000
@@ -77,7 +77,7 @@ class Session:
     @property
     def rules(self) -> Rules:
         """The meaning of its statements."""
-        return V2020 if self.sql is Dialect.V2020 else CURRENT
+        return PLAIN_2020 if self.is_strict else V2020 if self.sql is Dialect.V2020 else CURRENT
 
     @property
     def is_strict(self) -> bool:

@@ -1,7 +1,7 @@
 """The differences of meaning between the two dialects. The engine reads these fields, and never asks for a dialect."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from iotdb_cluster.sql.names import current_path_text, v2020_path_text
 from iotdb_cluster.types.dialect import SqlDialect
@@ -10,7 +10,7 @@ from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Rules:
-    """The meaning of statements in one dialect. There are two values: `V2020` and `CURRENT`."""
+    """The meaning of statements in one dialect. There are `V2020`, its variant `PLAIN_2020`, and `CURRENT`."""
 
     matches_below: bool
     """A path also matches all series below it. Otherwise it must match the whole path of a series."""
@@ -44,6 +44,8 @@ class Rules:
     """CREATE looks for the database or series first, and refuses an existing one in the words of IoTDB 2."""
     path_text: Callable[[str], str]
     """Writes a stored path for the name of a column, with the quotes that the dialect needs."""
+    rounds_integers: bool = False
+    """`sum`, `avg` and writes may round an integer beyond 2^53. Otherwise they are refused."""
 
     def matcher(self, pattern: str) -> Callable[[str], bool]:
         """A function that tells whether a pattern matches a path. Raises `PathIllegal`."""
@@ -70,6 +72,9 @@ V2020 = Rules(
     refuses_existing=False,
     path_text=v2020_path_text,
 )
+
+PLAIN_2020 = replace(V2020, rounds_integers=True)
+"""For clients that have not asked for a dialect."""
 
 CURRENT = Rules(
     matches_below=False,

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.schema import (
@@ -25,7 +25,7 @@ _INT64_CHARACTERS = 20
 
 @dataclass(frozen=True, slots=True, eq=False)
 class WriteRules:
-    """There are two: `V2020_WRITES` and `CURRENT_WRITES`. A block names its rules by one byte."""
+    """There are three values, at the end of this module. A block names its rules by one byte."""
 
     refuses_values_alone: bool
     """A value of a wrong type is refused alone, and the rest of its row is written."""
@@ -39,6 +39,8 @@ class WriteRules:
     """Only a text in quotes creates a TEXT series."""
     integer_encoding: Encoding | None
     compression: Compression
+    rounds_texts: bool = True
+    """A text that is an integer beyond 2^53 may be rounded for a FLOAT or DOUBLE series."""
 
     def new_series(self, name: str, data_type: DataType, props: Properties = ()) -> Measurement:
         """The series that an insert creates."""
@@ -86,6 +88,8 @@ V2020_WRITES = WriteRules(
     integer_encoding=None,
     compression=Compression.SNAPPY,
 )
+EXACT_TEXT_WRITES = replace(V2020_WRITES, rounds_texts=False)
+"""From format 4 on, for the texts of our own client. Such a block goes to the leader, but never into the log."""
 CURRENT_WRITES = WriteRules(
     refuses_values_alone=True,
     narrows_numbers=False,

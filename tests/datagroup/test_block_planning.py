@@ -12,12 +12,13 @@ from iotdb_cluster.columns.blocks import block_column, packed_texts, rows_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import array_of, converted
 from iotdb_cluster.datagroup.block_planning import BlockPlanner, mistyped_rows
-from iotdb_cluster.errors import PathIllegal, PathNotFound, RowsNotWritten, ValueRefused, WrongType
+from iotdb_cluster.errors import MalformedInput, PathIllegal, PathNotFound, RowsNotWritten, ValueRefused, WrongType
+from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType, Measurement
-from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES
+from iotdb_cluster.types.write_rules import CURRENT_WRITES, EXACT_TEXT_WRITES, V2020_WRITES
 from tests.counting import calls_in
 from tests.timeseries.timeseries_model import rows_in
 
@@ -257,3 +258,10 @@ def test_the_cost_of_a_row_grows_no_faster_than_its_measurements():
         return calls_in(lambda: prepared(plan))
 
     assert calls(2_000) < 12 * calls(200)
+
+
+def test_the_rules_for_exact_texts_cannot_reach_the_log():
+    typed = Block(("root.sg.d",), (1).to_bytes(4, "little"), bytes(8), (BlockColumn("s", L, bytes(8)),))
+    assert decode_plan(encode_plan(BlockPlan("root.sg", typed)))
+    with pytest.raises(MalformedInput, match="rules 2"):
+        decode_plan(encode_plan(BlockPlan("root.sg", replace(typed, rules=EXACT_TEXT_WRITES))))

@@ -85,6 +85,16 @@ def test_whole_numbers_can_be_followed_by_decimals_in_the_next_file(run: Run) ->
     assert [2**53 + 1, 2**53 + 3] == [row["root.months.d.ticks"] for row in found]
 
 
+def test_large_integers_go_into_a_double_series_only_on_request(run: Run) -> None:
+    Path("small.csv").write_text("time,root.grown.d.ticks\n1,70\n")
+    Path("large.csv").write_text(f"time,root.grown.d.ticks\n1,{2**53 + 1}\n")
+    assert 0 == run("import", "small.csv").exit_code
+    assert "would round its integers beyond 2^53" in str(run("import", "large.csv").exception)
+    assert [70] == [row["root.grown.d.ticks"] for row in rows(run, "SELECT ticks FROM root.grown.d")]
+    assert 0 == run("import", "large.csv", "--types", "ticks=DOUBLE").exit_code
+    assert [2**53] == [row["root.grown.d.ticks"] for row in rows(run, "SELECT ticks FROM root.grown.d")]
+
+
 def test_a_column_that_begins_with_whole_numbers_becomes_double(run: Run) -> None:
     Path("x.csv").write_text(
         "time,root.late.d.x\n" + "".join(f"{n},{20 if n < 1_500 else 20.5}\n" for n in range(2_000))

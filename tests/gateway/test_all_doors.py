@@ -1,6 +1,7 @@
 """The same rows, sent in one request through any interface, leave the same points: the last value of each."""
 
 import json
+from functools import partial
 
 import numpy as np
 import pyarrow as pa
@@ -16,6 +17,7 @@ from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.types.paths import name_of, node_of, nodes_of, stored_path
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.current_client import IDL, current_session, packed, packed_value
+from tests.nodes.rig import code, logged_in
 
 TEXTS = st.sampled_from(["plain", "", 'say "x"', "it's", "a,b=c d", "back\\slash", "two\nlines", "grün"])
 FIELDS = {
@@ -206,6 +208,37 @@ def test_a_new_series_keeps_all_digits_of_a_large_integer(current, database):
     assert "[[0, 5, 5, 5.0], [1, 9007199254740993, -9007199254740993, 6.0]]" == str(
         current.rows(f"SELECT a, b, c FROM {device}")
     )
+
+
+@pytest.mark.parametrize("kind", ["FLOAT", "DOUBLE"])
+def test_no_door_rounds_a_large_integer(node, http, current, database, kind):
+    device = f"root.{database}.d"
+    assert 200 == current.run(f"CREATE TIMESERIES {device}.x {kind}").status.code
+    with Session([node.client_address]) as old, Session([node.client_address], dialect="current") as new:
+
+        def doors(number):
+            insert = f"INSERT INTO {device}(time, x) VALUES (1, {number})"
+            yield partial(new.execute, insert)
+            yield partial(old.execute, insert)
+            yield partial(old.execute, f"{insert}, (1, {number})")
+            yield partial(old.insert_row, device, 1, ["x"], [number])
+            yield partial(old.insert_rows, [(device, 1, ["x"], [number])])
+            yield partial(old.insert_table, pa.table({"time": [1], "device": [device], "x": [number]}))
+
+        for number in (2**53 + 1, -(2**63) + 1, 2**63 - 1):
+            for door in doors(number):
+                with pytest.raises(RequestError, match=f"would round the integer {number}"):
+                    door()
+            assert 200 != insert_strings(current, device, "x", [str(number)])
+            assert 200 != current.insert(device, 1, x=(DataType.INT64, number)).code
+            assert 400 == http.post("/write", f"d x={number}i 1", db=database, precision="ms").status
+        assert [] == current.rows(f"SELECT x FROM {device}")
+        for door in (*doors(2**60), *doors(float(2**60)), *doors(2**53 - 1)):
+            door()
+    with logged_in(node) as plain:
+        assert 200 == code(plain.insert(device, 1, x=str(2**53 + 1)))
+        assert [200] == list(map(code, plain.insert_rows((device, 2, ["x"], [str(2**53 + 1)])).statusList))
+    assert [[1, 2**53], [2, 2**53]] == current.rows(f"SELECT x FROM {device}")
 
 
 def test_strings_are_converted_to_blobs_dates_and_booleans(http, current, database):

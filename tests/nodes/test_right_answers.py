@@ -8,6 +8,8 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from tests.nodes import asking
+from tests.nodes.rig import logged_in
 
 BERLIN = ZoneInfo("Europe/Berlin")
 BIG = 1_700_000_000_000_000_000
@@ -30,6 +32,8 @@ CREATE ALIGNED TIMESERIES DB.mixed.a(v INT32)
 CREATE ALIGNED TIMESERIES DB.mixed.b(v DOUBLE)
 INSERT INTO DB.mixed.a(time, v) VALUES (1, 1)
 INSERT INTO DB.mixed.b(time, v) VALUES (1, 2.5)
+INSERT INTO DB.wide.a(time, v) VALUES (1, {BIG + 1})
+INSERT INTO DB.wide.b(time, v) VALUES (1, 2.5)
 """
 
 
@@ -253,6 +257,49 @@ def test_a_result_that_double_would_round_is_refused(ask, selected):
     assert "CAST(... AS INT64)" in ask.refusal(f"SELECT {selected} FROM DB.big WHERE time = 1")
     assert [BIG + 1] == ask.column(f"SELECT CAST({selected} AS INT64) FROM DB.big WHERE time = 1")
     assert [float(BIG)] == ask.column(f"SELECT CAST({selected} AS DOUBLE) FROM DB.big WHERE time = 1")
+
+
+SUMS = {
+    "large": [2**53 + 1, -(2**53)],
+    "total": [2**52 + 1, 2**52, 2**52],
+    "cancelled": [2**53 - 1, 2**53 - 2, 1 - 2**53, 1 - 2**53],
+    "exact": [2**52, 2**52 - 2, 1],
+}
+
+
+@pytest.fixture(scope="module")
+def sums(trio, new_name):
+    """A device with a series for each of `SUMS`, and enough small ones to be aggregated together."""
+    device = f"{new_name()}.d"
+    with Session([trio[0].client_address]) as session:
+        for name, values in (SUMS | {f"small{number}": [number, 1] for number in range(6)}).items():
+            session.insert_tablet(device, [name], ["INT64"], range(len(values)), [values])
+    return device
+
+
+@pytest.mark.parametrize("dialect", ["current", "2020"])
+@pytest.mark.parametrize(
+    "rest", ["", "WHERE exact > 0 OR time > 2", "GROUP BY ([0, 9), 9ms)", "GROUP BY ([0, 9), 9ms, 3ms) LIMIT 1"]
+)
+def test_a_sum_or_mean_that_double_may_round_is_refused(trio, sums, dialect, rest):
+    small = ", ".join(f"sum(small{number})" for number in range(6))
+    for node in trio:
+        with Session([node.client_address], dialect=dialect) as session:
+            ask = Asker(session, sums)
+            for call in ("sum(large)", "avg(large)", "sum(total)", "sum(cancelled)", f"{small}, sum(total)"):
+                assert "CAST(... AS DOUBLE)" in ask.refusal(f"SELECT {call} FROM DB {rest}"), call
+            (row,) = ask(f"SELECT {small}, sum(exact), max_value(large), sum(CAST(total AS DOUBLE)) FROM DB {rest}")
+            assert (6, 2**53 - 1, 2**53 + 1, 3 * 2**52) == row[-4:]
+            assert [pytest.approx(2**52)] == ask.column(f"SELECT avg(total) FROM DB {rest}")
+
+
+def test_plain_clients_of_2020_get_rounded_sums(trio, sums):
+    with logged_in(trio[0]) as session:
+        assert [[0.0, 0.0]] == asking.ask(session, f"SELECT sum(large), avg(large) FROM {sums}").values
+
+
+def test_a_level_of_large_integers_and_decimals_is_refused(ask):
+    assert "CAST(... AS DOUBLE)" in ask.refusal("SELECT max_value(v) FROM DB.wide.* GROUP BY LEVEL = 2")
 
 
 @pytest.mark.parametrize("selected", ["abs({})", "-{}", "difference({})", "non_negative_difference({})"])

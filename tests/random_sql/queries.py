@@ -96,7 +96,8 @@ class Query:
         try:
             rows = cluster.rows(self.text(where), self.node, self.dialect)
         except Refused as refusal:
-            if "CAST(... AS INT64)" in str(refusal) and self._scale(database) >= 2**53:
+            has_sum = any(function in ("sum", "avg") for function, _ in self.items)
+            if f"CAST(... AS {'DOUBLE' if has_sum else 'INT64'})" in str(refusal) and self._scale(database) >= 2**53:
                 return None
             raise
         rows = [[0, *row] if self.items[0][0] and not self.windows else list(row) for row in rows]

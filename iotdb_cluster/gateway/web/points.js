@@ -8,10 +8,12 @@ const DAY = 864e5;
 const STEPS = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1e3, 2e3, 5e3, 1e4, 15e3, 3e4, 6e4, 12e4, 3e5, 6e5, 9e5, 18e5, 36e5, 72e5, 108e5, 216e5, 432e5, DAY];
 const CHANGES_MAX = 5000;
 const CHANGE_POINTS_MAX = 200000; // The node reads all points into memory to find the changes.
+const CAST_AVG = "avg of decimals"; // Slower than avg, which refuses integers beyond 2^53.
 
 function select(names, functions, rest, options) {
   const path = belowRoot(names);
-  return run(`SELECT ${functions.map((name) => (name ? `${name}(${path})` : path)).join(", ")} FROM root ${rest}`, options);
+  const call = (name) => (name === CAST_AVG ? `avg(CAST(${path} AS DOUBLE))` : name ? `${name}(${path})` : path);
+  return run(`SELECT ${functions.map(call).join(", ")} FROM root ${rest}`, options);
 }
 
 const firstRow = (result) => result.columns.map((column) => column[0] ?? null);
@@ -30,15 +32,17 @@ export const countOf = async (names, range, signal) => firstRow(await select(nam
 // A track for the chart, with `summary`: the count, and for numbers the minimum, mean and maximum.
 export async function trackOf(names, range, width, signal) {
   const { type, last } = await describe(names, signal);
-  return NUMERIC.has(type) ? lineOf(names, range, width, signal) : { ...(await statesOf(names, type, range, width, signal)), last };
+  return NUMERIC.has(type) ? lineOf(names, type, range, width, signal) : { ...(await statesOf(names, type, range, width, signal)), last };
 }
 
 // Raw points if the chart is wide enough for them, else mean, minimum and maximum of each interval.
-async function lineOf(names, range, width, signal) {
-  const summary = firstRow(await select(names, ["count", "min_value", "avg", "max_value"], within(range), { signal }));
+async function lineOf(names, type, range, width, signal) {
+  const bounds = type === "INT64" ? firstRow(await select(names, ["min_value", "max_value"], within(range), { signal })) : [];
+  const avg = bounds.every((bound) => Math.abs(Number(bound)) < 2 ** 53) ? "avg" : CAST_AVG;
+  const summary = firstRow(await select(names, ["count", "min_value", avg, "max_value"], within(range), { signal }));
   const isRaw = summary[0] <= width;
   const options = { signal, limit: 2 * width };
-  const found = await (isRaw ? select(names, [""], within(range), options) : select(names, ["avg", "min_value", "max_value"], windows(range, width), options));
+  const found = await (isRaw ? select(names, [""], within(range), options) : select(names, [avg, "min_value", "max_value"], windows(range, width), options));
   const [values, least, greatest] = found.columns;
   return { summary, times: found.times, values, least, greatest };
 }

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
-from iotdb_cluster.query.functions.aggregates import prefers_nan
+from iotdb_cluster.query.functions.aggregates import functions_for, prefers_nan
 from iotdb_cluster.query.functions.partial_aggregates import Function, result_type
 from iotdb_cluster.query.rows import DataTypes
 from iotdb_cluster.query.selection import KnownSeries
@@ -17,6 +17,8 @@ class StoredCall(NamedTuple):
 
     function: Function
     positions: tuple[int, ...]
+    is_exact: bool = False
+    """The result is refused if it may have rounded an integer."""
 
 
 class LocalPart(NamedTuple):
@@ -34,17 +36,20 @@ class AggregatePlan:
     def __init__(self, series: Sequence[KnownSeries], calls: Sequence[StoredCall]) -> None:
         self.series = series
         self.calls = calls
-        self.data_types: DataTypes = tuple([result_type(function, series[at[0]].data_type) for function, at in calls])
+        self.data_types: DataTypes = tuple(
+            [result_type(function, series[at[0]].data_type) for function, at, _ in calls]
+        )
         """The type of each call."""
         self.greatest_decimals = [
-            number for number, (function, at) in enumerate(calls) if prefers_nan(function, series[at[0]].data_type)
+            number for number, (function, at, _) in enumerate(calls) if prefers_nan(function, series[at[0]].data_type)
         ]
         """The numbers of the calls whose result is NaN if one value is."""
         self.wanted: dict[int, frozenset[Function]] = {}
         """The functions to compute for each series, by its position."""
-        for function, positions in calls:
+        for function, positions, is_exact in calls:
+            functions = functions_for(function, series[positions[0]].data_type, is_exact=is_exact)
             for position in positions:
-                self.wanted[position] = self.wanted.get(position, frozenset()) | {function}
+                self.wanted[position] = self.wanted.get(position, frozenset()) | functions
         self.groups: dict[GroupId, list[int]] = {}
         """The positions of the wanted series in each data group."""
         for position in self.wanted:

@@ -16,7 +16,7 @@ from iotdb_cluster.columns.values import Times
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
 from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
 from iotdb_cluster.query.context import Guard
-from iotdb_cluster.query.functions.aggregates import accumulator, arguments_of, prefer_numbers
+from iotdb_cluster.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
 from iotdb_cluster.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.query.functions.partial_aggregates import merged
 from iotdb_cluster.query.functions.sql_types import stored_type
@@ -50,11 +50,12 @@ def combine_aggregates(
 
     async def rows_of(block: Grid) -> Rows:
         scan.sources.context.check()
-        found, is_zero = await aggregator.aggregate(block), rules.empty_sum_is_zero
-        columns = [
-            (found[at[0]] if len(at) == 1 else merged([found[each] for each in at])).result(function, is_zero)
-            for function, at in plan.calls
-        ]
+        found, columns = await aggregator.aggregate(block), []
+        for function, at, is_exact in plan.calls:
+            together = found[at[0]] if len(at) == 1 else merged([found[each] for each in at])
+            if is_exact:
+                check_exact(together, function, plan.series[at[0]].path)
+            columns.append(together.result(function, rules.empty_sum_is_zero))
         for number in plan.greatest_decimals if not rules.nan_is_greatest else ():
             if np.isnan(columns[number].values).any():
                 columns[number] = prefer_numbers(columns[number], await of_numbers(plan.calls[number], block))

@@ -80,6 +80,27 @@ def prefers_nan(name: str, data_type: DataType) -> bool:
     return data_type in (DataType.FLOAT, DataType.DOUBLE) and name in (Function.MAX_VALUE, Function.EXTREME)
 
 
+def must_be_exact(function: Function, data_type: DataType, rules: Rules) -> bool:
+    """True if `check_exact` must check the result of a function."""
+    is_whole = data_type in (DataType.INT32, DataType.INT64)
+    return is_whole and function in (Function.SUM, Function.AVG) and not rules.rounds_integers
+
+
+def functions_for(function: Function, data_type: DataType, *, is_exact: bool) -> frozenset[Function]:
+    """A function, with those that `check_exact` needs for it."""
+    is_large = is_exact and data_type is DataType.INT64
+    return frozenset({function, Function.MIN_VALUE, Function.MAX_VALUE} if is_large else {function})
+
+
+def check_exact(found: SeriesAggregates, function: Function, argument: str) -> None:
+    """Refuse a sum or mean in which DOUBLE may have rounded an integer."""
+    if found.together.may_round(function, found.number):
+        raise ExpressionRefused(
+            f"{function}({argument[:200]}): the result is DOUBLE, which may round values and sums beyond 2^53. "
+            "Write CAST(... AS DOUBLE) around the argument to accept that"
+        )
+
+
 def prefer_numbers(column: Column, of_numbers: Column) -> Column:
     """The results without NaN, in the groups that have a number."""
     if of_numbers.valid is None:
@@ -118,7 +139,8 @@ class _Standard:
         self._is_duration = call.name == "time_duration"
         self._function = Function(call.name) if call.name in STANDARD else Function.COUNT
         self._rules = rules
-        functions = frozenset({self._function})
+        self._exact = text_of(call.arguments[0]) if must_be_exact(self._function, data_type, rules) else None
+        functions = functions_for(self._function, data_type, is_exact=self._exact is not None)
         self._all = PartialAggregates(data_type, groups, functions)
         skips = prefers_nan(call.name, data_type) and not rules.nan_is_greatest
         self._numbers = PartialAggregates(data_type, groups, functions) if skips else None
@@ -134,6 +156,8 @@ class _Standard:
         found = self._all
         if self._is_duration:
             return Column(found.max_time - found.min_time, found.count > 0)
+        if self._exact is not None:
+            check_exact(SeriesAggregates(found), self._function, self._exact)
         column = SeriesAggregates(found).result(self._function, self._rules.empty_sum_is_zero)
         if self._numbers is None:
             return column

@@ -74,6 +74,8 @@ class Batch:
             return empty_column(len(self.times), DataType.BOOLEAN if data_type is None else data_type)
         if data_type in NUMBERS and stored_as(kind) in NUMBERS and stored_as(kind) is not data_type:
             column = self.column(expression)
+            if kind is DataType.INT64:
+                self._refuse_rounded(expression, self.computed(expression))
             return Column(column.values.astype(NATIVE[data_type]), column.valid)
         known = Column(self.times) if isinstance(expression, Time) else self._columns.get(expression)
         if known is not None:

@@ -18,7 +18,7 @@ from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.query.functions.runs import farthest
 from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.timeseries.read.pieces import WholePart
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 from iotdb_cluster.types.values import value
 
 NUMERIC = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
@@ -94,6 +94,7 @@ class PartialAggregates:
         self.min_time, self.max_time = np.zeros(cells, TIME), np.zeros(cells, TIME)
         self.partials = {name: blank(cells, _type_of(name, data_type)) for name in partials_of(functions)}
         self._results: dict[tuple[Function, bool], list[Column]] = {}
+        self._rounded: dict[Function, list[bool]] = {}
 
     def add(self, times: Times, values: Values) -> None:
         """Aggregate points of a single series. Their times ascend."""
@@ -162,6 +163,20 @@ class PartialAggregates:
             masks = repeat(None) if is_always or self.count.all() else (self.count > 0).reshape(values.shape)
             known = self._results[function, empty_sum_is_zero] = list(map(Column, values, masks))
         return known
+
+    def may_round(self, function: Function, number: int) -> bool:
+        """True if SUM or AVG of a series of integers may have lost digits. Call it after the last merge.
+
+        Values beyond 2^53 show in the partials `least` and `greatest`, which INT32 does not need.
+        """
+        if function not in self._rounded:
+            least, greatest = (self.partials.get(name, np.zeros(1)) for name in ("least", "greatest"))
+            found = (least < -EXACT_IN_DOUBLE) | (greatest > EXACT_IN_DOUBLE)
+            # With both signs, a subtotal can exceed the sum, but not by more than what the other sign cancels.
+            cancelled = self.count * np.minimum(-1.0 * least, greatest).clip(0)
+            found = found | ((np.abs(self.partials["sum"]) + cancelled >= EXACT_IN_DOUBLE) & (function is Function.SUM))
+            self._rounded[function] = found.reshape(-1, self.grid.count).any(axis=1).tolist()
+        return self._rounded[function][number]
 
     def _values(self, function: Function) -> Values:
         match function:

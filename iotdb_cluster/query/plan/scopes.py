@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
-from iotdb_cluster.query.functions.aggregates import STANDARD
+from iotdb_cluster.query.functions.aggregates import STANDARD, must_be_exact
 from iotdb_cluster.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.scalars import SPARSE
@@ -111,7 +111,8 @@ class Scope:
             positions = tuple([places[path] for path in paths])
             if len({self.series[at].data_type for at in positions}) > 1 and call.name != Function.COUNT:
                 return None
-            calls.append(StoredCall(Function(call.name), positions))
+            function, data_type = Function(call.name), self.series[positions[0]].data_type
+            calls.append(StoredCall(function, positions, must_be_exact(function, data_type, self.rules)))
         plan, (pushed, residual) = AggregatePlan(self.series, calls), self.pushed
         # A condition on values needs rows. One pass over them serves all series.
         needs_rows = residual is not None or (len(plan.wanted) > 1 and tested_positions(pushed))

@@ -5,7 +5,7 @@ operations for the rows.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain, groupby
 from typing import NamedTuple
@@ -17,12 +17,14 @@ from iotdb_cluster.columns.blocks import ENDS, chosen_rows, packed, rows_of_devi
 from iotdb_cluster.columns.texts import joined_parts
 from iotdb_cluster.columns.values import PACKED, TIME, Times, native
 from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
+from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 from iotdb_cluster.types.values import value
-from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
+from iotdb_cluster.types.write_rules import EXACT_TEXT_WRITES, V2020_WRITES, WriteRules
 
 Positions = NDArray[np.int64]
 Refusals = list[tuple[RequestError, Sequence[int]]]
@@ -394,3 +396,16 @@ def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
         [[str(name) for name in row.measurements] for row in rows],
         [[str(value) for value in row.values] for row in rows],
     )
+
+
+def with_exact_texts(rows: RowBlocks, rules: Rules, cluster_format: int) -> RowBlocks:
+    """Let the leaders refuse texts that are large integers instead of rounding them, if the rules demand that."""
+    if rules.rounds_integers or cluster_format < FORMAT_4:
+        return rows
+    blocks = [
+        PlacedBlock(replace(each.block, rules=EXACT_TEXT_WRITES), each.rows)
+        if all(column.data_type is None for column in each.block.columns)
+        else each
+        for each in rows.blocks
+    ]
+    return RowBlocks(rows.count, blocks, rows.refusals)

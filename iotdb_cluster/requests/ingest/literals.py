@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.columns.values import array_of
+from iotdb_cluster.columns.values import array_of, rounding_error
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
@@ -106,6 +106,8 @@ def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float
             if -_LIMITS[kind] <= value < _LIMITS[kind]:
                 return value
         case ((DataType.FLOAT | DataType.DOUBLE), (int() | float())) if not isinstance(value, bool):
+            if isinstance(value, int) and (error := rounding_error(str(value), stored_as(kind), name)):
+                raise error
             return float(value)
         case LogicalType.DATE, str():
             with suppress(ValueError):

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from iotdb_cluster.columns.values import Value, array_of, converted
+from iotdb_cluster.columns.values import Value, array_of, converted, rounding_error
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.result_bytes import packed_values
@@ -67,6 +67,8 @@ def _packed(text: str, kind: SqlType, name: str) -> bytes:
             value = date_number(text.strip("'\""))
         except ValueError:
             raise ValueRefused(f"{name}: {text[:60]!r} is not a DATE value such as 2024-01-31") from None
+    elif error := rounding_error(text, data_type, name):
+        raise error
     else:
         is_bare = data_type is DataType.TEXT and not (len(text) >= 2 and text[0] in "'\"" and text[-1] == text[0])
         value = converted(f"'{text}'" if is_bare else text, data_type, name)

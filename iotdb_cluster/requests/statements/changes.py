@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.values import is_large_integer
 from iotdb_cluster.errors import (
     AliasExists,
     MetadataRefused,
@@ -25,7 +26,7 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.audit import audited
-from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_plans
+from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
 from iotdb_cluster.requests.ingest.literals import LiteralRows, blocks_of_literals
 from iotdb_cluster.requests.ingest.router import with_likely_times
 from iotdb_cluster.requests.permissions import Permissions
@@ -161,7 +162,9 @@ class Change:
         return await self._write(statements, literals.rows_of, blocks_of_literals)
 
     async def _insert_one(self, statement: sql.InsertRows) -> None:
-        if self._rules.inserts_texts and len(statement.rows) == 1:
+        first, *others = statement.rows
+        needs_no_check = self._rules.rounds_integers or not any(is_large_integer(each.text) for each in first)
+        if self._rules.inserts_texts and needs_no_check and not others:
             for plan in self._text_rows(statement):
                 await self._writes.execute(PlanKind.INSERT, statement.device, encode_plan(plan), self._deadline)
             return
@@ -185,6 +188,7 @@ class Change:
                 outcomes[number] = refusal
             owners += [number] * (len(rows) - len(owners))
         blocks = with_likely_times(blocks_of(rows), self._node.precision)
+        blocks = with_exact_texts(blocks, self._rules, self._node.cluster.state.format)
         refused = await self._writes.insert_rows(blocks, self._deadline)
         for row, error in refused.items():
             outcomes[owners[row]] = outcomes[owners[row]] or error

@@ -25,7 +25,7 @@ from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import V2020, Rules
+from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.time_zones import zone_of
 
@@ -123,7 +123,7 @@ class Statements:
             permissions.check_list(statement)
             state = await CatalogReader(self._node, context).level_with_meta()
             accounts = AccountStatements(self._node)
-            answer = accounts.answer if session.rules is V2020 else accounts.current_answer
+            answer = accounts.current_answer if session.rules is CURRENT else accounts.answer
             return answer(statement, state.accounts)
         if isinstance(statement, sql.Show):
             if isinstance(statement.filter, sql.TimeFilter):

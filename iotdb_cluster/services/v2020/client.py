@@ -12,6 +12,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.tablets import Tablet
+from iotdb_cluster.columns.values import is_large_integer
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode
 from iotdb_cluster.metagroup.tag_keys import PathKeys
@@ -20,13 +21,8 @@ from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.show.metadata import MetadataQueries
 from iotdb_cluster.requests.clients import Clients
-from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
-from iotdb_cluster.requests.permissions import (
-    CREATE_TIMESERIES,
-    INSERT_TIMESERIES,
-    SET_STORAGE_GROUP,
-    Permissions,
-)
+from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks, blocks_of_plans
+from iotdb_cluster.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP, Permissions
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.rpc.dispatch import PartsRefused
@@ -187,7 +183,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
         """One row, values as text."""
         device = self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
-        await self._writes.execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
+        if session.rules.rounds_integers or not any(map(is_large_integer, request.values)):
+            await self._writes.execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
+        elif refused := await self._clients.insert_rows(blocks_of_plans([plan]), session):
+            raise refused[0]  # Only a block has rules that refuse rounding.
         return self._done
 
     async def insert_batch(
