@@ -32,6 +32,7 @@ CREATE ALIGNED TIMESERIES DB.mixed.a(v INT32)
 CREATE ALIGNED TIMESERIES DB.mixed.b(v DOUBLE)
 INSERT INTO DB.mixed.a(time, v) VALUES (1, 1)
 INSERT INTO DB.mixed.b(time, v) VALUES (1, 2.5)
+INSERT INTO DB.texts(time, s) VALUES (1, 'a!b'), (2, 'a%b'), (3, 'a\\b')
 INSERT INTO DB.wide.a(time, v) VALUES (1, {BIG + 1})
 INSERT INTO DB.wide.b(time, v) VALUES (1, 2.5)
 """
@@ -318,6 +319,13 @@ def test_an_integer_never_wraps_around(ask, selected):
         ("avg(f, 'unit'='s')", "no option 'unit': it has none"),
         ("diff(f, 'ignoreNull'='no')", "true or false as 'ignoreNull', not 'no'"),
         ("const(f, 'value'='1', 'type'='INT')", "as 'type', not 'INT'"),
+        ("count_if(f > 0, 1, ignoreNull=no)", "true or false as 'ignoreNull', not 'no'"),
+        ("round(f, 'x')", "actual data type: TEXT"),
+        ("round(f, NaN)", "needs a number, not NaN"),
+        ("substring(CAST(f AS TEXT), 'x')", "actual data type: TEXT"),
+        ("replace(CAST(f AS TEXT), 1, 2)", "actual data type: INT64"),
+        ("replace(CAST(f AS TEXT), '', 'x')", "the string to replace is empty"),
+        ("CAST(f AS TEXT) LIKE 'a' ESCAPE 'xy'", "ESCAPE takes one character, not 'xy'"),
         ("on_off(f)", "a number as 'threshold'"),
         ("string_contains(CAST(f AS TEXT))", "a string as 's'"),
         ("M4(f, 'timeInterval'='1m')", "a whole number from 1 on as 'timeInterval', not '1m'"),
@@ -325,6 +333,26 @@ def test_an_integer_never_wraps_around(ask, selected):
 )
 def test_a_wrong_option_is_refused(ask, selected, words):
     assert words in ask.refusal(f"SELECT {selected} FROM DB.f")
+
+
+@pytest.mark.parametrize(
+    ("grouping", "words"),
+    [("CONDITION(f, keep >= 1)", "should be BOOLEAN"), ("VARIATION(f, 0, ignoreNull=no)", "true or false, not 'no'")],
+)
+def test_a_wrong_grouping_is_refused(ask, grouping, words):
+    assert words in ask.refusal(f"SELECT count(f) FROM DB.f GROUP BY {grouping}")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "times"),
+    [("'a!!b' ESCAPE '!'", [1]), ("'a!%b' ESCAPE '!'", [2]), ("'a\\b' ESCAPE ''", [3]), ("'a%%b' ESCAPE '%'", [2])],
+)
+def test_like_follows_its_escape_character(ask, pattern, times):
+    assert times == ask.column(f"SELECT s FROM DB.texts WHERE s LIKE {pattern}", 0)
+
+
+def test_a_substring_may_be_longer_than_any_string(ask):
+    assert ["!b"] == ask.column(f"SELECT substring(s, 2, {2**63 - 1}) FROM DB.texts LIMIT 1")
 
 
 def test_a_random_sample_has_one_point_of_each_bucket(ask):

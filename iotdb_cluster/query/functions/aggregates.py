@@ -57,6 +57,8 @@ def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Ru
     if len(call.arguments) != wanted:
         raise ExpressionRefused(f"{text_of(call)}: {len(call.arguments)} arguments, expected {wanted}")
     check_options(call, ("ignoreNull",) if name == "count_if" else ())
+    if call.options:
+        flag(call, "ignoreNull")
     kinds = [DataType.DOUBLE if (found := kind_of(each, known)) is None else found for each in arguments_of(call)]
     kind = kinds[0]
     is_number = (stored_as(kind) if rules.orders_all_types else kind) in NUMBERS

@@ -3,6 +3,7 @@
 SELECT, WHERE, HAVING, ORDER BY and GROUP BY all use it.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from functools import reduce
 from typing import Any
@@ -267,7 +268,8 @@ def _like_pattern(pattern: str, escape: str) -> str:
     """Replace the escape character of a LIKE pattern by a backslash, as Arrow expects it."""
     if escape == "\\":
         return pattern
-    return pattern.replace("\\", "\\\\").replace(escape, "\\")
+    escaped = f"{re.escape(escape)}(.)|" if escape else ""
+    return re.sub(rf"{escaped}\\", lambda found: "\\" + found[0][-1], pattern, flags=re.DOTALL)
 
 
 def _scalar(constant: Constant) -> Any:

@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 from iotdb_cluster.columns.values import NUMBERS
 from iotdb_cluster.query.functions import sampling
 from iotdb_cluster.query.functions.cast import cast, cast_kind
-from iotdb_cluster.query.functions.options import choice, flag, option
+from iotdb_cluster.query.functions.options import ExpressionRefused, choice, flag, option
 from iotdb_cluster.query.functions.series_functions import (
     change_points,
     derivative,
@@ -51,8 +51,8 @@ class Scalar:
     least: int = 1
     most: int = 1
     is_whole: bool = False
-    by_constants: bool = False
-    """All arguments but the first one must be constants."""
+    constants: frozenset[Any] | None = None
+    """All arguments but the first one must be constants of these types."""
     options: tuple[str, ...] = ()
     """The names of its options. `*` stands for any characters."""
 
@@ -97,8 +97,15 @@ def signed(call: Call, array: Array) -> Array:
         raise overflow(call, array.type.bit_width) from None
 
 
+def _clipped(call: Call, constant: Array, limit: int) -> int:
+    """A constant as a whole number from `-limit` to `limit`."""
+    if math.isnan(constant.as_py()):
+        raise ExpressionRefused(f"{call.written} needs a number, not NaN")
+    return int(max(-limit, min(limit, constant.as_py())))
+
+
 def _round(call: Call, array: Array, places: Array = None) -> Array:
-    factor = 10.0 ** (0 if places is None else max(-300, min(300, int(places.as_py()))))
+    factor = 10.0 ** (0 if places is None else _clipped(call, places, 300))
     if factor >= 1 and pa.types.is_integer(array.type):
         return array
     scaled = pc.multiply(as_double(array), factor)
@@ -120,9 +127,15 @@ def _text_option(call: Call, name: str) -> str:
 
 
 def _substring(call: Call, array: Array, start: Array, length: Array = None) -> Array:
-    begin = int(start.as_py())
-    end = None if length is None else max(0, begin + int(length.as_py()) - 1)
+    begin = _clipped(call, start, 2**31)
+    end = None if length is None else max(0, begin + _clipped(call, length, 2**31) - 1)
     return pc.utf8_slice_codeunits(as_text(array), max(0, begin - 1), end)
+
+
+def _replace(call: Call, array: Array, old: Array, new: Array) -> Array:
+    if not old.as_py():  # Arrow would never return.
+        raise ExpressionRefused(f"{call.written}: the string to replace is empty; give at least one character")
+    return pc.replace_substring(array, old.as_py(), new.as_py())
 
 
 def _concat(call: Call, *arrays: Array) -> Array:
@@ -212,7 +225,7 @@ SCALARS: dict[str, Scalar] = {
     "floor": _to_integer(pc.floor),
     "sign": _of_double(pc.sign),
     "abs": Scalar(signed, _same),
-    "round": Scalar(_round, most=2, by_constants=True),
+    "round": Scalar(_round, most=2, constants=NUMBERS),
     "pi": _constant(math.pi),
     "e": _constant(math.e),
     "const": Scalar(_const, _type_of_const, None, options=("value", "type")),
@@ -221,15 +234,8 @@ SCALARS: dict[str, Scalar] = {
     "lower": _text(_with_case),
     "trim": _text(lambda call, array: pc.utf8_trim_whitespace(as_text(array))),
     "length": _text(lambda call, array: pc.utf8_length(as_text(array)), INT32),
-    "replace": Scalar(
-        lambda call, array, old, new: pc.replace_substring(array, old.as_py(), new.as_py()),
-        TEXT,
-        _TEXTS,
-        3,
-        3,
-        by_constants=True,
-    ),
-    "substring": Scalar(_substring, TEXT, _TEXTS, 2, 3, by_constants=True, options=("words",)),
+    "replace": Scalar(_replace, TEXT, _TEXTS, 3, 3, constants=_TEXTS),
+    "substring": Scalar(_substring, TEXT, _TEXTS, 2, 3, constants=NUMBERS, options=("words",)),
     "concat": Scalar(_concat, TEXT, _TEXTS, 1, 100, options=("target*", "series_behind")),
     "strcmp": Scalar(lambda call, *arrays: _each_text(_compared, INT32, *arrays), INT32, _TEXTS, 2, 2),
     "locate": _text(_locate, INT32, "target", "reverse"),

@@ -92,13 +92,15 @@ def _kind_of_call(call: Call, kinds: Sequence[SqlType | None]) -> SqlType | None
     check_options(call, scalar.options)
     if not scalar.least <= len(kinds) <= scalar.most:
         raise ExpressionRefused(f"{text_of(call)}: {len(kinds)} arguments, expected {scalar.least}")
-    if scalar.by_constants and any(not isinstance(each, Constant) for each in call.arguments[1:]):
+    if scalar.constants and any(not isinstance(each, Constant) for each in call.arguments[1:]):
         raise ExpressionRefused(f"{text_of(call)}: all arguments but the first one must be constants")
     if name in _OF_NUMBERS and kinds[0] is not None and kinds[0] not in NUMBERS:
         raise ExpressionRefused(
             f"Input series of Scalar function [{name.upper()}] only supports numeric data types "
             "[INT32, INT64, FLOAT, DOUBLE]"
         )
+    if scalar.constants:
+        _check(call, [None, *kinds[1:]], scalar.constants)
     if scalar.takes is not None:
         _check(call, kinds[:1], scalar.takes)
     kind: SqlType = scalar.gives(kinds[0], call) if callable(scalar.gives) else scalar.gives

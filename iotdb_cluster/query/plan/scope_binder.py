@@ -25,7 +25,7 @@ from iotdb_cluster.sql.expressions import (
     text_of,
 )
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.sql.tree import Query
+from iotdb_cluster.sql.tree import ConditionGroups, Query
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import DataType
 
@@ -75,7 +75,8 @@ class ScopeBinder:
         aggregates = _aggregates(list(filter(None, (*outputs, having, *keys)))) if self.is_aggregated else ()
         if not self.is_aggregated and any(map(has_aggregate, (*keys, having))):
             raise ExpressionRefused("Raw data and aggregation hybrid query is not supported.")
-        for clause, condition in (("WHERE", where), ("HAVING", having)):
+        tested = control if isinstance(query.grouping, ConditionGroups) else None
+        for clause, condition in (("WHERE", where), ("HAVING", having), ("GROUP BY CONDITION", tested)):
             kind = None if condition is None else kind_of(condition, kinds)
             if kind not in (DataType.BOOLEAN, None):
                 raise ExpressionRefused(

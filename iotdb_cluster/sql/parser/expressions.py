@@ -82,7 +82,9 @@ def _predicate(reader: Reader, test: str, left: Expression, negation: str) -> Ex
             return _operation(f"{negation}between", left, low, _parse_operators(reader, _PREDICATES[test]))
     pattern = _string(reader)
     if test == "LIKE" and reader.accept("ESCAPE"):
-        return Call(f"{negation}like", (left, pattern), (("escape", reader.string()),))
+        if len(escape := reader.string()) > 1:
+            raise_semantic_error(f"ESCAPE takes one character, not {escape[:40]!r}")
+        return Call(f"{negation}like", (left, pattern), (("escape", escape),))
     return Call(f"{negation}{test.lower()}", (left, pattern))
 
 

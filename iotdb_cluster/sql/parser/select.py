@@ -194,7 +194,9 @@ def _ignores_null(reader: Reader) -> bool:
         reader.refuse("ignoreNull")
     reader.take()
     reader.expect("=")
-    return reader.text_or_name().lower() != "false"
+    if (answer := reader.text_or_name().lower()) not in ("true", "false"):
+        raise_semantic_error(f"ignoreNull is true or false, not {answer[:40]!r}")
+    return answer == "true"
 
 
 def _time_groups(reader: Reader) -> tree.TimeGroups:
