@@ -6,9 +6,9 @@ from dataclasses import dataclass
 import numpy as np
 
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.values import NATIVE, TIME, array_of
+from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.query.operators.streams import Pages, in_memory
-from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.rows import Rows, scattered
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.types.schema import DataType
 
@@ -58,9 +58,7 @@ def table_answer(
 
 def _column(cells: Sequence[Cell], data_type: DataType) -> Column:
     valid = np.array([cell is not None for cell in cells], np.bool_)
-    if data_type is DataType.TEXT:
-        texts = [b"" if cell is None else str(cell).encode("utf-8", "surrogateescape") for cell in cells]
-        values = array_of(texts, DataType.TEXT)
-    else:
-        values = np.array([0 if cell is None else cell for cell in cells], NATIVE[data_type])
-    return Column(values, None if valid.all() else valid)
+    is_text = data_type is DataType.TEXT
+    known = [str(cell).encode("utf-8", "surrogateescape") if is_text else cell for cell in cells if cell is not None]
+    column = Column(array_of(known, data_type))
+    return column if valid.all() else scattered(column, valid, len(cells), data_type)

@@ -1,33 +1,25 @@
 """The error that the parser raises. Its position becomes line and column of the message to the client."""
 
+from dataclasses import dataclass
+
 from iotdb_cluster.errors import SqlError, SqlTreeRefused, StatusCode
 
 SHOWN_CHARACTERS = 40
 
 
+@dataclass(eq=False)
 class ParseError(Exception):
     """An error in the characters from `start` to `end`. `to_error` converts it for the client.
 
     `is_semantic`: the statement follows the grammar, but a literal, a DELETE condition or an encoding is wrong.
     """
 
-    def __init__(
-        self,
-        problem: str,
-        start: int,
-        end: int,
-        *,
-        expected: tuple[str, ...] = (),
-        is_semantic: bool = False,
-        code: StatusCode | None = None,
-    ) -> None:
-        super().__init__(problem)
-        self.problem = problem
-        self.start = start
-        self.end = end
-        self.expected = expected
-        self.is_semantic = is_semantic
-        self.code = code
+    problem: str
+    start: int
+    end: int
+    expected: tuple[str, ...] = ()
+    is_semantic: bool = False
+    code: StatusCode | None = None
 
     def to_error(self, text: str) -> SqlError:
         """The error for the statement `text`."""

@@ -11,11 +11,12 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.columns.values import NUMBERS
 from iotdb_cluster.query.aggregate import local_aggregator
 from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS, Aggregator, stored_aggregator
 from iotdb_cluster.query.aggregate.local_aggregator import LocalAggregator
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
-from iotdb_cluster.query.functions.partial_aggregates import NUMERIC, Function, PartialAggregates, SeriesAggregates
+from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.timeseries.read.chunks import LAST, FileSource
@@ -33,7 +34,7 @@ from tests.timeseries.timeseries_model import tablet
 NO_SUMS = frozenset(Function) - {Function.SUM, Function.AVG, Function.EXTREME}
 EITHER_ZERO = {Function.MIN_VALUE, Function.MAX_VALUE, Function.EXTREME}
 """0.0 and -0.0 are equal, so either may be the result."""
-EVERY = dict.fromkeys(NUMERIC, frozenset(Function))
+EVERY = dict.fromkeys(NUMBERS, frozenset(Function))
 GUARD = Unguarded()
 
 
@@ -91,7 +92,7 @@ def compare(world: World, random: Random) -> None:
             at,
             *split_series(path),
             data_type,
-            LAST_FUNCTIONS if only_last else frozenset(Function) if data_type in NUMERIC else NO_SUMS,
+            LAST_FUNCTIONS if only_last else frozenset(Function) if data_type in NUMBERS else NO_SUMS,
         )
         for at, (path, data_type) in enumerate(sorted(world.model.types.items()))
         if random.random() < 0.8

@@ -6,7 +6,7 @@ from typing import Protocol
 import numpy as np
 
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.values import NATIVE, Times, Values
+from iotdb_cluster.columns.values import DECIMALS, NATIVE, Times, Values
 from iotdb_cluster.query.functions.groups import satisfied
 from iotdb_cluster.query.functions.numbers import subtract
 from iotdb_cluster.query.functions.options import ExpressionRefused, check_options, flag
@@ -79,7 +79,7 @@ def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Ru
 
 def prefers_nan(name: str, data_type: DataType) -> bool:
     """True if one NaN among the values is the result, because partial aggregates take it as the greatest value."""
-    return data_type in (DataType.FLOAT, DataType.DOUBLE) and name in (Function.MAX_VALUE, Function.EXTREME)
+    return data_type in DECIMALS and name in (Function.MAX_VALUE, Function.EXTREME)
 
 
 def must_be_exact(function: Function, data_type: DataType, rules: Rules) -> bool:

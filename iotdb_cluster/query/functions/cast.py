@@ -7,6 +7,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.values import DECIMALS
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.types.schema import DataType, LogicalType
 
@@ -19,7 +20,6 @@ ARROW_TYPES = {
     DataType.TEXT: pa.binary(),
 }
 _WHOLE = (DataType.INT32, DataType.INT64)
-_DECIMAL = (DataType.FLOAT, DataType.DOUBLE)
 _LEAST_PLAIN, _LEAST_WITH_EXPONENT = 1e-3, 1e7
 
 
@@ -46,7 +46,7 @@ def cast(array: Any, from_type: DataType, to_type: DataType) -> Any:
         if from_type is DataType.TEXT:
             return _from_text(array, to_type)
         # Arithmetic with whole numbers is DOUBLE, but its values may still be whole.
-        if from_type in _DECIMAL and to_type in _WHOLE and not pa.types.is_integer(array.type):
+        if from_type in DECIMALS and to_type in _WHOLE and not pa.types.is_integer(array.type):
             array = pc.floor(pc.add(pc.cast(array, pa.float64()), 0.5))
         if to_type is DataType.BOOLEAN:
             return pc.not_equal(array, pa.scalar(0, array.type))
@@ -57,7 +57,7 @@ def cast(array: Any, from_type: DataType, to_type: DataType) -> Any:
 
 
 def _as_text(array: Any, from_type: DataType) -> Any:
-    if from_type in _DECIMAL:
+    if from_type in DECIMALS:
         texts = [None if value is None else decimal_text(value, from_type) for value in array.to_pylist()]
         return pa.array(texts, pa.string())
     return pc.cast(array, pa.string())

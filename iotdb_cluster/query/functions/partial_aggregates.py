@@ -13,15 +13,13 @@ import numpy as np
 
 from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.runs import PARTIALS, Positions, Runs
-from iotdb_cluster.columns.values import TIME, Times, Values, blank
+from iotdb_cluster.columns.values import NUMBERS, TIME, Times, Values, blank
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.query.functions.runs import farthest
 from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.timeseries.read.pieces import WholePart
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 from iotdb_cluster.types.values import value
-
-NUMERIC = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
 
 
 class Function(StrEnum):
@@ -47,7 +45,7 @@ def result_type(function: Function, data_type: DataType) -> DataType:
         case Function.COUNT | Function.MIN_TIME | Function.MAX_TIME:
             return DataType.INT64
         case Function.SUM | Function.AVG | Function.EXTREME:
-            if data_type not in NUMERIC:
+            if data_type not in NUMBERS:
                 raise RequestError(
                     f"{function.value} needs numbers, not {data_type.name} values", code=StatusCode.SQL_PARSE_ERROR
                 )

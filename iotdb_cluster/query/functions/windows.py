@@ -135,22 +135,13 @@ class Grid:
         windows = self.windows
         low = (int(times[0]) - windows.start) // windows.step
         high = (int(times[-1]) - windows.start) // windows.step
-        if (high - low + 1) * POINTS_PER_WINDOW <= len(times):
-            numbers = np.arange(low, high + 1)
-            starts = windows.start + numbers * windows.step
-            begins = np.searchsorted(times, starts)
-            last = np.where(starts > LAST_TIME - windows.unit + 1, LAST_TIME, starts + (windows.unit - 1))
-            ends = np.searchsorted(times, last, "right")
-        else:
-            # The difference of two i64 may overflow. Read as u64, the result is correct.
-            since = (times - np.int64(windows.start)).view(np.uint64)
-            of_each = since // np.uint64(windows.step)
-            inside = since - of_each * np.uint64(windows.step) < np.uint64(windows.unit)
-            changes = np.flatnonzero(of_each[1:] != of_each[:-1]) + 1
-            begins = np.concatenate((_ONE, changes))
-            numbers = of_each[begins].astype(np.int64)
-            # If a window is shorter than the step, its points come first, followed by those in the gap.
-            ends = begins + np.add.reduceat(inside.astype(np.int64), begins)
+        if (high - low + 1) * POINTS_PER_WINDOW > len(times):
+            return _runs_point_by_point(windows, times, _ONE)
+        numbers = np.arange(low, high + 1)
+        starts = windows.start + numbers * windows.step
+        begins = np.searchsorted(times, starts)
+        last = np.where(starts > LAST_TIME - windows.unit + 1, LAST_TIME, starts + (windows.unit - 1))
+        ends = np.searchsorted(times, last, "right")
         filled = ends > begins
         return (numbers, begins, ends) if filled.all() else (numbers[filled], begins[filled], ends[filled])
 
@@ -171,22 +162,26 @@ class Grid:
             return parts, numbers, low + begins[parts], high + begins[parts]
         starts = np.cumsum(counts) - counts
         rows = ranges(begins, counts)
-        since = (times[rows] - np.int64(windows.start)).view(np.uint64)
-        of_each = since // np.uint64(windows.step)
-        is_new = np.empty(len(rows), np.bool_)
-        np.not_equal(of_each[1:], of_each[:-1], out=is_new[1:])
-        is_new[starts] = True
-        at = np.flatnonzero(is_new)
-        parts = np.searchsorted(starts, at, "right") - 1
-        if windows.unit >= windows.step:
-            lengths = np.diff(at, append=len(rows))
-        else:
-            inside = since - of_each * np.uint64(windows.step) < np.uint64(windows.unit)
-            lengths = np.add.reduceat(inside.astype(np.int64), at)
-        low = rows[at]
-        numbers = of_each[at].astype(np.int64)
-        filled = lengths > 0
-        return parts[filled], numbers[filled], low[filled], (low + lengths)[filled]
+        numbers, low, high = _runs_point_by_point(windows, times[rows], starts)
+        return np.searchsorted(starts, low, "right") - 1, numbers, rows[low], rows[low] + (high - low)
+
+
+def _runs_point_by_point(windows: Windows, times: Times, starts: Positions) -> tuple[Positions, Positions, Positions]:
+    """As `Grid.runs`, for times that ascend from each of `starts` on. A run never goes beyond the next start."""
+    # The difference of two i64 may overflow. Read as u64, the result is correct.
+    since = (times - np.int64(windows.start)).view(np.uint64)
+    of_each = since // np.uint64(windows.step)
+    is_new = np.empty(len(times), np.bool_)
+    np.not_equal(of_each[1:], of_each[:-1], out=is_new[1:])
+    is_new[starts] = True
+    begins = np.flatnonzero(is_new)
+    if windows.unit >= windows.step:
+        return of_each[begins].astype(np.int64), begins, np.append(begins[1:], len(times))
+    # The points of a window come first, followed by those in the gap after it.
+    inside = since - of_each * np.uint64(windows.step) < np.uint64(windows.unit)
+    lengths = np.add.reduceat(inside.astype(np.int64), begins)
+    begins, lengths = begins[lengths > 0], lengths[lengths > 0]
+    return of_each[begins].astype(np.int64), begins, begins + lengths
 
 
 @dataclass(frozen=True, slots=True)

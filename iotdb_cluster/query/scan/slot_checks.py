@@ -66,17 +66,9 @@ def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchem
     """
     if state.moves.newest == 0 and not state.backups.restores:
         return found
-    judged: dict[str | None, bool] = {None: False}
-    kept = []
-    for schema in found:
-        storage_group = state.storage_group_of(schema.path)
-        is_owned = judged.get(storage_group)
-        if is_owned is None:
-            assert storage_group is not None, "None is judged already"
-            is_owned = judged[storage_group] = owner_of(state, storage_group) == group
-        if is_owned:
-            kept.append(schema)
-    return kept
+    databases = [state.storage_group_of(schema.path) for schema in found]
+    owned = {each for each in set(databases) if each is not None and owner_of(state, each) == group}
+    return [schema for schema, database in zip(found, databases, strict=True) if database in owned]
 
 
 async def series_of_group(
