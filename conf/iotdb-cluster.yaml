@@ -115,7 +115,7 @@ http_bind_address: "127.0.0.1"
 # respond, and shows their state. Empty: the seed nodes with this node's local_client_port.
 http_nodes: ""
 
-# A file with the certificate chain in PEM form. Enables HTTPS.
+# A PEM certificate chain for HTTP, instead of tls_cert. Requires HTTPS.
 http_tls_cert: ""
 
 # The file with the private key of http_tls_cert.
@@ -124,7 +124,7 @@ http_tls_key: ""
 # Maximum size of a request, also after decompression.
 http_body_max_mb: 32
 
-# ---- Access to the ports between nodes.
+# ---- Encryption, and access to the ports between nodes.
 
 # The nodes of a cluster prove to each other that they know this secret. Use the same one on all machines;
 # 'iotdb-cluster secret' prints a new one. The environment variable IOTDB_CLUSTER_SECRET overrides it. Without
@@ -140,6 +140,25 @@ require_read_schema: false
 # Whether the meta port and the data port accept requests from callers without the secret. They can then read,
 # write and change nodes without a password. true, false, or auto: true on loopback, else false.
 open_cluster_ports: "auto"
+
+# TLS on the client and HTTP ports: off, allow or require.
+client_tls: "off"
+
+# TLS on the meta and data ports: off, allow or require.
+peer_tls: "off"
+
+# The trusted authorities. The three TLS files are in PEM form, and a relative path starts at the
+# configuration directory. Changed files are loaded without a restart.
+tls_ca: "tls/ca.pem"
+
+# The node's certificate chain, for local_ip.
+tls_cert: "tls/node.pem"
+
+# The private key of tls_cert.
+tls_key: "tls/node.key"
+
+# Clients need a certificate from tls_ca, besides their password. Needs client_tls: require.
+tls_client_certificates: false
 
 # ---- Timeouts and limits of the Raft groups. Use the same values on all nodes.
 

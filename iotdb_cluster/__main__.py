@@ -71,7 +71,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def remove(conf: Path, ip: str, meta_port: str) -> int:
     """Remove the node at an address, and wait until it is gone. Returns a `RemovalResult`, which is 0 if it is gone."""
-    from iotdb_cluster.client.cluster_secrets import remember_secret
+    from iotdb_cluster.client.cluster_secrets import remember_configuration
     from iotdb_cluster.client.failover import parse_address
     from iotdb_cluster.client.node_changes import Removal
 
@@ -82,7 +82,7 @@ def remove(conf: Path, ip: str, meta_port: str) -> int:
         raise StartRefused(str(error)) from None
     settings = load(conf).settings
     seeds = [(seed.ip, seed.meta_port) for seed in settings.seeds]
-    remember_secret([target, *seeds], settings.cluster_secret)
+    remember_configuration(settings, target)
     removal = Removal(target, seeds, lambda what: print(what, flush=True))
     return removal.run(REMOVAL_TIMEOUT_S, wait=True)
 
@@ -127,11 +127,11 @@ def _complain(reason: str) -> None:
 def _show_when_serving(settings: Settings, console: str) -> None:
     """Print what the node waits for, and the address of its console once it serves."""
     from iotdb_cluster.client.admin import ask_report
-    from iotdb_cluster.client.cluster_secrets import remember_secret
+    from iotdb_cluster.client.cluster_secrets import remember_configuration
     from iotdb_cluster.client.node_changes import start_progress
 
     own = (settings.local_ip, settings.local_meta_port)
-    remember_secret([own], settings.cluster_secret)
+    remember_configuration(settings)
     shown = ""
     while not ((state := start_progress(ask_report(own))).is_up and state.is_settled):
         if state.is_settled and state.words != shown:

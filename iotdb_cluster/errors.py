@@ -193,6 +193,10 @@ class Unreachable(NoLeader):
     """A node could not be connected to. Nothing was sent."""
 
 
+class TlsFailed(Unreachable):
+    """A certificate was refused or cannot be loaded, or only one side speaks TLS. The call had no effect."""
+
+
 class ReadOnly(NoLeader):
     """This member is leaving the cluster and could not forward the call. The call had no effect."""
 

@@ -3,7 +3,7 @@
 import threading
 import time
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from iotdb_cluster.types.report import SECONDS, Sample
@@ -47,6 +47,8 @@ class Metrics:
         self.log_syncs = Durations()
         self.points_applied = 0
         """Changed in turns only."""
+        self.gauges: dict[str, Callable[[], float]] = {}
+        """Values that are measured for each report, by name."""
         self._started_at_s = time.time()
         self._calls: dict[tuple[str, str], Durations] = {}
         self._round_trips: dict[str, Durations] = {}
@@ -72,6 +74,7 @@ class Metrics:
         yield Sample("process_start_time_seconds", {}, self._started_at_s)
         yield self.log_syncs.sample("log_sync_seconds")
         yield Sample("points_applied_total", {}, self.points_applied)
+        yield from (Sample(name, {}, measure()) for name, measure in self.gauges.items())
         for (service, method), durations in sorted(self._calls.copy().items()):
             if not durations.is_empty:
                 yield durations.sample("call_seconds", service=service, method=method)

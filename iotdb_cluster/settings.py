@@ -58,7 +58,7 @@ def _not_empty(value: str) -> str | None:
     return None if value.strip() else "must not be empty"
 
 
-def _host_fault(host: str) -> str | None:
+def host_fault(host: str) -> str | None:
     """The error in a host name or an address (IPv6 without brackets), or None."""
     try:
         ipaddress.ip_address(host)
@@ -74,7 +74,7 @@ def _host_fault(host: str) -> str | None:
 
 def _advertised(host: str) -> str | None:
     """Check an address that other nodes connect to. The address for all interfaces is refused."""
-    fault = _host_fault(host)
+    fault = host_fault(host)
     if fault is None and _is_unspecified(host):
         return "must be an address that other nodes can connect to; to listen on every interface set bind_address"
     return fault
@@ -88,7 +88,7 @@ def _is_unspecified(host: str) -> bool:
 
 
 def _bindable(host: str) -> str | None:
-    return None if host == "" else _host_fault(host)
+    return None if host == "" else host_fault(host)
 
 
 def _zone(name: str) -> str | None:
@@ -146,6 +146,7 @@ RPC_PORT = 6667
 TIME_MS = _between(1, 86_400_000)
 SIZE_MB = _between(1, 1_048_576)
 COUNT = _between(1, 1_000_000_000)
+TLS_MODE = _one_of("off", "allow", "require")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -266,7 +267,7 @@ class Settings:
         _between(0, 65_535),
     )
     http_bind_address: str = _setting(
-        "http", "127.0.0.1", "The address on which the gateway listens; 0.0.0.0 or :: for every interface.", _host_fault
+        "http", "127.0.0.1", "The address on which the gateway listens; 0.0.0.0 or :: for every interface.", host_fault
     )
     http_nodes: str = _setting(
         "http",
@@ -274,7 +275,7 @@ class Settings:
         "Client ports of the other nodes: HOST:PORT, separated by commas. The gateway asks them if this node does not "
         "respond, and shows their state. Empty: the seed nodes with this node's local_client_port.",
     )
-    http_tls_cert: str = _setting("http", "", "A file with the certificate chain in PEM form. Enables HTTPS.")
+    http_tls_cert: str = _setting("http", "", "A PEM certificate chain for HTTP, instead of tls_cert. Requires HTTPS.")
     http_tls_key: str = _setting("http", "", "The file with the private key of http_tls_cert.")
     http_body_max_mb: int = _setting(
         "http", 32, "Maximum size of a request, also after decompression.", _between(1, 1024)
@@ -301,6 +302,20 @@ class Settings:
         "Whether the meta port and the data port accept requests from callers without the secret. They can "
         "then read, write and change nodes without a password. true, false, or auto: true on loopback, else false.",
         _one_of("auto", "true", "false"),
+    )
+    client_tls: str = _setting("security", "off", "TLS on the client and HTTP ports: off, allow or require.", TLS_MODE)
+    peer_tls: str = _setting("security", "off", "TLS on the meta and data ports: off, allow or require.", TLS_MODE)
+    tls_ca: str = _setting(
+        "security",
+        "tls/ca.pem",
+        "The trusted authorities. The three TLS files are in PEM form, and a relative path starts at the configuration "
+        "directory. Changed files are loaded without a restart.",
+        _not_empty,
+    )
+    tls_cert: str = _setting("security", "tls/node.pem", "The node's certificate chain, for local_ip.", _not_empty)
+    tls_key: str = _setting("security", "tls/node.key", "The private key of tls_cert.", _not_empty)
+    tls_client_certificates: bool = _setting(
+        "security", False, "Clients need a certificate from tls_ca, besides their password. Needs client_tls: require."
     )
 
     heartbeat_interval_ms: int = _setting("raft", 250, "Time between two heartbeats of a leader.", _between(1, 60_000))
@@ -423,6 +438,8 @@ class Settings:
             raise StartRefused(f"http_port = {self.http_port}: another port of the node has this number")
         if bool(self.http_tls_cert) != bool(self.http_tls_key):
             raise StartRefused("http_tls_cert and http_tls_key: set both or none")
+        if self.tls_client_certificates and self.client_tls != "require":
+            raise StartRefused(f"tls_client_certificates = true: needs client_tls = require, not {self.client_tls}")
         if self.election_timeout_min_ms < 2 * self.heartbeat_interval_ms:
             raise StartRefused(
                 f"election_timeout_min_ms = {self.election_timeout_min_ms}: must be at least twice "
@@ -445,6 +462,10 @@ class Settings:
     @property
     def are_cluster_ports_open(self) -> bool:
         return self.is_loopback_only if self.open_cluster_ports == "auto" else self.open_cluster_ports == "true"
+
+    @property
+    def has_tls(self) -> bool:
+        return self.client_tls != "off" or self.peer_tls != "off"
 
     @property
     def seeds(self) -> tuple[SeedNode, ...]:

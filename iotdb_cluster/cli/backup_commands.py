@@ -21,6 +21,7 @@ from iotdb_cluster.backup.stopped_nodes import StoppedNodes
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes, logged_in
+from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import CommandRefused, Corruption, RemoteError
 from iotdb_cluster.metagroup.backups import BackupMade, encode_step
@@ -204,7 +205,8 @@ def _chosen(named: Sequence[str] | None, known: Sequence[str], where: str) -> li
 def _administrator(node: str | None, user: str, password: str) -> Iterator[ClusterCalls]:
     logged_in(node, user, password, needs_quorum=True).close()
     try:
-        calls = ClusterCalls(client_nodes(node), Account(user, password, "UTC"))
+        nodes = client_nodes(node)
+        calls = ClusterCalls(nodes, Account(user, password, "UTC", tls=tls_for(nodes[0])))
     except RemoteError as error:
         if "has no method" in error.message:
             raise CommandRefused("this node runs a release without backups: upgrade it, or use --from-dir") from error

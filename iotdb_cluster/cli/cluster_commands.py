@@ -10,11 +10,12 @@ from rich.console import Console
 from iotdb_cluster.cli.options import (
     MetaOption,
     TimeoutOption,
+    complain,
     say,
 )
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
-from iotdb_cluster.client.admin import ask_quorum, ask_report
+from iotdb_cluster.client.admin import ask_quorum, ask_report, refusal_at
 from iotdb_cluster.client.cluster_status import ask_cluster
 from iotdb_cluster.client.node_changes import Removal, ReplicaChange
 from iotdb_cluster.errors import (
@@ -37,6 +38,9 @@ def status(
         print(json.dumps(cluster.as_json(), indent=2))
     else:
         show_status(cluster, Console(), asked)
+    for node in cluster.nodes:
+        if not node.alive and (refusal := refusal_at((node.ip, node.meta_port))):
+            complain(refusal)
     if not cluster.can_write:
         raise typer.Exit(1)
 

@@ -13,6 +13,7 @@ from iotdb_cluster.cli.file_commands import export, read
 from iotdb_cluster.cli.import_command import import_
 from iotdb_cluster.cli.node_commands import (
     add,
+    cert,
     check,
     demo,
     examples,
@@ -30,6 +31,7 @@ from iotdb_cluster.cli.options import (
 )
 from iotdb_cluster.cli.shell.command import sql
 from iotdb_cluster.client.node_changes import NodeEnded
+from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import (
     ClusterError,
     MalformedInput,
@@ -56,10 +58,11 @@ PASS_ON: dict[str, Any] = {
 
 command: Callable[..., None]
 app.command(**PASS_ON)(demo)
-for command in (examples, init, start, stop, local, sql):
+for command in (examples, init, cert, secret, start, stop, local):
     app.command()(command)
-app.command("import")(import_)
-for command in (export, read, backup, restore, publish, status, add, remove, replace, rejoin, replicas, check, secret):
+for command in (sql, import_, export, read, backup, restore, publish, status, remove, replicas):
+    app.command(command.__name__.rstrip("_"))(with_tls_flags(command))
+for command in (add, replace, rejoin, check):
     app.command()(command)
 app.command(**PASS_ON)(gateway)
 

@@ -1,6 +1,7 @@
 """The commands that set up, run or check a node on this machine."""
 
 import os
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -18,7 +19,8 @@ from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.node.config import files_in
-from iotdb_cluster.settings import new_secret
+from iotdb_cluster.settings import host_fault, new_secret
+from iotdb_cluster.tls import VALID_DAYS
 from iotdb_cluster.types.identity import NodeId
 
 AnyConfOption = Annotated[
@@ -29,6 +31,7 @@ AnyConfOption = Annotated[
 ]
 SingleOption = Annotated[bool, typer.Option("--single", help="Use the single node in ~/.iotdb-cluster.")]
 BackgroundOption = Annotated[bool, typer.Option("-d", help="Run the node in the background.")]
+TlsOption = Annotated[bool, typer.Option("--tls", help="Create certificates, and require TLS on all ports.")]
 
 
 def init(
@@ -41,6 +44,7 @@ def init(
         typer.Option(metavar="TEXT", show_default="random, or root without hosts", help="First password of root."),
     ] = None,
     systemd: Annotated[bool, typer.Option("--systemd", help="Also write a systemd unit.")] = False,
+    tls: TlsOption = False,
 ) -> None:
     """Write the configuration for one machine or several.
 
@@ -50,9 +54,46 @@ def init(
     \b
     Examples:
       iotdb-cluster init
-      iotdb-cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --systemd
+      iotdb-cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --tls --systemd
     """
-    say("\n".join(write_configurations(folder, hosts or [], password, systemd=systemd)))
+    say("\n".join(write_configurations(folder, hosts or [], password, systemd=systemd, tls=tls)))
+
+
+def cert(
+    nodes: Annotated[
+        list[str] | None, typer.Argument(metavar="HOST[,HOST...]", help="A node's local_ip, and its other names.")
+    ] = None,
+    client: Annotated[list[str] | None, typer.Option(metavar="NAME", help="A client; repeat for others.")] = None,
+    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="The authority's directory.")] = Path(
+        "authority"
+    ),
+    days: Annotated[int, typer.Option(metavar="N", min=1, max=36_500, help="How long they are valid.")] = VALID_DAYS,
+) -> None:
+    """Issue or renew certificates for nodes and clients.
+
+    Creates the authority if DIR has none. Each node and client gets a directory in DIR. Copy a node's three files to
+    conf/tls on its machine; a running node loads them by itself.
+
+    \b
+    Example:
+      iotdb-cluster cert 10.0.0.1,db1.example.com 10.0.0.2 10.0.0.3 --client grafana
+    """
+    names = [[host.strip(" []") for host in node.split(",")] for node in nodes or ()]
+    faults = [(host, host_fault(host)) for hosts in names for host in hosts]
+    faults += [
+        (name, "must be letters, digits and ._@-") for name in client or () if not re.fullmatch(r"(?a)[\w.@-]+", name)
+    ]
+    for name, fault in faults:
+        if fault:
+            raise CommandRefused(f"{name!r}: {fault}")
+    from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
+
+    authority = Authority(folder)
+    say(authority.advice)
+    for hosts in names:
+        say(authority.issue(folder / hosts[0], hosts=hosts, days=days))
+    for name in client or ():
+        say(authority.issue(folder / f"client-{name}", client=name, days=days))
 
 
 def start(conf: AnyConfOption = None, single: SingleOption = False, background: BackgroundOption = False) -> None:
@@ -154,6 +195,7 @@ def local(
         int | None,
         typer.Option(metavar="PORT", show_default="free ports", help="Client port of the first node; others count up."),
     ] = None,
+    tls: TlsOption = False,
 ) -> None:
     """Run several nodes on this machine, for trying things out.
 
@@ -163,7 +205,7 @@ def local(
     Example:
       iotdb-cluster local --nodes 3 --dir my-cluster --client-port 55560
     """
-    run_local(nodes, folder, client_port)
+    run_local(nodes, folder, client_port, with_tls=tls)
 
 
 def demo(context: typer.Context) -> None:

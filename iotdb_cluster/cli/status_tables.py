@@ -13,6 +13,7 @@ from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.report import counted
 
 DATABASES_SHOWN = 2
+RENEW_DAYS = 30
 
 
 def show_status(status: ClusterStatus, console: Console, asked: Address) -> None:
@@ -34,6 +35,10 @@ def show_status(status: ClusterStatus, console: Console, asked: Address) -> None
     else:
         console.print(f"writes are possible: a majority agreed within {status.quorum_ms:g} ms")
     console.print(_upgrade(status), soft_wrap=True)
+    for node in status.nodes:
+        if (days := node.certificate_expiry_days) is not None:
+            text = f"the certificate of {address_text((node.ip, node.meta_port))} expires in {days:.0f} days"
+            console.print(text, style="red" if days < RENEW_DAYS else None, markup=False)
     if status.change is not None:
         console.print(f"[yellow]under way[/]: {status.change}")
     console.print(_nodes(status))

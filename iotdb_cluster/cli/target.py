@@ -4,6 +4,7 @@ import os
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ from iotdb_cluster.cli.local.single_node import single_conf
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.text import NO_QUORUM
 from iotdb_cluster.client.admin import ask_health, ask_quorum
-from iotdb_cluster.client.cluster_secrets import remember_secret
+from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import had_no_effect
@@ -23,6 +24,7 @@ from iotdb_cluster.errors import (
     RequestError,
     StartRefused,
     StatusCode,
+    TlsFailed,
     Unreachable,
 )
 from iotdb_cluster.node.config import files_in, load
@@ -48,6 +50,8 @@ def logged_in(node: str | None, user: str, password: str, *, needs_quorum: bool 
     session = Session(nodes, user, password, **more)
     try:
         session.open(within_ms=LOGIN_MS)
+    except TlsFailed as error:
+        raise CommandRefused(error.message) from error
     except Unreachable as error:
         raise CommandRefused(f"{error.message}; is a node running there? {THIS_NODE}") from error
     except RemoteError as error:
@@ -94,15 +98,15 @@ def _confirms(client_port: Address) -> bool:
 
 def client_nodes(node: str | None) -> list[Address]:
     """The given node, or the nodes of the running local cluster, or the configured node."""
+    settings = Settings()
+    # The configuration holds secrets, so users of the data often may not read it.
+    with suppress(StartRefused):
+        settings = configured_node()
+    local = running_nodes()
     if node is not None:
         return [address_of(node)]
-    if local := running_nodes():
+    if local:
         return [(each.ip, each.client_port) for each in local]
-    try:
-        settings = configured_node()
-    except StartRefused:
-        # The configuration holds secrets, so users of the data often may not read it.
-        settings = Settings()
     return [(settings.local_ip, settings.local_client_port)]
 
 
@@ -119,16 +123,20 @@ def meta_node(meta: str | None) -> Address:
         settings = configured_node()
     except StartRefused as error:
         raise CommandRefused(f"{error}; --meta or IOTDB_META names a node without this file") from error
-    address = (settings.local_ip, settings.local_meta_port)
-    if settings.cluster_secret:  # otherwise, IOTDB_CLUSTER_SECRET may have it
-        remember_secret([address], settings.cluster_secret)
-    return address
+    return settings.local_ip, settings.local_meta_port
 
 
 def configured_node() -> Settings:
-    """The settings of this machine's node, or the defaults if it has none. Raises `StartRefused` for a bad file."""
+    """The settings of this machine's node, or the defaults if it has none. Raises `StartRefused` for a bad file.
+
+    Connections to its cluster then use its secret and its certificates.
+    """
     folder = next((each for each in (*CONF_FOLDERS, single_conf()) if files_in(each)), None)
-    return Settings() if folder is None else load(folder, to_start=False).settings
+    if folder is None:
+        return Settings()
+    settings = load(folder, to_start=False).settings
+    remember_configuration(settings)
+    return settings
 
 
 def address_of(text: str) -> Address:

@@ -3,14 +3,23 @@
 from time import perf_counter
 from typing import Self
 
-from iotdb_cluster.client.cluster_secrets import remember_secret, secret_for
+from iotdb_cluster.client.cluster_secrets import remember_members, secret_for, tls_for
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.errors import ClusterError, NotAuthenticated, NotReady, RemoteError, RequestError, UnknownGroup
+from iotdb_cluster.errors import (
+    ClusterError,
+    NotAuthenticated,
+    NotReady,
+    RemoteError,
+    RequestError,
+    StatusCode,
+    TlsFailed,
+    UnknownGroup,
+)
 from iotdb_cluster.payloads.tables import TableLayout, decode_table
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.handshake import Greeting
 from iotdb_cluster.rpc.nodes import node_of
-from iotdb_cluster.types.identity import LogIndex, Node, NodeId
+from iotdb_cluster.types.identity import LogIndex, Node, NodeId, address_text
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import ApplicationError
@@ -27,7 +36,7 @@ def connect_to_node(address: Address, service: str, timeout_ms: int) -> ThriftCl
     IoTDB 0.10 has no `hello`, and nodes of format 1 have another one. Neither asks for a secret. Raises
     `NotAuthenticated`.
     """
-    client = ThriftClient(address, service, connect_timeout_ms=timeout_ms)
+    client = ThriftClient(address, service, connect_timeout_ms=timeout_ms, tls=tls_for(address))
     greeting = Greeting(secret_for(address).encode(), None)
     try:
         _, proof = greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
@@ -109,7 +118,7 @@ def ask_health(address: Address, *, confirm: bool, timeout_ms: int = 3_000) -> R
 
     With `confirm`, the node first asks a majority, and `quorum_ms` says how long that took.
     """
-    client = ThriftClient(address, CLIENT_SERVICE, connect_timeout_ms=timeout_ms)
+    client = ThriftClient(address, CLIENT_SERVICE, connect_timeout_ms=timeout_ms, tls=tls_for(address))
     try:
         return Report.from_json(client.call("health", (confirm,), timeout_ms).json)
     finally:
@@ -136,6 +145,17 @@ def ask_report(address: Address, *, timeout_ms: int = 5_000) -> Report | None:
         raise
     except RequestError:
         return None
-    # All members of a cluster have the same secret.
-    remember_secret([member.meta_address for member in report.members], secret_for(address))
+    remember_members(address, [member.meta_address for member in report.members])
     return report
+
+
+def refusal_at(address: Address, *, timeout_ms: int = 1_000) -> str | None:
+    """Why TLS keeps this process from a meta port; None if it does not."""
+    try:
+        MetaClient(address, timeout_ms=timeout_ms).close()
+    except TlsFailed as error:
+        return error.message
+    except RequestError as error:
+        if isinstance(error, RemoteError) and error.code == StatusCode.NO_PERMISSION_ERROR:
+            return f"{address_text(address)}: {error.message}"
+    return None

@@ -1,13 +1,23 @@
-"""The secrets that this process uses for the cluster ports of nodes."""
+"""The secrets and the certificates that this process uses for the ports of nodes."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import lru_cache
 
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.settings import SECRET_VARIABLE
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.settings import SECRET_VARIABLE, Settings
+from iotdb_cluster.tls import Certificates, File, Tls
 
 _known: dict[Address, str] = {}
 """By the address of a meta port or data port, because a process may deal with several clusters."""
+_known_tls: dict[Address, Tls | None] = {}
+tls_flags: list[str | None] = []
+"""The mode and the three files on the command line."""
+
+TLS_VARIABLES = ("IOTDB_TLS", "IOTDB_CA_FILE", "IOTDB_CERT_FILE", "IOTDB_KEY_FILE")
+
+_certificates: Callable[..., Certificates] = lru_cache(32)(Certificates)
 
 
 def remember_secret(addresses: Iterable[Address], secret: str) -> None:
@@ -18,3 +28,41 @@ def remember_secret(addresses: Iterable[Address], secret: str) -> None:
 def secret_for(address: Address) -> str:
     """The remembered secret of an address, or the one in the environment. Empty if there is none."""
     return _known.get(address, os.environ.get(SECRET_VARIABLE, ""))
+
+
+def remember_members(known: Address, members: Iterable[Address]) -> None:
+    """All members of a cluster have the secret and the authority of the known one."""
+    for address in members:
+        _known[address] = secret_for(known)
+        if known in _known_tls:
+            _known_tls.setdefault(address, _known_tls[known])
+
+
+def remember_configuration(settings: Settings, *other_meta_ports: Address) -> None:
+    """Use the secret and the certificates of a node for its own ports and those of its seed nodes."""
+    own = (settings.local_ip, settings.local_meta_port)
+    meta_ports = [own, *((seed.ip, seed.meta_port) for seed in settings.seeds), *other_meta_ports]
+    if settings.cluster_secret:  # otherwise, the environment may have it
+        remember_secret(meta_ports, settings.cluster_secret)
+    signed = _certificates(settings.tls_ca, settings.tls_cert, settings.tls_key)
+    for_clients = signed if settings.tls_client_certificates else _certificates(settings.tls_ca)
+    for host, port in [*meta_ports, (settings.local_ip, settings.local_data_port)]:
+        _known_tls[host, port] = Tls.in_mode(settings.peer_tls, signed)
+        for client_port in (settings.local_client_port, settings.rpc_port):
+            _known_tls[host, client_port] = Tls.in_mode(settings.client_tls, for_clients)
+
+
+def tls_for(address: Address, mode: str | None = None, *files: File | None) -> Tls | None:
+    """TLS for an address, by the first that is given: arguments, flags, a remembered configuration, the environment.
+
+    `files` are the authority, the certificate and its key. Any of them turns TLS on, unless the mode is `off`.
+    """
+    if not (mode or any(files)):
+        if address in _known_tls and not any(tls_flags):
+            return _known_tls[address]
+        flags = tls_flags or [None] * len(TLS_VARIABLES)
+        mode, *given = [flag or os.environ.get(name) for flag, name in zip(flags, TLS_VARIABLES, strict=True)]
+        files = tuple(given)
+    if mode not in (None, "", "off", "allow", "require"):
+        raise ValueRefused(f"--tls or IOTDB_TLS is {mode!r}: must be off, allow or require")
+    return Tls.in_mode(mode or ("require" if any(files) else "off"), _certificates(*files))

@@ -5,11 +5,12 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
 from typing import Any, Protocol
 
+from iotdb_cluster.client.admin import refusal_at
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
 from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
-from iotdb_cluster.types.report import GroupReport, MoveReport, Report, counted, group_name
+from iotdb_cluster.types.report import CERTIFICATE_DAYS, GroupReport, MoveReport, Report, counted, group_name
 
 ANSWER_TIMEOUT_MS = 2_000
 MB = 1_000_000
@@ -44,6 +45,8 @@ class NodeStatus:
     release: str | None = None
     newest_format: int | None = None
     """The newest format that its release reads."""
+    certificate_expiry_days: float | None = None
+    """None without TLS."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +143,8 @@ def ask_cluster(ask: Ask, address: Address) -> ClusterStatus:
         raise CommandRefused(f"{error.message}; set IOTDB_CLUSTER_SECRET to the cluster_secret of the nodes") from error
     if first is None:
         raise CommandRefused(
-            f"{address_text(address)} does not answer as the meta port of a node: is one running there, and is this "
+            refusal_at(address)
+            or f"{address_text(address)} does not answer as the meta port of a node: is one running there, and is this "
             "its local_meta_port (9003 by default)? --meta or IOTDB_META names another"
         )
     members = first.members or (first.node,)
@@ -203,6 +207,7 @@ def _age(report: Report) -> tuple[LogIndex, LogIndex]:
 
 def _node_status(node: Node, report: Report | None, newest: Report, silent_ms: int | None) -> NodeStatus:
     owned = sorted(name for name, header in newest.storage_groups.items() if header == node.identifier)
+    samples = () if report is None else report.samples
     return NodeStatus(
         identifier=node.identifier,
         ip=node.ip,
@@ -218,6 +223,7 @@ def _node_status(node: Node, report: Report | None, newest: Report, silent_ms: i
         silent_s=None if silent_ms is None else silent_ms / 1000,
         release=None if report is None else report.version,
         newest_format=None if report is None else report.newest_format,
+        certificate_expiry_days=next((each.value for each in samples if each.name == CERTIFICATE_DAYS), None),
     )
 
 

@@ -23,6 +23,7 @@ from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tokens import pieces
+from iotdb_cluster.tls import File
 
 BATCH_STATEMENTS = 1_000
 
@@ -212,11 +213,17 @@ def connect(
     timeout_ms: int = 20_000,
     time_zone: str | None = None,
     dialect: str = "2020",
+    tls: bool | None = None,
+    ca_file: File | None = None,
+    cert_file: File | None = None,
+    key_file: File | None = None,
 ) -> Connection:
     """Log in to one of these nodes (`host:client_port`). If it fails, the next one is used.
 
-    `dialect` is that of the SQL: `"2020"` or `"current"`.
+    `dialect` is that of the SQL: `"2020"` or `"current"`. `tls`, `ca_file`, `cert_file` and `key_file` are as for
+    `Session`.
     """
+    secure: dict[str, Any] = {"tls": tls, "ca_file": ca_file, "cert_file": cert_file, "key_file": key_file}
     with translated():
-        session = Session(nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, dialect=dialect)
+        session = Session(nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, dialect=dialect, **secure)
     return Connection(session)

@@ -10,6 +10,7 @@ from iotdb_cluster.client.failover import Address, Failover
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
+from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import SQL, SqlDialect
 from iotdb_cluster.types.identity import NodeId, Term
 from iotdb_cluster.types.precision import Precision
@@ -31,12 +32,13 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Account:
-    """User name and password, and the time zone and the SQL dialect for each new login."""
+    """User name and password, and the time zone, the SQL dialect and TLS for each new login."""
 
     user: str
     password: str
     time_zone: str
     dialect: SqlDialect = SqlDialect.V2020
+    tls: Tls | None = None
     configuration: Mapping[str, str] = field(default_factory=dict)
     """More entries for `openSession`."""
 
@@ -155,7 +157,7 @@ class Logins:
             if login is None:
                 continue
             with suppress(ClusterError):
-                other = ThriftClient(login.address, SERVICE, connect_timeout_ms=CLOSE_TIMEOUT_MS)
+                other = ThriftClient(login.address, SERVICE, connect_timeout_ms=CLOSE_TIMEOUT_MS, tls=self._account.tls)
                 _log_out(login, other)
                 other.close()
 
@@ -191,8 +193,12 @@ class Logins:
     def _log_in(self, address: Address, timeout_ms: int) -> Login:
         account = self._account
         # A silent node may only be busy. To give it up early helps only if there is another one.
-        is_alive = liveness_at(address[1], SERVICE, "getProperties") if len(self._addresses) > 1 else lambda host: True
-        client = ThriftClient(address, SERVICE, connect_timeout_ms=timeout_ms, is_alive=is_alive)
+        is_alive = (
+            liveness_at(address, SERVICE, "getProperties", account.tls)
+            if len(self._addresses) > 1
+            else lambda host: True
+        )
+        client = ThriftClient(address, SERVICE, connect_timeout_ms=timeout_ms, is_alive=is_alive, tls=account.tls)
         try:
             request = structs.TSOpenSessionReq(
                 client_protocol=PROTOCOL_V1,

@@ -11,6 +11,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import ArrayLike
 
+from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.device_tables import DeviceColumns, blocks_of
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.local_time import local_time_zone
@@ -23,6 +24,7 @@ from iotdb_cluster.client.statuses import check, check_tablet
 from iotdb_cluster.client.tables import Table, arrow_table, is_table, times_of
 from iotdb_cluster.client.values import packed_column, text_of, time_of, type_of
 from iotdb_cluster.errors import RemoteError, ValueRefused
+from iotdb_cluster.tls import File
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
@@ -74,6 +76,9 @@ class Session:
       node has to forward them then. Without it, all calls go to one node.
     - `dialect` of SQL: `"2020"`, the default, or `"current"`, that of Apache IoTDB 2 (docs/sql.md has the differences).
       `todays_sql=True` means `dialect="current"`.
+    - `ca_file` turns TLS on: each node needs a certificate for its address from this authority. `tls=True` alone trusts
+      the system's authorities. `cert_file` and `key_file` are a client certificate. Without any of these, the variables
+      `IOTDB_CA_FILE`, `IOTDB_CERT_FILE` and `IOTDB_KEY_FILE` count, unless `tls=False`.
 
     All errors are `RequestError`s with the `code` of the interface.
     """
@@ -90,10 +95,16 @@ class Session:
         direct: bool = False,
         dialect: str | None = None,
         todays_sql: bool = False,
+        tls: bool | None = None,
+        ca_file: File | None = None,
+        cert_file: File | None = None,
+        key_file: File | None = None,
     ) -> None:
         given = [nodes] if isinstance(nodes, str) else nodes
         addresses = [parse_address(node) if isinstance(node, str) else node for node in given]
         self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect, todays_sql))
+        mode = None if tls is None else "require" if tls else "off"
+        self._account.tls = tls_for(addresses[0], mode, ca_file, cert_file, key_file) if addresses else None
         self._logins = Logins(addresses, self._account, timeout_ms, direct=direct and len(addresses) > 1)
         self._rows = RowCalls(self._logins, repeatable=repeatable)
         self._sql = SqlCalls(self._logins, timeout_ms)

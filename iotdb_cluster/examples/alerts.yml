@@ -111,3 +111,9 @@ groups:
         annotations:
           summary: "the last backup is {{ $value | humanizeDuration }} old"
           description: "Run iotdb-cluster backup, and see why its timer has not."
+      - alert: CertificateExpiresSoon
+        expr: iotdb_certificate_expiry_days < 30
+        labels: {severity: warning}
+        annotations:
+          summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanize }} days"
+          description: "After that, nobody can connect. Renew it with iotdb-cluster cert; the node needs no restart."

@@ -10,7 +10,8 @@ import structlog
 import typer
 
 from iotdb_cluster.client.failover import parse_address
-from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.client.tls_flags import with_tls_flags
+from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess, run_gateway
 from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, MIB, GatewaySettings
 from iotdb_cluster.types.dialect import GATEWAY_KEY_VARIABLE
@@ -21,6 +22,7 @@ app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_mar
 
 
 @app.command(context_settings={"help_option_names": ["-h", "--help"]})
+@with_tls_flags
 def gateway(
     node: Annotated[
         list[str] | None,
@@ -32,6 +34,8 @@ def gateway(
     port: Annotated[int, typer.Option("--port", metavar="PORT", help="Port to listen on.")] = 18080,
     tls_cert: Annotated[Path | None, typer.Option(metavar="FILE", help="PEM certificate chain, for HTTPS.")] = None,
     tls_key: Annotated[Path | None, typer.Option(metavar="FILE", help="Its private key.")] = None,
+    allow_http: Annotated[bool, typer.Option("--allow-http", help="Serve HTTP beside HTTPS, on one port.")] = False,
+    client_ca: Annotated[Path | None, typer.Option(metavar="FILE", help="Require client certificates from it.")] = None,
     body_max_mb: Annotated[int, typer.Option(metavar="MB", help="Largest request, after decompression.")] = 32,
     until_input_ends: Annotated[
         bool, typer.Option("--until-input-ends", help="Exit when standard input closes.")
@@ -51,6 +55,8 @@ def gateway(
         if (tls_cert is None) != (tls_key is None):
             missing = "--tls-key" if tls_cert else "--tls-cert"
             raise StartRefused(f"{missing} is missing: HTTPS needs --tls-cert and --tls-key")
+        if client_ca and (allow_http or not tls_cert):
+            raise StartRefused("--client-ca needs --tls-cert, and cannot be combined with --allow-http")
         settings = GatewaySettings(
             nodes=tuple(map(parse_address, node or [os.environ.get("IOTDB_NODE", DEFAULT_NODE)])),
             key=os.environ.get(GATEWAY_KEY_VARIABLE, ""),
@@ -58,6 +64,8 @@ def gateway(
             port=port,
             tls_cert=tls_cert,
             tls_key=tls_key,
+            allows_http=allow_http,
+            client_ca=client_ca,
             body_max_bytes=body_max_mb * MIB,
             bodies_max_bytes=max(BODIES_MAX_BYTES, 2 * body_max_mb * MIB),
         )
@@ -67,8 +75,8 @@ def gateway(
         # This line tells the parent process the address, and that the gateway accepts connections.
         print(process.address, flush=True)
         run_gateway(process)
-    except (StartRefused, ValueError) as error:
-        print(f"iotdb-cluster gateway: {error}", file=sys.stderr)
+    except (ClusterError, ValueError) as error:
+        print(f"iotdb-cluster gateway: {getattr(error, 'message', error)}", file=sys.stderr)
         raise typer.Exit(2) from error
 
 

@@ -1,10 +1,24 @@
-"""Limits for HTTP connections, so that idle or slow clients cannot use all of them."""
+"""HTTP connections: TLS, and limits so that idle or slow clients cannot use all of them."""
 
 import asyncio
+import socket
+from typing import Any
 
+import structlog
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
+from iotdb_cluster.gateway.settings import GatewaySettings
+from iotdb_cluster.tls import HANDSHAKE, Tls, cause_of
+
+log = structlog.get_logger()
+
 HEAD_MAX_BYTES = 64 * 1024
+
+NEEDS_HTTPS = (
+    b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"
+    b"This port requires TLS, but got plain text: use https:// instead of http://.\n"
+)
+"""After 503, collectors keep their batch. After 400 they would drop it."""
 
 
 def limited_protocol(*, connections_max_count: int, head_timeout_s: float) -> type[HttpToolsProtocol]:
@@ -54,3 +68,53 @@ def limited_protocol(*, connections_max_count: int, head_timeout_s: float) -> ty
                 self._head_timer = None
 
     return LimitedProtocol
+
+
+def with_tls(protocol: type[asyncio.Protocol], tls: Tls, settings: GatewaySettings) -> type[asyncio.Protocol]:
+    """`protocol` behind TLS. uvicorn's own TLS can neither share a port with plain text nor load new certificates."""
+    opening: set[asyncio.Task[None]] = set()
+
+    async def open_connection(sock: socket.socket, peer: object, arguments: dict[str, Any]) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            async with asyncio.timeout(settings.head_timeout_s):
+                first = await _peek(sock)
+                if first == HANDSHAKE or not tls.is_required:
+                    context = tls.listener_context() if first == HANDSHAKE else None
+                    await loop.connect_accepted_socket(lambda: protocol(**arguments), sock, ssl=context)
+                    return
+                await loop.sock_sendall(sock, NEEDS_HTTPS)
+                sock.shutdown(socket.SHUT_WR)
+                while await loop.sock_recv(sock, HEAD_MAX_BYTES):  # unread bytes would discard the response
+                    await asyncio.sleep(0)
+        except OSError as error:
+            if not isinstance(error, ConnectionError):
+                log.warning("tls_handshake_failed", peer=peer, why=cause_of(error))
+        sock.close()
+
+    class Opener(asyncio.Protocol):
+        def __init__(self, **arguments: Any) -> None:
+            self._arguments = arguments
+
+        def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+            """Take the socket from this transport, before it reads the first byte."""
+            if len(opening) < settings.connections_max_count:
+                sock, peer = transport.get_extra_info("socket").dup(), transport.get_extra_info("peername")
+                sock.setblocking(False)
+                task = asyncio.create_task(open_connection(sock, peer, self._arguments))
+                opening.add(task)
+                task.add_done_callback(opening.discard)
+            transport.abort()
+
+    return Opener
+
+
+async def _peek(sock: socket.socket) -> bytes:
+    """The first byte of a connection, which stays in the socket."""
+    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(sock, is_readable.set)
+    try:
+        await is_readable.wait()
+    finally:
+        loop.remove_reader(sock)
+    return sock.recv(1, socket.MSG_PEEK)

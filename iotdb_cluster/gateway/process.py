@@ -1,5 +1,6 @@
 """Starts and stops the HTTP server of a gateway process."""
 
+import asyncio
 import logging
 import signal
 import socket
@@ -8,12 +9,14 @@ import structlog
 import uvicorn
 from prometheus_client import disable_created_metrics
 
+from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.gateway.app import application
-from iotdb_cluster.gateway.connections import limited_protocol
+from iotdb_cluster.gateway.connections import limited_protocol, with_tls
 from iotdb_cluster.gateway.requests import Gateway
 from iotdb_cluster.gateway.settings import GatewaySettings
 from iotdb_cluster.open_files import allow_open_files
+from iotdb_cluster.tls import Certificates, Tls
 from iotdb_cluster.types.identity import address_text
 
 log = structlog.get_logger()
@@ -24,18 +27,27 @@ BACKLOG = 2_048
 
 
 class GatewayProcess:
-    """A gateway. The constructor opens the port, and raises `StartRefused` if that fails."""
+    """A gateway. The constructor opens the port, and raises a `ClusterError` if that fails."""
 
     def __init__(self, settings: GatewaySettings) -> None:
         disable_created_metrics()  # type: ignore[no-untyped-call]
         allow_open_files()
         logging.getLogger("uvicorn").setLevel(logging.ERROR)
         self._gateway = Gateway(settings)
+        protocol: type[asyncio.Protocol] = limited_protocol(
+            connections_max_count=settings.connections_max_count, head_timeout_s=settings.head_timeout_s
+        )
+        if to_nodes := tls_for(settings.nodes[0]):
+            to_nodes.certificates.contexts()  # a wrong file is told now, not with each request
+        if settings.tls_cert:
+            certificates = Certificates(settings.client_ca, settings.tls_cert, settings.tls_key)
+            certificates.contexts()
+            protocol = with_tls(
+                protocol, Tls(certificates, not settings.allows_http, bool(settings.client_ca)), settings
+            )
         config = uvicorn.Config(
             application(self._gateway),
-            http=limited_protocol(
-                connections_max_count=settings.connections_max_count, head_timeout_s=settings.head_timeout_s
-            ),
+            http=protocol,
             ws="none",
             lifespan="off",
             log_config=None,
@@ -45,14 +57,8 @@ class GatewayProcess:
             backlog=BACKLOG,
             timeout_keep_alive=KEEP_ALIVE_S,
             timeout_graceful_shutdown=settings.stop_timeout_s,
-            ssl_certfile=settings.tls_cert,
-            ssl_keyfile=settings.tls_key,
         )
-        try:
-            config.load()
-        except OSError as error:
-            files = f"the certificate {settings.tls_cert} with the key {settings.tls_key}"
-            raise StartRefused(f"cannot load {files}: {error.strerror or error}") from error
+        config.load()
         try:
             self._listener = _listener(settings)
         except OSError as error:

@@ -21,6 +21,9 @@ class GatewaySettings:
     """With the key of the node that has started it, the gateway names the addresses of its clients to that node."""
     tls_cert: Path | None = None
     tls_key: Path | None = None
+    allows_http: bool = False
+    client_ca: Path | None = None
+    """With it, HTTPS clients need a certificate from this authority."""
 
     body_max_bytes: int = 32 * MIB
     """Largest body, also after decompression."""

@@ -10,6 +10,7 @@ import stat
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from iotdb_cluster.errors import Fault, StartRefused
 from iotdb_cluster.node.config_formats import from_properties, from_yaml
@@ -56,7 +57,12 @@ def load(place: Path, *, to_start: bool = True) -> Configuration:
     if values.get("cluster_secret") and file.stat().st_mode & stat.S_IROTH:
         notices.append(f"every user of this machine can read cluster_secret: let only the node's user read {file}")
     home = file.resolve().parent.parent
-    settings = replace(settings, data_dir=str(home / Path(settings.data_dir).expanduser()))
+    paths: dict[str, Any] = {
+        name: str(file.resolve().parent / Path(getattr(settings, name)).expanduser())
+        for name in ("tls_ca", "tls_cert", "tls_key")
+        if settings.has_tls
+    }
+    settings = replace(settings, data_dir=str(home / Path(settings.data_dir).expanduser()), **paths)
     return Configuration(settings, file, (*notices, *warnings_about(settings)))
 
 

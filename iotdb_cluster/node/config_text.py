@@ -14,7 +14,7 @@ SECTIONS = {
     "network": "Connections and messages.",
     "clients": "Sessions, queries and writes of clients.",
     "http": "The HTTP gateway, a separate process next to the node.",
-    "security": "Access to the ports between nodes.",
+    "security": "Encryption, and access to the ports between nodes.",
     "raft": "Timeouts and limits of the Raft groups. Use the same values on all nodes.",
     "storage": "Directories, files and memory.",
     "logging": "The log of the node.",

@@ -106,4 +106,10 @@ def command(settings: Settings) -> list[str]:
         arguments += ["--node", node]
     if settings.http_tls_cert:
         arguments += ["--tls-cert", settings.http_tls_cert, "--tls-key", settings.http_tls_key]
+    elif settings.client_tls != "off":
+        arguments += ["--tls-cert", settings.tls_cert, "--tls-key", settings.tls_key]
+        arguments += ["--allow-http"] if settings.client_tls == "allow" else []
+    arguments += ["--tls", settings.client_tls, "--ca-file", settings.tls_ca]
+    if settings.tls_client_certificates:
+        arguments += ["--client-ca", settings.tls_ca, "--cert-file", settings.tls_cert, "--key-file", settings.tls_key]
     return [sys.executable, "-m", "iotdb_cluster.gateway", *arguments, "--body-max-mb", str(settings.http_body_max_mb)]

@@ -8,6 +8,7 @@ from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1, Greeting
 from iotdb_cluster.rpc.transport import Port
+from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.wire.codec import ApplicationError, Codec
@@ -33,17 +34,19 @@ class Connector:
         introductions: Callable[[], Introductions],
         now_ms: Callable[[], int],
         connect_timeout_ms: int,
+        tls: Tls | None,
     ) -> None:
         self._codec = codec
         self._secret = secret
         self._introductions = introductions
         self._now_ms = now_ms
         self._connect_timeout_ms = connect_timeout_ms
+        self._tls = tls
 
     def open(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
         """Connect to exactly this node; raises `Unreachable`."""
         address = to.meta_address if port is Port.META else to.data_address
-        is_alive = liveness_at(to.meta_address[1], SERVICES[Port.META], "checkAlive")
+        is_alive = liveness_at(to.meta_address, SERVICES[Port.META], "checkAlive", self._tls)
         try:
             client, peer, proof = self._greet(address, port, ends_at_ms, is_alive)
         except NotAuthenticated as error:
@@ -72,7 +75,9 @@ class Connector:
         self, address: tuple[str, int], port: Port, ends_at_ms: int, is_alive: Callable[[str], bool] = lambda host: True
     ) -> tuple[ThriftClient, Introduction, bytes]:
         connect_ms = min(self._connect_timeout_ms, self._left_ms(ends_at_ms))
-        client = ThriftClient(address, SERVICES[port], self._codec, connect_timeout_ms=connect_ms, is_alive=is_alive)
+        client = ThriftClient(
+            address, SERVICES[port], self._codec, connect_timeout_ms=connect_ms, is_alive=is_alive, tls=self._tls
+        )
         greeting = Greeting(self._secret, self._introductions().own())
         try:
             answer = client.call("hello", (greeting.request(),), self._left_ms(ends_at_ms))

@@ -38,7 +38,9 @@ from iotdb_cluster.settings import MIB, Settings, new_secret
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.storage.settings import JournalSettings
+from iotdb_cluster.tls import NodeCertificates, Tls
 from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.report import CERTIFICATE_DAYS
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
 
@@ -73,12 +75,17 @@ class NodeProcess:
         self._is_stopping = threading.Event()
         self._end = Shutdown(show_end)
         self._clock = MonotonicClock()
+        own = NodeCertificates(settings) if settings.has_tls else None
+        self._peer_tls = Tls.in_mode(settings.peer_tls, own, verifies_callers=True)
+        self._client_tls = Tls.in_mode(settings.client_tls, own, verifies_callers=settings.tls_client_certificates)
         self._disk = RealDisk(Path(settings.data_dir))
         limits = Limits(frame_bytes=settings.frame_max_mb * MIB, elements=settings.element_max_count)
         codec = node_codec(limits)
         draw = random.Random().randint  # seeded by the system, so that nodes draw different numbers
         self._turns = Turns(lambda: self._node.turn(), lambda: self._node.context.runtime.backlog, self._end.fault)
         self._metrics = Metrics()
+        if own is not None:
+            self._metrics.gauges[CERTIFICATE_DAYS] = own.days_left
         self._transport = PeerTransport(
             codec,
             settings.secret,
@@ -86,6 +93,7 @@ class NodeProcess:
             self._clock,
             draw,
             round_trips=self._metrics.round_trips,
+            tls=self._peer_tls,
         )
         self._background = Background(self._end.fault, return_freed_memory)
         journal = Journal(
@@ -142,6 +150,7 @@ class NodeProcess:
                 takes_plain=is_for_clients,
                 dialects=dialects if is_for_clients else None,
                 metrics=self._metrics,
+                tls=self._client_tls if is_for_clients else self._peer_tls,
             )
 
         servers: list[ThriftServer] = []

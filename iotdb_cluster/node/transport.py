@@ -17,6 +17,7 @@ from iotdb_cluster.node.peer_connection import Connector, PeerConnection
 from iotdb_cluster.pending import BlockingCall, Pending
 from iotdb_cluster.rpc.caller import BegunCall
 from iotdb_cluster.rpc.transport import Invocation, Lane, Port
+from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.wire.codec import Codec
@@ -51,12 +52,13 @@ class PeerTransport:
         connect_timeout_ms: int = CONNECT_TIMEOUT_MS,
         lane_idle_s: float = IDLE_S,
         round_trips: Callable[[str], Durations] | None = None,
+        tls: Tls | None = None,
     ) -> None:
         """`round_trips` returns the `Durations` of a peer, which collect its answer times to heartbeats."""
         self.now_ms = clock.now_ms
         self._draw = draw
         self._round_trips = round_trips or Metrics().round_trips
-        self._connector = Connector(codec, secret, introductions, clock.now_ms, connect_timeout_ms)
+        self._connector = Connector(codec, secret, introductions, clock.now_ms, connect_timeout_ms, tls)
         self.lanes = Lanes(self, lane_idle_s)
         self._guard = threading.Lock()
         self._idle: dict[Place, list[PeerConnection]] = {}

@@ -2,6 +2,7 @@
 
 import errno
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import cache, lru_cache
 from threading import Lock
 from time import monotonic, perf_counter
@@ -9,6 +10,7 @@ from typing import Any, NamedTuple
 
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError
 from iotdb_cluster.rpc.channel import Channel
+from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.disk import Bytes
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.header import Protocol
@@ -82,6 +84,7 @@ class ThriftClient:
         connect_timeout_ms: int = CONNECT_TIMEOUT_MS,
         protocol: Protocol = Protocol.BINARY,
         is_alive: Callable[[str], bool] = lambda host: True,
+        tls: Tls | None = None,
     ) -> None:
         """`is_alive` is called now and then while an answer is missing. If it returns false, the call ends.
 
@@ -89,7 +92,7 @@ class ThriftClient:
         """
         self._codec = shared_codec() if codec is None else codec
         self._channel = Channel(
-            address, connect_timeout_ms, frame_max_bytes=self._codec.limits.frame_bytes, is_alive=is_alive
+            address, connect_timeout_ms, frame_max_bytes=self._codec.limits.frame_bytes, is_alive=is_alive, tls=tls
         )
         self._service = service
         self._seqid = 0
@@ -170,11 +173,12 @@ class ThriftClient:
 class Liveness:
     """Finds out whether a node still answers. Threads that ask at the same time share one call."""
 
-    def __init__(self, address: tuple[str, int], service: str, method: str) -> None:
+    def __init__(self, address: tuple[str, int], service: str, method: str, tls: Tls | None = None) -> None:
         """`method` needs no arguments and no login."""
         self._address = address
         self._service = service
         self._method = method
+        self._tls = tls
         self._lock = Lock()
         self._asked_at_s = -FRESH_S
         self._is_alive = True
@@ -191,7 +195,7 @@ class Liveness:
         """Also a refusal is an answer. An error of this machine says nothing about the other one."""
         client = None
         try:
-            client = ThriftClient(self._address, self._service, connect_timeout_ms=ALIVE_TIMEOUT_MS // 2)
+            client = ThriftClient(self._address, self._service, connect_timeout_ms=ALIVE_TIMEOUT_MS // 2, tls=self._tls)
             client.call(self._method, (), ALIVE_TIMEOUT_MS // 2)
         except RequestError as error:
             cause = error.__context__
@@ -205,12 +209,11 @@ class Liveness:
         return True
 
 
-def liveness_at(port: int, service: str, method: str) -> Callable[[str], bool]:
-    """A function that finds out whether the node with an IP address still answers at this port."""
-    return lambda host: _shared_liveness((host, port), service, method)()
+def liveness_at(address: tuple[str, int], service: str, method: str, tls: Tls | None) -> Callable[[str], bool]:
+    """A function that finds out whether the node at `address` still answers, given the IP address of its host."""
+    named = tls and replace(tls, host=address[0])
+    return lambda ip: _shared_liveness((ip, address[1]), service, method, named)()
 
 
-@lru_cache(1024)
-def _shared_liveness(address: tuple[str, int], service: str, method: str) -> Liveness:
-    """The `Liveness` that all connections to an address share."""
-    return Liveness(address, service, method)
+_shared_liveness = lru_cache(1024)(Liveness)
+"""The `Liveness` that all connections to an address share."""

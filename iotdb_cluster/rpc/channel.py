@@ -1,12 +1,14 @@
 """An outgoing connection for framed messages."""
 
 import socket
+import ssl
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
-from iotdb_cluster.errors import OutcomeUnknown, Unreachable
-from iotdb_cluster.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, Stream
+from iotdb_cluster.errors import OutcomeUnknown, TlsFailed, Unreachable
+from iotdb_cluster.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, PlainAnswer, Stream
+from iotdb_cluster.tls import Tls, cause_of
 from iotdb_cluster.types.disk import Bytes
 from iotdb_cluster.types.identity import address_text
 
@@ -30,7 +32,7 @@ class Channel:
     answer is missing, with the IP address of the other side. If it returns false, nobody waits any longer.
     """
 
-    __slots__ = ("_frame_max_bytes", "_is_alive", "_stream", "name")
+    __slots__ = ("_frame_max_bytes", "_has_received", "_is_alive", "_stream", "name")
 
     def __init__(
         self,
@@ -39,10 +41,26 @@ class Channel:
         *,
         frame_max_bytes: int = FRAME_MAX_BYTES,
         is_alive: Callable[[str], bool] = lambda host: True,
+        tls: Tls | None = None,
     ) -> None:
         self.name = address_text(address)
         self._is_alive = is_alive
         self._frame_max_bytes = frame_max_bytes
+        self._has_received = False
+        if tls is None:
+            self._connect(address, connect_timeout_ms)
+            return
+        context = tls.certificates.contexts().caller
+        self._connect(address, connect_timeout_ms)
+        try:
+            self._stream.start_tls(context, tls.host or address[0], time.monotonic() + connect_timeout_ms / 1000)
+        except OSError as error:
+            failure = self._without_tls(error)
+            if tls.is_required or not isinstance(error, PlainAnswer):
+                raise failure from error
+            self._connect(address, connect_timeout_ms)
+
+    def _connect(self, address: tuple[str, int], connect_timeout_ms: int) -> None:
         try:
             with ExitStack() as on_error:
                 sock = on_error.enter_context(socket.create_connection(address, max(1, connect_timeout_ms) / 1000))
@@ -115,6 +133,9 @@ class Channel:
         except BlockingIOError:
             raise self._broken(f"gave no answer within {timeout_ms} ms") from None
         except OSError as error:
+            if isinstance(error, ssl.SSLError) and "_ALERT_" in str(error) and not self._has_received:
+                # In TLS 1.3, the refusal of our certificate comes after our part of the handshake.
+                raise self._without_tls(error) from error
             raise self._broken(f"ended the connection before its answer: {error.strerror or error}") from error
         return b"".join(parts)
 
@@ -142,7 +163,13 @@ class Channel:
         received = self._stream.receive(size, ends_at_s, expects_all=expects_all)
         if not received:
             raise self._broken("closed the connection before its answer")
+        self._has_received = True
         return received
+
+    def _without_tls(self, error: OSError) -> Unreachable:
+        self.close()
+        kind = Unreachable if isinstance(error, ConnectionError) else TlsFailed
+        return kind(f"no TLS with {self.name}: {cause_of(error)}")
 
     def _broken(self, what: str) -> OutcomeUnknown:
         self.close()

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from math import inf
+from typing import Any
 
 import structlog
 
@@ -13,6 +14,7 @@ from iotdb_cluster.rpc.dispatch import Dispatcher
 from iotdb_cluster.rpc.frames import HEAD_BYTES, MessageRefused, Messages, TransportLimits, open_messages
 from iotdb_cluster.rpc.handshake import Handshake
 from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, Stream
+from iotdb_cluster.tls import HANDSHAKE, Tls, cause_of
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.wire.limits import Limits
 
@@ -31,6 +33,11 @@ Such a call is refused, so the caller knows that it had no effect.
 LATE_CALL_POLL_S = 0.005
 
 STOPPING = "702 NO_LEADER: this node stops; the call had no effect"
+NEEDS_TLS = (
+    "this port requires TLS, but got plain text: give the client the cluster's authority (ca_file, --ca-file), or set "
+    "peer_tls on a node"
+)
+HAS_NO_TLS = "this port speaks plain text, but got a TLS handshake: see client_tls and peer_tls"
 
 
 class Connection:
@@ -44,6 +51,7 @@ class Connection:
         dispatcher: Dispatcher | DialectDispatcher,
         limits: TransportLimits,
         plain: Limits | None,
+        tls: Tls | None,
     ) -> None:
         self.id = number
         """Unique in the server."""
@@ -55,12 +63,15 @@ class Connection:
         """True once the caller has proved that it knows the cluster's secret."""
         self.peer: Node | None = None
         """The node that the caller has proved to be; None for tools."""
+        self.certificate: dict[str, Any] | None = None
+        """The caller's verified certificate, if it has shown one."""
         self.closing = False
         self.dispatcher = dispatcher
         """Answers the calls. It is replaced once the client's interface is known."""
         self._stream = stream
         self._limits = limits
         self._plain = plain
+        self._tls = tls
         self._on_close: list[Callable[[Connection], None]] = []
         self._is_answering = False
 
@@ -84,6 +95,9 @@ class Connection:
         try:
             self._stream.tune()
             ends_at_s = inf if refusal is None else time.monotonic() + self._limits.refusal_timeout_ms / 1000
+            if mismatch := self._agree_on_tls(ends_at_s):
+                log.warning("connection_refused", peer=self.name, why=mismatch)
+                refusal = f"602 NO_PERMISSION_ERROR: {mismatch}"
             first_bytes = self._stream.receive(FIRST_READ_BYTES, ends_at_s)
             if first_bytes and refusal is not None:
                 self._refuse_first_call(first_bytes, refusal)
@@ -94,6 +108,24 @@ class Connection:
         finally:
             self._stream.close()
             self._run_close_callbacks()
+
+    def _agree_on_tls(self, ends_at_s: float) -> str | None:
+        """Make the handshake if the caller begins one. Returns the reason for a refusal if only one side wants TLS."""
+        tls, timeout_s = self._tls, self._limits.frame_timeout_ms / 1000
+        if tls is None:
+            return HAS_NO_TLS if self._stream.peek(ends_at_s) == HANDSHAKE else None
+        try:
+            # A caller with TLS begins at once. Others may be silent until their first call.
+            first = self._stream.peek(min(ends_at_s, time.monotonic() + timeout_s) if tls.is_required else ends_at_s)
+            if first != HANDSHAKE:
+                return NEEDS_TLS if first and tls.is_required else None
+            self.certificate = self._stream.start_tls(tls.listener_context(), None, time.monotonic() + timeout_s)
+        except OSError as error:
+            if not isinstance(error, ConnectionResetError):  # load balancers check ports this way
+                log.warning("tls_handshake_failed", peer=self.name, why=cause_of(error))
+            self._stream.linger(time.monotonic() + LINGER_S)
+            raise
+        return None
 
     def _serve(self, messages: Messages) -> None:
         while not self.closing:

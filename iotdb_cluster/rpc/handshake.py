@@ -4,7 +4,7 @@ The caller sends `hello` with a random nonce. The listener answers with its own 
 checks it and answers with a second HMAC. Each HMAC covers both nonces, the side and the node. So it is useless on other
 connections, and for anybody else.
 
-This keeps out callers without the secret. It does not protect from attackers who read or modify the traffic.
+This keeps out callers without the secret. Only TLS protects from attackers who read or modify the traffic.
 """
 
 import hashlib

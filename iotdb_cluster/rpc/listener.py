@@ -18,6 +18,7 @@ from iotdb_cluster.rpc.dialects import DialectDispatcher
 from iotdb_cluster.rpc.dispatch import Dispatcher, Service
 from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.stream import Stream
+from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.wire.codec import Codec
@@ -65,10 +66,12 @@ class ThriftServer:
         takes_plain: bool = False,
         dialects: Mapping[Dialect, tuple[Service, Codec]] | None = None,
         metrics: Metrics | None = None,
+        tls: Tls | None = None,
     ) -> None:
         self._service = service.name
         self._plain = codec.limits if takes_plain else None
         self._limits = limits
+        self._tls = tls
         served = {Dialect.V2020: (service, codec), **(dialects or {})}
         dispatchers = {
             dialect: Dispatcher(*each, clock, limits.frame_max_bytes, on_fault, metrics or Metrics())
@@ -132,7 +135,7 @@ class ThriftServer:
     def _serve(self, stream: Stream, peer: str) -> None:
         """Start a thread for the connection. Above the limit, that thread only refuses the first call."""
         self._accepted += 1
-        connection = Connection(self._accepted, stream, peer, self._dispatcher, self._limits, self._plain)
+        connection = Connection(self._accepted, stream, peer, self._dispatcher, self._limits, self._plain, self._tls)
         with self._guard:
             is_full = len(self._connections) - len(self._refused) >= self._limits.connection_max_count
             if is_full and len(self._refused) >= self._limits.refusal_max_count:

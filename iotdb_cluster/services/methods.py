@@ -231,6 +231,8 @@ _TEMPLATE_CALLS = (
 
 def _admit_to_cluster(is_open: bool, access: Access, call: Call, caller: Caller) -> Caller:
     """Raise `NotAuthenticated` for a caller that must know the secret and has not proved it."""
+    if access is NODE and caller.certificate and not caller.peer and call.method not in ("report", "setReplicas"):
+        raise NotAuthenticated(f"{call.method} is served only to a node whose certificate has its name")
     if caller.is_proven or access is ANYONE or (access is MIRRORED and is_open):
         return caller
     if access is MIRRORED:

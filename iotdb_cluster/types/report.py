@@ -13,6 +13,8 @@ from iotdb_cluster.types.formats import FORMAT_1, FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 
 NO_ANSWER_YET = "no answer yet"
+CERTIFICATE_DAYS = "certificate_expiry_days"
+"""The name of a `Sample`."""
 
 
 @dataclass(frozen=True, slots=True)

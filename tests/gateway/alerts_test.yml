@@ -124,3 +124,14 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: 'ALERTS{alertname="BackupTooOld", alertstate="firing", job="j", severity="warning"}', value: 1}
+
+  - name: a certificate with less than 30 days left
+    interval: 1m
+    input_series:
+      - {series: 'iotdb_certificate_expiry_days{instance="a"}', values: 31x9 29x9}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 5m, exp_samples: []}
+      - expr: ALERTS
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CertificateExpiresSoon", alertstate="firing", instance="a", severity="warning"}', value: 1}

@@ -6,11 +6,12 @@ import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
+from tests.certificates import issued
 from tests.gateway.rig import TIMEOUT_S
 from tests.nodes.rig import RunningNode, free_ports, wait_for
 
@@ -61,6 +62,32 @@ def test_https(node: RunningNode, tmp_path: Path) -> None:
     ):
         client.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
         assert client.recv(100).startswith(b"HTTP/1.1 200 ")
+
+
+def ping(port: int, context: ssl.SSLContext | None) -> bytes:
+    """The status of the response; empty if there is none."""
+    with (
+        suppress(OSError),
+        socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as plain,
+        context.wrap_socket(plain, server_hostname="localhost") if context else plain as client,
+    ):
+        client.sendall(b"GET /ping HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        return client.recv(100)[9:12]
+    return b""
+
+
+@pytest.mark.slow
+def test_https_beside_http_or_only_with_a_client_certificate(node: RunningNode, tmp_path: Path) -> None:
+    ca, cert, key = issued(tmp_path, "gateway", "localhost").values()
+    anonymous, known = ssl.create_default_context(cafile=ca), ssl.create_default_context(cafile=ca)
+    known.load_cert_chain(*list(issued(tmp_path, "anna").values())[1:])
+    for options, expected in ((["--allow-http"], [b"200"] * 3), (["--client-ca", ca], [b"503", b"", b"200"])):
+        with (
+            started(node, "--tls-cert", cert, "--tls-key", key, *options) as (_, port),
+            socket.create_connection(("127.0.0.1", port)) as stalled,
+        ):
+            stalled.send(b"\x16")
+            assert expected == [ping(port, context) for context in (None, anonymous, known)]
 
 
 @pytest.mark.slow

@@ -73,14 +73,14 @@ def java(artifact: str, version: str, program: str) -> Client:
     return Client(install, takes_many_nodes=False)
 
 
-def go() -> Client:
-    """The Go client, which Telegraf uses."""
+def go(module: str = "go") -> Client:
+    """The Go client, which Telegraf uses, with the program in this directory."""
 
     def install() -> list[str]:
         if shutil.which("go") is None:
             raise NotToBeHad("go is not installed (Debian package golang-go)")
-        program = KEPT / "go-client"
-        _run(["go", "build", "-C", HERE / "go", "-o", program, "."])
+        program = KEPT / f"{module}-client"
+        _run(["go", "build", "-C", HERE / module, "-o", program, "."])
         return [str(program)]
 
     return Client(install)

@@ -8,7 +8,8 @@ import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.admin import ask_report
-from tests.interop.current_clients import CLIENTS, CLIENTS_OF_ONE_NODE
+from tests.certificates import as_settings, issued
+from tests.interop.current_clients import CLIENTS, CLIENTS_OF_ONE_NODE, go, java
 from tests.nodes.rig import one_node
 
 pytestmark = pytest.mark.process
@@ -66,6 +67,25 @@ def test_everything_that_a_client_of_one_node_can_do(cluster, name):
 def test_a_client_of_a_cluster_with_a_finer_unit_of_times(tmp_path, unit):
     with one_node(tmp_path, timestamp_precision=unit) as node:
         talk([*CLIENTS["Python 2.0.11"].install(), "moments", unit, "{}:{}".format(*node.client_address)])
+
+
+@pytest.mark.parametrize("language", ["Python", pytest.param("Go", marks=pytest.mark.long)])
+def test_tls_with_a_client_certificate(tmp_path, language):
+    program = go("go_tls").install() if language == "Go" else [*CLIENTS["Python 2.0.11"].install(), "tls"]
+    settings = as_settings(issued(tmp_path, "node", "127.0.0.1")) | {"peer_tls": "off"}
+    with one_node(tmp_path, tls_client_certificates=True, **settings) as node:
+        talk([*program, *map(str, node.client_address), *issued(tmp_path, "anna").values()])
+
+
+def test_tls_from_java_with_a_trust_store(tmp_path):
+    *start, class_path, program = java("iotdb-session", "2.0.12", "Tls").install()
+    class_path += ":" + CLIENTS_OF_ONE_NODE["JDBC 2.0.12"].install()[-2]
+    settings = as_settings(issued(tmp_path, "node", "127.0.0.1")) | {"peer_tls": "off"}
+    store = [str(tmp_path / "trust.p12"), "changeit"]
+    keytool = ["keytool", "-importcert", "-noprompt", "-file", settings["tls_ca"]]
+    subprocess.run([*keytool, "-keystore", store[0], "-storepass", store[1]], check=True)
+    with one_node(tmp_path, **settings) as node:
+        talk([*start, class_path, program, *map(str, node.client_address), *store])
 
 
 @pytest.mark.parametrize("name", each_of(CLIENTS))

@@ -14,7 +14,8 @@ GROUPS = tuple(f"root.s{number:02}" for number in range(8))
 class Writer:
     """Writes rows with ascending times and unique values to one device, and keeps what was acknowledged."""
 
-    def __init__(self, cluster, group):
+    def __init__(self, cluster, group, **options):
+        self._options = options
         self.group = group
         self.acknowledged = {}
         self.unknown = {}
@@ -25,7 +26,7 @@ class Writer:
         self._thread.start()
 
     def _run(self):
-        with Session(self._nodes, timeout_ms=30_000) as session:
+        with Session(self._nodes, timeout_ms=30_000, **self._options) as session:
             number = 0
             while not self._end.is_set():
                 number += 1

@@ -57,8 +57,8 @@ def writers():
     """Starts writers, and stops them at the end of the test at the latest."""
     started = []
 
-    def start(cluster, groups=GROUPS):
-        started.extend(Writer(cluster, group) for group in groups)
+    def start(cluster, groups=GROUPS, **options):
+        started.extend(Writer(cluster, group, **options) for group in groups)
         return started[-len(groups) :]
 
     yield start

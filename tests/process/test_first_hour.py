@@ -62,10 +62,10 @@ def test_three_nodes_are_deployed_by_the_page(tmp_path):
     first, second, last = (machine.run(start) for machine in machines)
     assert "it waits for" in first
     assert "open http" not in first + second
-    assert f"open http://{network}3:18080" in last
+    assert f"open https://{network}3:18080" in last
     machines[0].run(check)
     assert "21.5" in machines[1].shell(
-        f"curl -sSf -u root:{password} http://{network}3:18080/rest/v2/query"
+        f"curl -sSf --cacert conf/tls/ca.pem -u root:{password} https://{network}3:18080/rest/v2/query"
         """ -d '{"sql": "SELECT temperature FROM root.plant.press"}'"""
     )
     assert ["node stopped"] * 3 == [machine.shell("iotdb-cluster stop")[:12] for machine in machines]

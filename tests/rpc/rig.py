@@ -12,6 +12,7 @@ from iotdb_cluster.errors import Fault
 from iotdb_cluster.rpc.dispatch import Access, Method, Service
 from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.listener import ThriftServer
+from iotdb_cluster.tls import Tls
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.header import Protocol
 from iotdb_cluster.wire.idl import STRUCTS
@@ -48,6 +49,7 @@ def serving(
     service: str = SERVICE,
     host: str = "127.0.0.1",
     on_fault: Callable[[Fault], None] | None = None,
+    tls: Tls | None = None,
     **limits: int,
 ) -> Iterator[ThriftServer]:
     """A started server on a free port; that it ends within its time is part of every test."""
@@ -59,6 +61,7 @@ def serving(
         limits=bounds,
         clock=MonotonicClock(),
         on_fault=on_fault or unexpected_fault,
+        tls=tls,
     )
     server.start()
     try:

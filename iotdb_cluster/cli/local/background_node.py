@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
-from iotdb_cluster.client.admin import ask_report
-from iotdb_cluster.client.cluster_secrets import remember_secret
+from iotdb_cluster.client.admin import ask_report, refusal_at
+from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.node_changes import JoinWatch, NodeEnded, Removal, RemovalResult, start_progress
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, StartRefused
@@ -54,9 +54,7 @@ class BackgroundNode:
         self.folder = Path(self.settings.data_dir)
         _check_owner(self.folder)
         self.address: Address = (self.settings.local_ip, self.settings.local_meta_port)
-        remember_secret(
-            [self.address, *((s.ip, s.meta_port) for s in self.settings.seeds)], self.settings.cluster_secret
-        )
+        remember_configuration(self.settings)
         self._say = say
         self._process: subprocess.Popen[bytes] | None = None
         self._read_from: dict[Path, int] = {}
@@ -143,6 +141,8 @@ class BackgroundNode:
             report = ask_report((seed.ip, seed.meta_port), timeout_ms=2_000)
             if report is not None and not report.blind:
                 return report
+            if refusal := refusal_at((seed.ip, seed.meta_port)):
+                self._say(refusal)
         raise CommandRefused(
             f"no seed node responds as a member of a cluster ({self.settings.seed_nodes}): "
             "start one of them, or name nodes that run in seed_nodes"

@@ -15,18 +15,19 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import yaml
 
-from iotdb_cluster.client.cluster_secrets import remember_secret
+from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.client.cluster_status import Ask
 from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.node.config import load
 from iotdb_cluster.rpc.listener import is_outgoing
-from iotdb_cluster.settings import RPC_PORT, new_secret
+from iotdb_cluster.settings import RPC_PORT, Settings, new_secret
 from iotdb_cluster.types.report import Report, counted
 
 LOOPBACK = "127.0.0.1"
@@ -56,6 +57,7 @@ class LocalNode:
     """Of its gateway; 0 for none."""
     process: subprocess.Popen[bytes] | None = None
     identifier: int | None = None
+    scheme: str = "http"
 
     @property
     def name(self) -> str:
@@ -73,7 +75,7 @@ class LocalNode:
     @property
     def console(self) -> str:
         """The address to open in a browser."""
-        return f"http://{self.ip}:{self.http_port}"
+        return f"{self.scheme}://{self.ip}:{self.http_port}"
 
     def described(self) -> dict[str, Any]:
         """The node in the line that `iotdb-cluster local` prints."""
@@ -114,6 +116,7 @@ class LocalCluster:
         settings: dict[str, object] | None = None,
         detached: bool = False,
         with_gateways: bool = False,
+        with_tls: bool = False,
     ) -> "LocalCluster":
         """Open the cluster in `folder`, or make a new one; does not start it. Raises `StartRefused`.
 
@@ -135,6 +138,7 @@ class LocalCluster:
                 nodes = [LocalNode(*three, folder / f"node{number}") for number, three in ports]
                 _remember(folder, nodes)
             secret = secret_of(folder)
+            settings = {**(_tls_settings(folder) if with_tls else {}), **(settings or {})}
         except BaseException:
             held.close()
             raise
@@ -142,10 +146,8 @@ class LocalCluster:
             taken = {port for node in nodes for port in (node.meta_port, node.data_port, node.client_port)}
             free = (port for port in range(FIRST_HTTP_PORT, PORTS.stop) if port not in taken and _is_free(port))
             for node in nodes:
-                node.http_port = next(free)
-        cluster = cls(
-            folder, nodes, {"replica_num": min(3, node_count), **(settings or {})}, ask, secret, detached, held
-        )
+                node.http_port, node.scheme = next(free), "https" if with_tls else "http"
+        cluster = cls(folder, nodes, {"replica_num": min(3, node_count), **settings}, ask, secret, detached, held)
         for node in nodes:
             node.rpc_port = _next_rpc_port(nodes)
             cluster._write_configuration(node)
@@ -247,7 +249,6 @@ class LocalCluster:
         self._held.close()
 
     def _write_configuration(self, node: LocalNode, own: Mapping[str, object] | None = None) -> None:
-        remember_secret([(node.ip, node.meta_port), (node.ip, node.data_port)], self.secret)
         seeds = ",".join(f"{each.ip}:{each.meta_port}:{each.data_port}" for each in self.nodes)
         values = {
             "local_ip": node.ip,
@@ -267,6 +268,9 @@ class LocalCluster:
         (node.folder / "conf").mkdir(parents=True, exist_ok=True)
         text = yaml.safe_dump(values, sort_keys=False)
         (node.folder / "conf" / "iotdb-cluster.yaml").write_text(text, encoding="utf-8")
+        with suppress(StartRefused):  # the node says it itself
+            remember_configuration(load(node.folder / "conf", to_start=False).settings)
+        remember_secret([(node.ip, node.meta_port), (node.ip, node.data_port)], self.secret)
 
 
 SECRET_FILE = "secret"
@@ -279,6 +283,15 @@ def secret_of(folder: Path) -> str:
         file.touch(mode=0o600)
         file.write_text(f"{new_secret()}\n", encoding="ascii")
     return file.read_text(encoding="ascii").strip()
+
+
+def _tls_settings(folder: Path) -> dict[str, object]:
+    """Issue a certificate that all nodes share, as they do their address. The authority stays the same."""
+    from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
+
+    Authority(folder / "authority").issue(folder / "tls", hosts=[LOOPBACK, "localhost"])
+    files = {name: str(folder / getattr(Settings(), name)) for name in ("tls_ca", "tls_cert", "tls_key")}
+    return {"client_tls": "require", "peer_tls": "require", **files}
 
 
 def why_not_ready(reports: Sequence[Report | None]) -> str:

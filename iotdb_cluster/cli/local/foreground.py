@@ -13,7 +13,7 @@ from iotdb_cluster.client.admin import ask_report
 LOOK_S = 0.5
 
 
-def run_local(node_count: int, folder: Path, client_port: int | None) -> None:
+def run_local(node_count: int, folder: Path, client_port: int | None, *, with_tls: bool = False) -> None:
     """Start the nodes, print one JSON line when all is ready, and stop them at SIGINT or SIGTERM.
 
     At a terminal, standard error shows what to do next. A node that dies is not restarted, because people use this
@@ -24,7 +24,7 @@ def run_local(node_count: int, folder: Path, client_port: int | None) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda received, _frame: told.append(received))
     cluster = LocalCluster.open(
-        folder, node_count=node_count, ask=ask_report, client_port=client_port, with_gateways=True
+        folder, node_count=node_count, ask=ask_report, client_port=client_port, with_gateways=True, with_tls=with_tls
     )
     try:
         cluster.start()
@@ -33,12 +33,14 @@ def run_local(node_count: int, folder: Path, client_port: int | None) -> None:
         if told:
             return
         note_cluster(cluster.folder)
-        print(json.dumps({"nodes": [node.described() for node in cluster.nodes]}), flush=True)
+        ca_file = cluster.settings.get("tls_ca")
+        print(json.dumps({"nodes": [node.described() for node in cluster.nodes], "ca_file": ca_file}), flush=True)
         if sys.stderr.isatty():
             first = cluster.nodes[0]
+            trusted = f", ca_file={ca_file!r}" if ca_file else ""
             print(
                 "ready, until Ctrl-C; from another terminal: iotdb-cluster sql, iotdb-cluster status; "
-                f"from Python: Session('{first.ip}:{first.client_port}'); in a browser: {first.console}",
+                f"from Python: Session('{first.ip}:{first.client_port}'{trusted}); in a browser: {first.console}",
                 file=sys.stderr,
                 flush=True,
             )

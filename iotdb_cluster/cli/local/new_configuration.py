@@ -22,13 +22,16 @@ SYSTEMD_DATA_DIR = "/var/lib/iotdb-cluster"
 """The `StateDirectory` of the unit."""
 
 
-def write_configurations(folder: Path, hosts: Sequence[str], password: str | None, *, systemd: bool) -> list[str]:
+def write_configurations(
+    folder: Path, hosts: Sequence[str], password: str | None, *, systemd: bool, tls: bool = False
+) -> list[str]:
     """Write `conf/` into `folder`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
     Without hosts, the node listens on loopback. Raises `CommandRefused` or `StartRefused` before anything is written.
     """
     hosts = [host.strip("[]") for host in hosts]
     shared = _shared_settings(hosts, password, systemd=systemd)
+    shared |= {"client_tls": "require", "peer_tls": "require"} if tls else {}
     if len(hosts) > 1:
         nodes = {folder / host: _own_settings(host) | shared for host in hosts}
     else:
@@ -39,13 +42,20 @@ def write_configurations(folder: Path, hosts: Sequence[str], password: str | Non
     for home in nodes:
         if existing := files_in(home / "conf"):
             raise CommandRefused(f"{existing[0]} exists already; edit it, or choose another directory with --dir")
-    lines = []
+    from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
+
+    authority = Authority(folder / "authority") if tls else None
+    lines = [authority.advice] if authority else []
     for home, values in nodes.items():
         lines.append(_write(home / "conf" / YAML_NAME, as_yaml(values), 0o600))
+        if authority:
+            lines.append(authority.issue(home / "conf" / "tls", hosts=[Settings(**values).local_ip]))
         if systemd:
             lines.append(_write(home / UNIT_NAME, systemd_unit(), 0o644))
     if hosts and password is None:
         lines.append(f"the password of root is {shared['password']}")
+    if hosts and not tls:
+        lines.append("warning: passwords and data will cross the network in plain text; --tls encrypts them")
     if len(hosts) == 2:
         lines.append("warning: two nodes stop serving if either fails; three tolerate the loss of one")
     step = f"follow the steps at the top of {UNIT_NAME}" if systemd else "run 'iotdb-cluster start -d'"

@@ -2,10 +2,11 @@
 
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 from iotdb_cluster.cli.local.cluster import SECRET_FILE, LocalNode, remembered_nodes, secret_of
-from iotdb_cluster.client.cluster_secrets import remember_secret
+from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.node.config import load
 from iotdb_cluster.storage.disk import LOCK_FILE, is_in_use
@@ -29,14 +30,18 @@ def _runs(folder: Path) -> bool:
 def running_nodes() -> list[LocalNode]:
     """The running nodes of the local cluster that was started last; empty if none runs.
 
-    Also loads the secrets of all local clusters.
+    Also loads the secrets and certificates of all local clusters.
     """
     found: list[LocalNode] = []
     for folder in _noted_clusters():
         nodes = _nodes_of(folder)
+        running = [node for node in nodes if is_in_use(node.folder / LOCK_FILE)]
+        for node in running:
+            with suppress(StartRefused):  # then flags or the environment must name the certificates
+                remember_configuration(load(node.folder / "conf", to_start=False).settings)
         if (folder / SECRET_FILE).exists():
             remember_secret([(node.ip, node.meta_port) for node in nodes], secret_of(folder))
-        found = [node for node in nodes if is_in_use(node.folder / LOCK_FILE)] or found
+        found = running or found
     return found
 
 

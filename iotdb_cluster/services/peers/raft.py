@@ -36,6 +36,7 @@ from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.convert import refused_rows, status, status_of, status_of_error
 from iotdb_cluster.services.peers.calls import PeerCalls
+from iotdb_cluster.tls import is_issued_for
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of
@@ -56,6 +57,8 @@ class Caller(Protocol):
     """True once the caller has proved that it knows the cluster's secret."""
     peer: Node | None
     """The node that the caller has proved to be; None for a tool."""
+    certificate: dict[str, Any] | None
+    """The caller's verified certificate; None without TLS."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,6 +281,8 @@ class RaftService:
             answer = introductions.own()
         else:
             peer = nodes.introduction(request.introduction)
+            if caller.certificate is not None and not is_issued_for(caller.certificate, peer.node.ip):
+                raise NotAuthenticated(f"the caller claims to be {peer.node}, but its certificate lacks that name")
             answer, node = introductions.answer(peer), peer.node
         handshake = Handshake(self._node.context.settings.secret, request.nonce, new_nonce())
         caller.is_proven, caller.peer = False, None

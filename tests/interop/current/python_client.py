@@ -1,7 +1,7 @@
 """What people do with the official Python client, run by a Python that has nothing but that client.
 
-Arguments: `all HOST:PORT...` for every method, `failover HOST:PORT...` to write until standard input ends, and
-`moments us|ns HOST:PORT` for a cluster that counts in this unit.
+Arguments: `all HOST:PORT...` for every method, `failover HOST:PORT...` to write until standard input ends,
+`moments us|ns HOST:PORT` for a cluster that counts in this unit, and `tls HOST PORT CA_FILE CERT_FILE KEY_FILE`.
 """
 
 import os
@@ -243,6 +243,15 @@ def moments(arguments):
     session.close()
 
 
+def tls(arguments):
+    host, port, ca, cert, key = arguments
+    session = Session(host, port, "root", "root", use_ssl=True, ca_certs=ca, client_cert=cert, client_key=key)
+    session.open(False)
+    session.insert_tablet(Tablet("root.tls.py", ["i"], [INT32], [[n] for n in range(9_000)], list(range(9_000))))
+    assert [[n, n] for n in range(9_000)] == read(session, "select i from root.tls.py")
+    session.close()
+
+
 if __name__ == "__main__":
-    {"all": everything, "failover": failover, "moments": moments}[sys.argv[1]](sys.argv[2:])
+    {"all": everything, "failover": failover, "moments": moments, "tls": tls}[sys.argv[1]](sys.argv[2:])
     print("done", flush=True)

@@ -65,6 +65,7 @@ class SimConnection:
     handshake: Any = None
     is_proven: bool = False
     peer: Any = None
+    certificate: Any = None
     closing: bool = False
     _on_close: list[Callable[[Any], None]] = field(default_factory=list)
 

@@ -1,0 +1,112 @@
+"""The cluster's own certificate authority: a directory with its certificate and key, and what it has issued."""
+
+import ipaddress
+import os
+import secrets
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.tls import VALID_DAYS
+
+AUTHORITY_DAYS = 7_300
+
+CLOCK_SKEW = timedelta(days=1)
+"""A certificate is valid for so long before it was issued, because the clocks of machines differ."""
+
+_PEM = serialization.Encoding.PEM
+
+
+class Authority:
+    """Opens the authority in a directory, or creates it. Raises `CommandRefused`."""
+
+    def __init__(self, folder: Path) -> None:
+        self.ca_file, key_file = folder / "ca.pem", folder / "ca.key"
+        is_new = not (self.ca_file.exists() or key_file.exists())
+        self.advice = f"{'created a new' if is_new else 'using the'} authority in {folder}; keep its ca.key secret"
+        if is_new:
+            # Two authorities with the same name would make refusals hard to understand.
+            name, self._key = _name(f"iotdb-cluster authority {secrets.token_hex(4)}"), _new_key()
+            self._name, self._ends = name, datetime.now(UTC) + timedelta(days=AUTHORITY_DAYS)
+            self._create(self.ca_file, name, self._key, self._ends, [])
+        try:
+            certificate = x509.load_pem_x509_certificate(self.ca_file.read_bytes())
+            key = serialization.load_pem_private_key(key_file.read_bytes(), None)
+        except (OSError, ValueError, TypeError) as error:
+            raise CommandRefused(f"{folder} has no usable authority: {error}; pass the right --dir") from error
+        if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
+            raise CommandRefused(f"{key_file} is not the key that 'iotdb-cluster cert' created for {self.ca_file}")
+        self._name, self._key, self._ends = certificate.subject, key, certificate.not_valid_after_utc
+
+    def issue(self, folder: Path, *, hosts: Sequence[str] = (), client: str = "", days: int = VALID_DAYS) -> str:
+        """Write the files for a node with these addresses and names, or for a client. Returns a line for the user."""
+        usages = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if hosts else [])]
+        extensions: list[x509.ExtensionType] = [x509.ExtendedKeyUsage(usages)]
+        if hosts:
+            extensions.append(x509.SubjectAlternativeName([_alternative_name(host) for host in hosts]))
+        ends = min(self._ends, datetime.now(UTC) + timedelta(days=days))
+        kind = "node" if hosts else "client"
+        _write(folder / "ca.pem", self.ca_file.read_bytes(), 0o644)
+        self._create(folder / f"{kind}.pem", _name(client or hosts[0]), _new_key(), ends, extensions)
+        return f"wrote ca.pem, {kind}.pem and {kind}.key in {folder}, valid until {ends:%Y-%m-%d}"
+
+    def _create(
+        self,
+        file: Path,
+        name: x509.Name,
+        key: ec.EllipticCurvePrivateKey,
+        ends: datetime,
+        extensions: Sequence[x509.ExtensionType],
+    ) -> None:
+        """Sign a certificate, and write it beside its key."""
+        is_ca = key is self._key
+        builder = (
+            x509.CertificateBuilder(self._name, name, key.public_key(), x509.random_serial_number())
+            .not_valid_before(datetime.now(UTC) - CLOCK_SKEW)
+            .not_valid_after(ends)
+            .add_extension(x509.BasicConstraints(is_ca, 0 if is_ca else None), critical=True)
+            # Signatures; an authority also signs certificates and revocation lists.
+            .add_extension(x509.KeyUsage(True, False, False, False, False, is_ca, is_ca, False, False), critical=True)
+        )
+        for extension in (
+            x509.SubjectKeyIdentifier.from_public_key(key.public_key()),
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()),
+            *extensions,
+        ):
+            builder = builder.add_extension(extension, critical=False)
+        certificate = builder.sign(self._key, hashes.SHA256()).public_bytes(_PEM)
+        private = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+        _write(file.with_suffix(".key"), private, 0o600)
+        _write(file, certificate, 0o644)
+
+
+def _new_key() -> ec.EllipticCurvePrivateKey:
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def _name(text: str) -> x509.Name:
+    """Only people read it. X.509 allows 64 characters."""
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:64])])
+
+
+def _alternative_name(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(host))
+    except ValueError:
+        return x509.DNSName(host)
+
+
+def _write(file: Path, content: bytes, mode: int) -> None:
+    """Replace a file in one step, because a node may load it at any time."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    new = file.with_name(f"{file.name}.new")
+    new.unlink(missing_ok=True)
+    with open(new, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as output:
+        output.write(content)
+    new.replace(file)

@@ -1,0 +1,34 @@
+"""The flags for TLS that all commands with a connection to a node have."""
+
+from collections.abc import Callable
+from functools import wraps
+from inspect import Parameter, signature
+from typing import Annotated, Any
+
+import typer
+
+from iotdb_cluster.client.cluster_secrets import tls_flags
+
+_OPTIONS = {
+    "tls": typer.Option(metavar="off|allow|require", show_default="require with a file", help="TLS to the nodes."),
+    "ca_file": typer.Option(metavar="FILE", help="The authority that the nodes' certificates must come from."),
+    "cert_file": typer.Option(metavar="FILE", help="A client certificate, for ports that require one."),
+    "key_file": typer.Option(metavar="FILE", help="Its private key."),
+}
+
+
+def with_tls_flags(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the flags to a command. They count for all connections of the process."""
+
+    @wraps(command)
+    def run(**arguments: Any) -> None:
+        tls_flags[:] = [arguments.pop(name) for name in _OPTIONS]
+        command(**arguments)
+
+    added = [
+        Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[str | None, option])
+        for name, option in _OPTIONS.items()
+    ]
+    own = signature(command)
+    run.__signature__ = own.replace(parameters=[*own.parameters.values(), *added])  # type: ignore[attr-defined]
+    return run

@@ -1,0 +1,205 @@
+"""Certificates, the rules of TLS for a port or a caller, and the causes of failed handshakes in plain words."""
+
+import ipaddress
+import os
+import ssl
+import threading
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import structlog
+
+from iotdb_cluster.errors import Fault, StartRefused, TlsFailed
+from iotdb_cluster.settings import Settings
+
+log = structlog.get_logger()
+
+HANDSHAKE, ALERT = b"\x16", b"\x15"
+"""Each side of TLS begins with one of these bytes. Thrift and HTTP never do."""
+
+VALID_DAYS = 1_825
+"""Of the certificates that the cluster's own authority issues."""
+
+File = str | os.PathLike[str]
+
+_NOT_YET_VALID, _EXPIRED = 9, 10
+_WRONG_NAME = "use a name that it has, or issue one for this name"
+_REMEDIES = {
+    _NOT_YET_VALID: "compare the clocks of the machines",
+    _EXPIRED: "renew it",
+    26: "it needs the extended key usage serverAuth to listen, and clientAuth to connect",
+    62: _WRONG_NAME,
+    64: _WRONG_NAME,
+}
+"""By OpenSSL's code for a certificate that this side refuses."""
+_CAUSES = {
+    "UNKNOWN_CA": "the other side does not trust the authority of our certificate",
+    "CERTIFICATE_EXPIRED": "the other side says that our certificate has expired; renew it",
+    "BAD_CERTIFICATE": "the other side refuses our certificate, perhaps for its name or its authority",
+    "CERTIFICATE_REQUIRED": "the other side requires a client certificate: pass cert_file and key_file",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the other side has no client certificate, which this port requires",
+    "UNSUPPORTED_PROTOCOL": "the other side does not speak TLS 1.2 or later",
+    "KEY_VALUES_MISMATCH": "the key does not belong to the certificate",
+}
+"""By the end of OpenSSL's name for an error."""
+
+
+def cause_of(error: OSError) -> str:
+    """Why a handshake has failed or a file is of no use, with the remedy."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        remedy = _REMEDIES.get(error.verify_code, "it is not from a trusted authority; compare both sides' ca files")
+        return f"the certificate is refused: {error.verify_message.rstrip('.')}; {remedy}"
+    if isinstance(error, BlockingIOError | TimeoutError):
+        return "the handshake stalled: the other side did not finish it in time"
+    if isinstance(error, ssl.SSLError):
+        reason = getattr(error, "reason", None) or "NOT_IN_PEM_FORM"
+        return next((text for end, text in _CAUSES.items() if reason.endswith(end)), reason.lower().replace("_", " "))
+    return error.strerror or str(error)
+
+
+def is_issued_for(certificate: dict[str, Any], host: str) -> bool:
+    """True if a verified certificate has this address or host name. A `*` stands for the first label."""
+    names = certificate.get("subjectAltName", ())
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        host = host.lower().rstrip(".")
+        return any(kind == "DNS" and name.lower() in (host, f"*.{host.partition('.')[2]}") for kind, name in names)
+    return any(kind == "IP Address" and ipaddress.ip_address(name.strip()) == address for kind, name in names)
+
+
+class Contexts(NamedTuple):
+    """One version of the files, loaded."""
+
+    caller: ssl.SSLContext
+    listener: ssl.SSLContext
+    verifying_listener: ssl.SSLContext
+    """Requires a certificate of the caller."""
+
+
+class Certificates:
+    """The trusted authorities, and an own certificate with its key, in PEM files. Thread-safe.
+
+    Without `ca_file`, a caller trusts the authorities of the system. Changed files count from the next connection on.
+    """
+
+    def __init__(
+        self, ca_file: File | None = None, cert_file: File | None = None, key_file: File | None = None
+    ) -> None:
+        self._files = (ca_file, cert_file, key_file)
+        self._lock = threading.Lock()
+        self._loaded: Contexts | None = None
+        self._loaded_version: object = None
+        self._refused_version: object = None
+
+    def contexts(self) -> Contexts:
+        """Raises `TlsFailed` if the files were never usable. After a faulty change, the last good ones stay in use."""
+        version = [_version_of(file) for file in self._files if file]
+        with self._lock:
+            if self._loaded is None:
+                self._loaded, self._loaded_version = self._load(), version
+            elif version != self._loaded_version:
+                try:
+                    self._loaded, self._loaded_version = self._load(), version
+                except TlsFailed as error:
+                    if version != self._refused_version:
+                        log.warning("certificates_not_reloaded", why=error.message)
+                    self._refused_version = version
+            return self._loaded
+
+    def _load(self) -> Contexts:
+        ca_file, cert_file, key_file = self._files
+        contexts = Contexts(*map(ssl.SSLContext, (ssl.PROTOCOL_TLS_CLIENT, *[ssl.PROTOCOL_TLS_SERVER] * 2)))
+        for context in contexts:
+            context.minimum_version = ssl.TLSVersion.TLSv1_2
+            context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
+            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the authority need not be a root
+            try:
+                what = f"the authority {ca_file}"
+                if ca_file:
+                    context.load_verify_locations(ca_file)
+                what = f"the certificate {cert_file} with the key {key_file}"
+                if cert_file:
+                    context.load_cert_chain(cert_file, key_file, _refuse_passphrase)
+            except OSError as error:
+                raise TlsFailed(f"cannot load {what}: {cause_of(error)}") from error
+        if not ca_file:
+            contexts.caller.load_default_certs()
+        contexts.caller.hostname_checks_common_name = False
+        contexts.verifying_listener.verify_mode = ssl.CERT_REQUIRED
+        # A resumed session would skip the check of the certificates.
+        contexts.listener.num_tickets = contexts.verifying_listener.num_tickets = 0
+        return contexts
+
+
+def _version_of(file: File) -> tuple[int, int, int] | None:
+    try:
+        status = os.stat(file)
+    except OSError:
+        return None
+    return status.st_ino, status.st_size, status.st_ctime_ns
+
+
+def _refuse_passphrase() -> str:
+    raise OSError("the key has a passphrase; remove it with 'openssl pkey'")
+
+
+class NodeCertificates(Certificates):
+    """Those of a running node, which uses none that others would refuse. Raises `StartRefused` or a `Fault`."""
+
+    def __init__(self, settings: Settings) -> None:
+        super().__init__(settings.tls_ca, settings.tls_cert, settings.tls_key)
+        self._settings = settings
+        try:
+            self.contexts()
+        except TlsFailed as error:
+            # After a power cut, the clock may be set later than the node starts.
+            may_pass = getattr(error.__cause__, "verify_code", None) in (_NOT_YET_VALID, _EXPIRED)
+            raise (Fault if may_pass else StartRefused)(f"{error.message} (see 'iotdb-cluster cert -h')") from error
+
+    def days_left(self) -> float:
+        """Until the certificate in use expires; negative after that."""
+        self.contexts()
+        return round((self._expires_at_s - time.time()) / 86_400, 2)
+
+    def _load(self) -> Contexts:
+        """Also make a handshake of the node with itself, in memory."""
+        contexts, settings = super()._load(), self._settings
+        is_shown_as_caller = settings.peer_tls != "off" or settings.tls_client_certificates
+        up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+        caller = contexts.caller.wrap_bio(down, up, server_hostname=settings.local_ip)
+        listener = (contexts.verifying_listener if is_shown_as_caller else contexts.listener).wrap_bio(up, down, True)
+        try:
+            for side in (caller, listener) * 3:
+                with suppress(ssl.SSLWantReadError):
+                    side.do_handshake()
+        except ssl.SSLError as error:
+            raise TlsFailed(f"tls_cert = {settings.tls_cert}: {cause_of(error)}") from error
+        expires = str((caller.getpeercert() or {})["notAfter"])
+        self._expires_at_s = ssl.cert_time_to_seconds(expires)
+        log.info("certificate_loaded", file=settings.tls_cert, expires=expires)
+        return contexts
+
+
+@dataclass(frozen=True, slots=True)
+class Tls:
+    """How a port or a caller uses TLS. None in its place means: not at all."""
+
+    certificates: Certificates
+    is_required: bool = True
+    """If false, a port also serves plain text, and a caller uses it with a port that has no TLS."""
+    verifies_callers: bool = False
+    """For a port: callers need a certificate."""
+    host: str | None = None
+    """For a caller: the name in the other side's certificate, if it is not the one in the address."""
+
+    @classmethod
+    def in_mode(cls, mode: str, certificates: Certificates | None, *, verifies_callers: bool = False) -> "Tls | None":
+        """By the value of `client_tls` or `peer_tls`."""
+        return None if mode == "off" or not certificates else cls(certificates, mode == "require", verifies_callers)
+
+    def listener_context(self) -> ssl.SSLContext:
+        contexts = self.certificates.contexts()
+        return contexts.verifying_listener if self.verifies_callers else contexts.listener

@@ -1,0 +1,21 @@
+"""Certificates for tests, from the product's own authority."""
+
+from pathlib import Path
+
+from iotdb_cluster.cli.local.authority import Authority
+
+
+def issued(folder: Path, name: str, *hosts: str, by: str = "ours", days: float = 100) -> dict[str, str]:
+    """The files of a node with these names, or of a client without any, as arguments of `Session`.
+
+    Whoever has signed the certificate, its owner trusts our authority.
+    """
+    Authority(folder / by).issue(folder / name, hosts=hosts, client=name, days=days)
+    kind = "node" if hosts else "client"
+    own = {"cert_file": str(folder / name / f"{kind}.pem"), "key_file": str(folder / name / f"{kind}.key")}
+    return {"ca_file": str(Authority(folder / "ours").ca_file), **own}
+
+
+def as_settings(files: dict[str, str], mode: str = "require") -> dict[str, str]:
+    names = dict(zip(("tls_ca", "tls_cert", "tls_key"), files.values(), strict=True))
+    return {"client_tls": mode, "peer_tls": mode, **names}

@@ -1,0 +1,124 @@
+"""A node with TLS: its own certificate, those of its callers, and our clients."""
+
+import subprocess
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import iotdb_cluster
+from iotdb_cluster import Session
+from iotdb_cluster.client import cluster_secrets
+from iotdb_cluster.client.cluster_secrets import remember_configuration
+from iotdb_cluster.errors import Fault, RemoteError, StartRefused, TlsFailed
+from iotdb_cluster.rpc.caller import ThriftClient
+from iotdb_cluster.rpc.handshake import Greeting
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.tls import Certificates, NodeCertificates, Tls
+from tests.certificates import as_settings, issued
+from tests.nodes.rig import ALONE, IP, new_nodes, running
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    """Requires TLS and client certificates. Its `folder.parent` has the authority."""
+    folder = tmp_path_factory.mktemp("tls")
+    nodes = new_nodes(folder, 1, **ALONE, **as_settings(issued(folder, "a", IP)), tls_client_certificates=True)
+    remember_configuration(nodes[0].settings)
+    with running(nodes):
+        yield nodes[0]
+
+
+@pytest.fixture(autouse=True)
+def stranger(node, monkeypatch):
+    """Sessions get nothing from the configuration of the node."""
+    monkeypatch.setattr(cluster_secrets, "_known_tls", {})
+
+
+def test_sessions_and_the_db_api_connect_by_arguments_or_variables(node, monkeypatch):
+    files = issued(node.folder.parent, "anna")
+    with Session([node.client_address], **files) as session:
+        session.insert_row("root.tls.d", 1, ["v"], [7])
+    with closing(iotdb_cluster.connect([node.client_address], **files)) as connection:
+        assert 7 == connection.cursor().execute("SELECT v FROM root.tls.d").fetchone()[1]
+    for name, file in files.items():
+        monkeypatch.setenv(f"IOTDB_{name.upper()}", file)
+    Session([node.client_address]).open().close()
+    with pytest.raises(RemoteError, match="requires TLS"):
+        Session([node.client_address], tls=False).open()
+
+
+def test_a_session_verifies_and_says_why_it_cannot_connect(node):
+    for options, cause in (
+        ({"tls": True}, "not from a trusted authority"),
+        ({"ca_file": node.settings.tls_ca}, "requires a client certificate"),
+        ({"ca_file": "nowhere.pem"}, "cannot load the authority nowhere.pem: No such file"),
+    ):
+        with pytest.raises(TlsFailed, match=cause):
+            Session([node.client_address], **options).open(within_ms=500)
+
+
+def test_a_caller_that_knows_the_secret_is_a_node_only_by_its_certificate(node):
+    own = node._process._node.introductions.own()
+    claim = replace(own, node=replace(own.node, identifier=own.node.identifier ^ 1, ip="db2"))
+
+    def probe(introduction, *hosts):
+        tls = Tls(Certificates(**issued(node.folder.parent, "db2", *hosts)))
+        with closing(ThriftClient(node.meta_address, "MetaExtension", tls=tls)) as client:
+            greeting = Greeting(b"", introduction)
+            client.call("prove", (greeting.accepted(client.call("hello", (greeting.request(),), 9_000))[1],), 9_000)
+            client.call("report", (), 9_000)
+            client.call("exile", (0,), 9_000)
+
+    probe(claim, "db2")
+    for hosts in (["db3"], []):
+        with pytest.raises(RemoteError, match="claims to be .*db2.*, but its certificate lacks that name"):
+            probe(claim, *hosts)
+    with pytest.raises(RemoteError, match="exile is served only to a node"):
+        probe(None)
+
+
+def test_a_node_neither_starts_with_a_bad_certificate_nor_changes_to_one(tmp_path):
+    settings = Settings(**as_settings(issued(tmp_path, "a", IP)))
+    in_use = NodeCertificates(settings)
+    for host, fault, kind, cause in (
+        ("db2", {}, StartRefused, "not valid for '127.0.0.1'"),
+        (IP, {"by": "others"}, StartRefused, "not from a trusted authority"),
+        (IP, {"days": -0.5}, Fault, "has expired"),
+    ):
+        issued(tmp_path, "a", host, **fault)
+        with pytest.raises(kind, match=f"tls_cert = .*node.pem: .*{cause}"):
+            NodeCertificates(settings)
+        assert 100 == round(in_use.days_left())
+    issued(tmp_path, "a", IP, days=300)
+    assert 300 == round(in_use.days_left())
+    Path(settings.tls_key).write_text("nonsense")
+    with pytest.raises(StartRefused, match="node.key: not in pem form"):
+        NodeCertificates(settings)
+
+
+def test_the_certificates_of_a_company(tmp_path):
+    """RSA keys, and an authority below the root."""
+
+    def openssl(line):
+        subprocess.run(["openssl", *line.split()], cwd=tmp_path, check=True, capture_output=True)
+
+    def settings(ca, key="node.key", **modes):
+        return Settings(tls_ca=f"{tmp_path}/{ca}", tls_cert=f"{tmp_path}/chain", tls_key=f"{tmp_path}/{key}", **modes)
+
+    leaf = f"-addext subjectAltName=IP:{IP} -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth"
+    for name, more in (
+        ("root", ""),
+        ("plant", "-CA root.pem -CAkey root.key"),
+        ("node", f"-CA plant.pem -CAkey plant.key {leaf}"),
+    ):
+        openssl(f"req -x509 -newkey rsa:2048 -nodes -days 9 -subj /CN={name} -keyout {name}.key -out {name}.pem {more}")
+    (tmp_path / "chain").write_text((tmp_path / "node.pem").read_text() + (tmp_path / "plant.pem").read_text())
+    for ca in ("root.pem", "plant.pem"):
+        assert 9 == round(NodeCertificates(settings(ca, client_tls="require")).days_left())
+    with pytest.raises(StartRefused, match="clientAuth"):
+        NodeCertificates(settings("root.pem", peer_tls="require"))
+    openssl("pkey -in node.key -aes256 -passout pass:secret -out locked.key")
+    with pytest.raises(StartRefused, match="has a passphrase"):
+        NodeCertificates(settings("root.pem", "locked.key"))
