@@ -1,20 +1,17 @@
 """Certificates, the rules of TLS for a port or a caller, and the causes of failed handshakes in plain words."""
 
 import ipaddress
+import logging
 import os
 import ssl
 import threading
-import time
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-import structlog
+from iotdb_cluster.errors import TlsFailed
 
-from iotdb_cluster.errors import Fault, StartRefused, TlsFailed
-from iotdb_cluster.settings import Settings
-
-log = structlog.get_logger()
+log = logging.getLogger(__name__)
+"""Not structlog, which would print into the output of programs that use a `Session`."""
 
 HANDSHAKE, ALERT = b"\x16", b"\x15"
 """Each side of TLS begins with one of these bytes. Thrift and HTTP never do."""
@@ -24,11 +21,11 @@ VALID_DAYS = 1_825
 
 File = str | os.PathLike[str]
 
-_NOT_YET_VALID, _EXPIRED = 9, 10
+NOT_YET_VALID, EXPIRED = 9, 10
 _WRONG_NAME = "use a name that it has, or issue one for this name"
 _REMEDIES = {
-    _NOT_YET_VALID: "compare the clocks of the machines",
-    _EXPIRED: "renew it",
+    NOT_YET_VALID: "compare the clocks of the machines",
+    EXPIRED: "renew it",
     26: "it needs the extended key usage serverAuth to listen, and clientAuth to connect",
     62: _WRONG_NAME,
     64: _WRONG_NAME,
@@ -105,7 +102,7 @@ class Certificates:
                     self._loaded, self._loaded_version = self._load(), version
                 except TlsFailed as error:
                     if version != self._refused_version:
-                        log.warning("certificates_not_reloaded", why=error.message)
+                        log.warning("certificates_not_reloaded: %s", error.message)
                     self._refused_version = version
             return self._loaded
 
@@ -144,43 +141,6 @@ def _version_of(file: File) -> tuple[int, int, int] | None:
 
 def _refuse_passphrase() -> str:
     raise OSError("the key has a passphrase; remove it with 'openssl pkey'")
-
-
-class NodeCertificates(Certificates):
-    """Those of a running node, which uses none that others would refuse. Raises `StartRefused` or a `Fault`."""
-
-    def __init__(self, settings: Settings) -> None:
-        super().__init__(settings.tls_ca, settings.tls_cert, settings.tls_key)
-        self._settings = settings
-        try:
-            self.contexts()
-        except TlsFailed as error:
-            # After a power cut, the clock may be set later than the node starts.
-            may_pass = getattr(error.__cause__, "verify_code", None) in (_NOT_YET_VALID, _EXPIRED)
-            raise (Fault if may_pass else StartRefused)(f"{error.message} (see 'iotdb-cluster cert -h')") from error
-
-    def days_left(self) -> float:
-        """Until the certificate in use expires; negative after that."""
-        self.contexts()
-        return round((self._expires_at_s - time.time()) / 86_400, 2)
-
-    def _load(self) -> Contexts:
-        """Also make a handshake of the node with itself, in memory."""
-        contexts, settings = super()._load(), self._settings
-        is_shown_as_caller = settings.peer_tls != "off" or settings.tls_client_certificates
-        up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
-        caller = contexts.caller.wrap_bio(down, up, server_hostname=settings.local_ip)
-        listener = (contexts.verifying_listener if is_shown_as_caller else contexts.listener).wrap_bio(up, down, True)
-        try:
-            for side in (caller, listener) * 3:
-                with suppress(ssl.SSLWantReadError):
-                    side.do_handshake()
-        except ssl.SSLError as error:
-            raise TlsFailed(f"tls_cert = {settings.tls_cert}: {cause_of(error)}") from error
-        expires = str((caller.getpeercert() or {})["notAfter"])
-        self._expires_at_s = ssl.cert_time_to_seconds(expires)
-        log.info("certificate_loaded", file=settings.tls_cert, expires=expires)
-        return contexts
 
 
 @dataclass(frozen=True, slots=True)

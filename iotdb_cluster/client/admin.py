@@ -1,7 +1,7 @@
 """The calls of operators and tools to the meta port of a node."""
 
 from time import perf_counter
-from typing import Self
+from typing import Any
 
 from iotdb_cluster.client.cluster_secrets import remember_members, secret_for, tls_for
 from iotdb_cluster.client.failover import Address
@@ -28,57 +28,48 @@ META_SERVICE = "MetaExtension"
 DATA_SERVICE = "DataExtension"
 CLIENT_SERVICE = "ClientExtension"
 AGREE = -1
+_WITHOUT_HELLO = (ApplicationError.UNKNOWN_METHOD, ApplicationError.PROTOCOL_ERROR)
 
 
-def connect_to_node(address: Address, service: str, timeout_ms: int) -> ThriftClient:
-    """Connect to a cluster port. Both sides prove that they know the cluster's secret.
+class NodeClient(ThriftClient):
+    """A connection to a cluster port. Both sides prove that they know the cluster's secret.
 
     IoTDB 0.10 has no `hello`, and nodes of format 1 have another one. Neither asks for a secret. Raises
     `NotAuthenticated`.
     """
-    client = ThriftClient(address, service, connect_timeout_ms=timeout_ms, tls=tls_for(address))
-    greeting = Greeting(secret_for(address).encode(), None)
-    try:
-        _, proof = greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
-        client.call("prove", (proof,), timeout_ms)
-    except RemoteError as error:
-        if error.type not in (ApplicationError.UNKNOWN_METHOD, ApplicationError.PROTOCOL_ERROR):
-            client.close()
-            raise
-    except ClusterError:
-        client.close()
-        raise
-    return client
+
+    def __init__(self, address: Address, service: str, timeout_ms: int) -> None:
+        super().__init__(address, service, connect_timeout_ms=timeout_ms, tls=tls_for(address))
+        self._timeout_ms = timeout_ms
+        greeting = Greeting(secret_for(address).encode(), None)
+        try:
+            self.ask("prove", greeting.accepted(self.ask("hello", greeting.request()))[1])
+        except ClusterError as error:
+            if not isinstance(error, RemoteError) or error.type not in _WITHOUT_HELLO:
+                self.close()
+                raise
+
+    def ask(self, method: str, *arguments: object) -> Any:
+        return self.call(method, arguments, self._timeout_ms)
 
 
-class MetaClient:
-    """A connection to the meta port of one node; a context manager, for one thread at a time."""
+class MetaClient(NodeClient):
+    """A connection to the meta port of one node."""
 
     def __init__(self, address: Address, *, timeout_ms: int = 5_000) -> None:
-        self._client = connect_to_node(address, META_SERVICE, timeout_ms)
-        self._timeout_ms = timeout_ms
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """End the connection."""
-        self._client.close()
+        super().__init__(address, META_SERVICE, timeout_ms)
 
     def check_alive(self) -> Node:
         """The node that answers, with its identifier."""
-        return node_of(self._client.call("checkAlive", (), self._timeout_ms))
+        return node_of(self.ask("checkAlive"))
 
     def report(self) -> Report:
         """The report of the node. Only nodes of this project have one."""
-        return Report.from_json(self._client.call("report", (), self._timeout_ms).json)
+        return Report.from_json(self.ask("report").json)
 
     def commit_index(self) -> LogIndex:
         """The commit index of the meta group. Whatever was acknowledged before this call is at or below it."""
-        return LogIndex(self._client.call("requestCommitIndex", (None,), self._timeout_ms))
+        return LogIndex(self.ask("requestCommitIndex", None))
 
     def remove_node(self, ip: str, meta_port: int, identifier: NodeId | None = None) -> int:
         """Ask for the removal of the node at this address; the interface's answer (page CLUSTER, "removeNode").
@@ -86,11 +77,11 @@ class MetaClient:
         `identifier` chooses between two nodes with this address.
         """
         node = structs.Node(ip=ip, metaPort=meta_port, nodeIdentifier=identifier or 0, dataPort=0)
-        return int(self._client.call("removeNode", (node,), self._timeout_ms))
+        return int(self.ask("removeNode", node))
 
     def set_replicas(self, count: int) -> None:
         """Change how many members each data group should have. Asking again is safe."""
-        self._client.call("setReplicas", (count,), self._timeout_ms)
+        self.ask("setReplicas", count)
 
     def partition_table(self) -> TableLayout:
         """The owners of all slots; raises `NotReady` while the node does not know them.
@@ -98,10 +89,10 @@ class MetaClient:
         `addNode` of a node that is in the cluster already answers with the table (interface page "A read, step by
         step").
         """
-        itself = self._client.call("checkAlive", (), self._timeout_ms)
-        answer = self._client.call("addNode", (itself,), self._timeout_ms)
+        itself = self.ask("checkAlive")
+        answer = self.ask("addNode", itself)
         if answer.respNum != AGREE or answer.partitionTableBytes is None:
-            raise NotReady(f"{self._client.name} knows no partition table: addNode of itself answers {answer.respNum}")
+            raise NotReady(f"{self.name} knows no partition table: addNode of itself answers {answer.respNum}")
         return decode_table(answer.partitionTableBytes)
 
 
@@ -118,11 +109,8 @@ def ask_health(address: Address, *, confirm: bool, timeout_ms: int = 3_000) -> R
 
     With `confirm`, the node first asks a majority, and `quorum_ms` says how long that took.
     """
-    client = ThriftClient(address, CLIENT_SERVICE, connect_timeout_ms=timeout_ms, tls=tls_for(address))
-    try:
+    with ThriftClient(address, CLIENT_SERVICE, connect_timeout_ms=timeout_ms, tls=tls_for(address)) as client:
         return Report.from_json(client.call("health", (confirm,), timeout_ms).json)
-    finally:
-        client.close()
 
 
 def ask_quorum(address: Address, *, timeout_ms: int = 2_000) -> float | None:

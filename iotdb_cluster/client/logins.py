@@ -156,10 +156,13 @@ class Logins:
         for login in [failover.connection for failover in self._failovers()]:
             if login is None:
                 continue
-            with suppress(ClusterError):
-                other = ThriftClient(login.address, SERVICE, connect_timeout_ms=CLOSE_TIMEOUT_MS, tls=self._account.tls)
+            with (
+                suppress(ClusterError),
+                ThriftClient(
+                    login.address, SERVICE, connect_timeout_ms=CLOSE_TIMEOUT_MS, tls=self._account.tls
+                ) as other,
+            ):
                 _log_out(login, other)
-                other.close()
 
     # -- inside --------------------------------------------------------------------------------------------------------
 

@@ -26,7 +26,8 @@ from iotdb_cluster.errors import (
     RemoteError,
     RequestError,
 )
-from iotdb_cluster.rpc.caller import SentCall, ThriftClient
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
@@ -252,6 +253,7 @@ class Result:
             if self._is_over:
                 return
             try:
+                ahead.block(None)
                 answer = ahead.result()
                 check(answer.status)
             except RemoteError as error:
@@ -259,7 +261,7 @@ class Result:
             if not answer.hasResultSet:
                 self._is_over = True
 
-    def _next(self) -> SentCall:
+    def _next(self) -> Pending[Any]:
         opened = self._opened
         request = structs.TSFetchResultsReq(
             sessionId=opened.session_id,

@@ -7,7 +7,7 @@ from typing import Any, Self
 
 import numpy as np
 
-from iotdb_cluster.client.admin import DATA_SERVICE, MetaClient, connect_to_node
+from iotdb_cluster.client.admin import DATA_SERVICE, MetaClient, NodeClient
 from iotdb_cluster.client.failover import Address, Failover
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.columns.values import NATIVE, TIME
@@ -99,4 +99,4 @@ def _current_report(client: MetaClient) -> Report:
 
 
 def _connect(address: Address, timeout_ms: int) -> ThriftClient:
-    return connect_to_node(address, DATA_SERVICE, timeout_ms)
+    return NodeClient(address, DATA_SERVICE, timeout_ms)

@@ -21,7 +21,7 @@ NEEDS_HTTPS = (
 """After 503, collectors keep their batch. After 400 they would drop it."""
 
 
-def limited_protocol(*, connections_max_count: int, head_timeout_s: float) -> type[HttpToolsProtocol]:
+def limited_protocol(settings: GatewaySettings) -> type[HttpToolsProtocol]:
     """uvicorn's protocol with limits: the number of connections, and the size and time of a request's headers."""
 
     class LimitedProtocol(HttpToolsProtocol):
@@ -31,7 +31,7 @@ def limited_protocol(*, connections_max_count: int, head_timeout_s: float) -> ty
 
         def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
             super().connection_made(transport)
-            if len(self.connections) > connections_max_count:
+            if len(self.connections) > settings.connections_max_count:
                 transport.abort()
             else:
                 self._expect_head()
@@ -60,7 +60,7 @@ def limited_protocol(*, connections_max_count: int, head_timeout_s: float) -> ty
         def _expect_head(self) -> None:
             self._in_head = True
             self._stop_timer()
-            self._head_timer = self.loop.call_later(head_timeout_s, self.transport.abort)
+            self._head_timer = self.loop.call_later(settings.head_timeout_s, self.transport.abort)
 
         def _stop_timer(self) -> None:
             if self._head_timer is not None:

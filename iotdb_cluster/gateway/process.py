@@ -34,9 +34,7 @@ class GatewayProcess:
         allow_open_files()
         logging.getLogger("uvicorn").setLevel(logging.ERROR)
         self._gateway = Gateway(settings)
-        protocol: type[asyncio.Protocol] = limited_protocol(
-            connections_max_count=settings.connections_max_count, head_timeout_s=settings.head_timeout_s
-        )
+        protocol: type[asyncio.Protocol] = limited_protocol(settings)
         if to_nodes := tls_for(settings.nodes[0]):
             to_nodes.certificates.contexts()  # a wrong file is told now, not with each request
         if settings.tls_cert:
@@ -58,12 +56,15 @@ class GatewayProcess:
             timeout_keep_alive=KEEP_ALIVE_S,
             timeout_graceful_shutdown=settings.stop_timeout_s,
         )
-        config.load()
+        family = socket.AF_INET6 if ":" in settings.host else socket.AF_INET
         try:
-            self._listener = _listener(settings)
+            # Clients that connect before `run` wait in the backlog instead of getting an error.
+            self._listener = socket.create_server(
+                (settings.host, settings.port), family=family, backlog=BACKLOG, dualstack_ipv6=family == socket.AF_INET6
+            )
         except OSError as error:
             address = address_text((settings.host, settings.port))
-            raise StartRefused(f"cannot listen on {address}: {error.strerror or error}") from error
+            raise StartRefused(f"cannot listen on {address}: {str(error.strerror).partition(' (')[0]}") from error
         self._server = uvicorn.Server(config)
         host, port = self._listener.getsockname()[:2]
         self.address = f"{'https' if settings.tls_cert else 'http'}://{address_text((host, port))}"
@@ -87,17 +88,3 @@ def run_gateway(process: GatewayProcess) -> None:
     log.info("gateway_serves", address=process.address)
     process.run()
     log.info("gateway_ends")
-
-
-def _listener(settings: GatewaySettings) -> socket.socket:
-    family = socket.AF_INET6 if ":" in settings.host else socket.AF_INET
-    listener = socket.socket(family)
-    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    try:
-        listener.bind((settings.host, settings.port))
-        # Clients that connect before `run` wait in the backlog instead of getting an error.
-        listener.listen(BACKLOG)
-    except OSError:
-        listener.close()
-        raise
-    return listener

@@ -14,6 +14,7 @@ import structlog
 from iotdb_cluster.errors import Busy, ClusterError, Unreachable
 from iotdb_cluster.node.peer_connection import PeerConnection
 from iotdb_cluster.rpc.caller import BegunCall
+from iotdb_cluster.rpc.listener import join_all
 from iotdb_cluster.rpc.transport import Invocation, Lane, Port
 from iotdb_cluster.types.identity import Node
 
@@ -104,7 +105,7 @@ class _LaneThread:
         self._wake()
         connection = self._connection
         if connection is not None:
-            connection.client.interrupt()
+            connection.interrupt()
 
     def is_empty(self) -> bool:
         return not self._queue and self._sent is None
@@ -112,7 +113,7 @@ class _LaneThread:
     def _send_now(self, connection: PeerConnection, call: QueuedCall) -> bool:
         """Send a call without waiting. False if the thread of the lane should try, and report the error."""
         try:
-            call.begun = connection.client.begin_call(*call.build())
+            call.begun = connection.begin_call(*call.build())
         except Exception:  # noqa: BLE001 - see above
             return False
         if call.begun.unsent:
@@ -164,10 +165,10 @@ class _LaneThread:
         try:
             connection = self._connection or self._connect(call.ends_at_ms)
             if call.begun is None:
-                call.begun = connection.client.begin_call(*call.build())
+                call.begun = connection.begin_call(*call.build())
             return self._connections.end_call(connection, call.begun, call.ends_at_ms)
         except ClusterError as error:
-            if self._connection is not None and not self._connection.client.is_open:
+            if self._connection is not None and not self._connection.is_open:
                 self._drop()
             return error
         except Exception as error:
@@ -179,7 +180,7 @@ class _LaneThread:
         if self._connections.now_ms() >= ends_at_ms:
             raise Unreachable(f"the call was queued until its time was over; {to} was not called")
         self._connection = connection = self._connections.connect(to, port, ends_at_ms)
-        self._descriptor = connection.client.descriptor
+        self._descriptor = connection.descriptor
         self._poll.register(self._descriptor, select.POLLIN)
         return connection
 
@@ -187,7 +188,7 @@ class _LaneThread:
         connection, self._connection = self._connection, None
         if connection is not None:
             self._poll.unregister(self._descriptor)
-            connection.client.close()
+            connection.close()
 
 
 class Lanes:
@@ -205,14 +206,9 @@ class Lanes:
 
     def put(self, key: LaneKey, call: QueuedCall) -> None:
         with self.guard:
-            if self._closed:
-                error: ClusterError = Unreachable("this node stops")
-            else:
-                refusal = self._put(key, call)
-                if refusal is None:
-                    return
-                error = refusal
-        call.done(error)
+            refusal = Unreachable("this node stops") if self._closed else self._put(key, call)
+        if refusal is not None:
+            call.done(refusal)
 
     def _put(self, key: LaneKey, call: QueuedCall) -> Busy | None:
         lane = self._lanes.get(key)
@@ -245,6 +241,4 @@ class Lanes:
             self._lanes.clear()
             for lane in lanes:
                 lane.end()
-        for lane in lanes:
-            lane.thread.join(max(0.0, ends_at_s - time.monotonic()))
-        return not any(lane.thread.is_alive() for lane in lanes)
+        return join_all([lane.thread for lane in lanes], ends_at_s)

@@ -16,6 +16,7 @@ from iotdb_cluster.controllers.group_maker import store_settings
 from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.metrics import Metrics
+from iotdb_cluster.node.certificates import NodeCertificates
 from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.node.gateway import GatewaySupervisor
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
@@ -38,7 +39,7 @@ from iotdb_cluster.settings import MIB, Settings, new_secret
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.storage.settings import JournalSettings
-from iotdb_cluster.tls import NodeCertificates, Tls
+from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.report import CERTIFICATE_DAYS
 from iotdb_cluster.wire.codec import Codec

@@ -9,6 +9,7 @@ from contextlib import suppress
 import structlog
 
 from iotdb_cluster.errors import ClusterError, StartRefused
+from iotdb_cluster.rpc.listener import join_all
 
 log = structlog.get_logger()
 
@@ -157,9 +158,7 @@ class Background:
         ends_at_s = time.monotonic() + timeout_s
         for queued in (self._usual, self._urgent):
             queued.put(None)
-        for thread in self._threads:
-            thread.join(max(0.0, ends_at_s - time.monotonic()))
-        return not any(thread.is_alive() for thread in self._threads)
+        return join_all(self._threads, ends_at_s)
 
     def _run(self, queued: _Queue) -> None:
         is_tidy = True

@@ -1,6 +1,7 @@
 """Calls to other nodes over sockets."""
 
 import threading
+from collections import defaultdict
 from collections.abc import Callable
 from time import perf_counter
 from typing import Any
@@ -56,13 +57,12 @@ class PeerTransport:
     ) -> None:
         """`round_trips` returns the `Durations` of a peer, which collect its answer times to heartbeats."""
         self.now_ms = clock.now_ms
-        self._draw = draw
         self._round_trips = round_trips or Metrics().round_trips
-        self._connector = Connector(codec, secret, introductions, clock.now_ms, connect_timeout_ms, tls)
+        self._connector = Connector(codec, secret, introductions, self._left_ms, connect_timeout_ms, tls)
         self.lanes = Lanes(self, lane_idle_s)
         self._guard = threading.Lock()
         self._idle: dict[Place, list[PeerConnection]] = {}
-        self._backoffs: dict[Place, Backoff] = {}
+        self._backoffs: defaultdict[Place, Backoff] = defaultdict(lambda: Backoff(clock.now_ms, draw))
         self._closed = False
 
     def send(
@@ -87,10 +87,10 @@ class PeerTransport:
                 if timeout_s is not None:
                     left_ms = min(left_ms, int(timeout_s * 1000))
                 try:
-                    result = connection.client.receive(method, seqid, left_ms)
+                    result = connection.receive(method, seqid, left_ms)
                 except RemoteError as error:
                     if error.code == StatusCode.NO_LEADER:
-                        connection.client.close()  # a stopping node sends this once, and then closes the connection
+                        connection.close()  # a stopping node sends this once, and then closes the connection
                     else:
                         self._give_back((to, port), connection)
                     raise
@@ -105,7 +105,7 @@ class PeerTransport:
         ends_at_ms = self.now_ms() + timeout_ms
 
         def send() -> Callable[[float | None], Introduction]:
-            peer = self._connector.introduce((ip, meta_port), Port.META, ends_at_ms)
+            peer = self._connector.introduce((ip, meta_port), ends_at_ms)
             return lambda _: peer
 
         return BlockingCall(send)
@@ -114,7 +114,8 @@ class PeerTransport:
         """Connect, unless it is too early for another attempt; raises `Unreachable`."""
         if self._closed:
             raise Unreachable(f"this node stops; {to} was not called")
-        backoff = self._backoff((to, port))
+        with self._guard:
+            backoff = self._backoffs[to, port]
         backoff.check()
         try:
             connection = self._connector.open(to, port, ends_at_ms)
@@ -127,9 +128,9 @@ class PeerTransport:
         return connection
 
     def end_call(self, connection: PeerConnection, call: BegunCall, ends_at_ms: int) -> Any:
-        answer = connection.client.end_call(call, self._left_ms(ends_at_ms))
+        answer = connection.end_call(call, self._left_ms(ends_at_ms))
         if call.method == HEARTBEAT:
-            self._round_trips(str(connection.peer)).add(perf_counter() - call.begun_at_s)
+            self._round_trips(str(connection.peer.node.identifier)).add(perf_counter() - call.begun_at_s)
         return answer
 
     def close(self, timeout_s: float = 2.0) -> bool:
@@ -138,7 +139,7 @@ class PeerTransport:
             idle, self._idle = self._idle, {}
         for connections in idle.values():
             for connection in connections:
-                connection.client.close()
+                connection.close()
         return self.lanes.close(timeout_s)
 
     def _send_on_idle_or_new(
@@ -147,22 +148,22 @@ class PeerTransport:
         """Send on an idle connection. If it turns out to be closed, nothing was sent, so try another one."""
         while (connection := self._take_idle(place)) is not None:
             try:
-                return connection, connection.client.send(method, arguments, self._left_ms(ends_at_ms))
+                return connection, connection.send(method, arguments, self._left_ms(ends_at_ms))
             except Unreachable as error:
                 log.debug("idle_connection_lost", peer=str(place[0]), why=error.message)
         if self._left_ms(ends_at_ms) == 0:
             raise Unreachable(f"no time was left to call {place[0]}")
         connection = self.connect(*place, ends_at_ms)
-        return connection, connection.client.send(method, arguments, self._left_ms(ends_at_ms))
+        return connection, connection.send(method, arguments, self._left_ms(ends_at_ms))
 
     def _take_idle(self, place: Place) -> PeerConnection | None:
         while True:
             with self._guard:
                 idle = self._idle.get(place)
                 connection = idle.pop() if idle else None
-            if connection is None or connection.client.is_usable:
+            if connection is None or connection.is_usable:
                 return connection
-            connection.client.close()
+            connection.close()
 
     def _give_back(self, place: Place, connection: PeerConnection) -> None:
         """Keep the connection for the next call, and close those that were idle for too long."""
@@ -177,14 +178,7 @@ class PeerTransport:
                     while idle and (len(idle) > IDLE_MAX_COUNT or idle[0].idle_since_ms < now_ms - IDLE_MS):
                         surplus.append(idle.pop(0))
         for old in surplus:
-            old.client.close()
-
-    def _backoff(self, place: Place) -> Backoff:
-        with self._guard:
-            backoff = self._backoffs.get(place)
-            if backoff is None:
-                backoff = self._backoffs[place] = Backoff(self.now_ms, self._draw)
-            return backoff
+            old.close()
 
     def _left_ms(self, ends_at_ms: int) -> int:
         return max(0, ends_at_ms - self.now_ms())

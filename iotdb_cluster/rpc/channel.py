@@ -5,6 +5,7 @@ import ssl
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from typing import Self
 
 from iotdb_cluster.errors import OutcomeUnknown, TlsFailed, Unreachable
 from iotdb_cluster.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, PlainAnswer, Stream
@@ -18,9 +19,6 @@ SILENT_MS = 3_000
 ASKING_MS = 4_000
 """The answer to this question takes at most so long."""
 
-FRAME_MAX_BYTES = 64 * 1024 * 1024
-"""Default limit for answers."""
-
 
 class Channel:
     """A connected socket, used by one thread at a time. Any error closes it.
@@ -29,7 +27,8 @@ class Channel:
     Later errors are `OutcomeUnknown`.
 
     A machine without power or network does not end its connections. So `is_alive` is called now and then while an
-    answer is missing, with the IP address of the other side. If it returns false, nobody waits any longer.
+    answer is missing, with the IP address of the other side (see `liveness_at`). If it returns false, nobody waits
+    any longer.
     """
 
     __slots__ = ("_frame_max_bytes", "_has_received", "_is_alive", "_stream", "name")
@@ -38,10 +37,9 @@ class Channel:
         self,
         address: tuple[str, int],
         connect_timeout_ms: int,
-        *,
-        frame_max_bytes: int = FRAME_MAX_BYTES,
-        is_alive: Callable[[str], bool] = lambda host: True,
-        tls: Tls | None = None,
+        frame_max_bytes: int,
+        is_alive: Callable[[str], bool],
+        tls: Tls | None,
     ) -> None:
         self.name = address_text(address)
         self._is_alive = is_alive
@@ -74,6 +72,12 @@ class Channel:
         except OSError as error:
             raise Unreachable(f"{self.name} cannot be reached: {error.strerror or error}") from error
 
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
     @property
     def descriptor(self) -> int:
         """The file descriptor of the socket; -1 once it is closed."""
@@ -83,18 +87,14 @@ class Channel:
     def is_open(self) -> bool:
         return self.descriptor >= 0
 
-    def is_stale(self) -> bool:
-        """True if the other side has closed the connection, or has sent data without a call."""
+    @property
+    def is_usable(self) -> bool:
+        """False if the other side has closed the connection, or has sent data without a call."""
         try:
             self._stream.peek(AT_ONCE)
         except OSError as error:
-            return not isinstance(error, BlockingIOError)
-        return True
-
-    def send(self, message: bytes, timeout_ms: int) -> None:
-        """Send one frame."""
-        if rest := self.begin_send(message):
-            self.end_send(rest, timeout_ms)
+            return isinstance(error, BlockingIOError)
+        return False
 
     def begin_send(self, message: bytes) -> Bytes:
         """Send what the socket takes without waiting. Return the rest of the frame, also after an error."""
@@ -111,8 +111,7 @@ class Channel:
             self.close()
             raise Unreachable(f"{self.name} did not take the whole call: {error.strerror or error}") from error
 
-    def receive(self, timeout_ms: int) -> bytes:
-        """Receive one frame."""
+    def receive_frame(self, timeout_ms: int) -> bytes:
         ends_at_s = time.monotonic() + timeout_ms / 1000
         try:
             buffer = self._first(ends_at_s)
@@ -124,8 +123,6 @@ class Channel:
             missing = 4 + length - len(buffer)
             if missing < 0:
                 raise self._broken("sent more than one answer to one call")
-            if missing == 0:
-                return buffer[4:]
             parts = [buffer[4:]]
             while missing > 0:
                 parts.append(self._take(min(missing, LARGE_READ_BYTES), ends_at_s, expects_all=True))

@@ -5,7 +5,7 @@ from typing import Any
 
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.rpc.dispatch import Answer, Dispatcher
-from iotdb_cluster.rpc.frames import HEAD_BYTES, MessageRefused
+from iotdb_cluster.rpc.frames import HEAD_BYTES
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import Codec
@@ -36,6 +36,8 @@ class DialectDispatcher:
         self._codec = codec
         self._dispatchers = dispatchers
         self._first = dispatchers[Dialect.V2020]
+        # Refusals are the same in all dialects.
+        self.refuse, self.refuse_connection = self._first.refuse, self._first.refuse_connection
 
     def answer(self, message: bytes, connection: Any) -> Answer:
         """Serve one call."""
@@ -47,11 +49,3 @@ class DialectDispatcher:
             return self._first.answer(message, connection)  # another call, or none at all
         dispatcher = connection.dispatcher = self._dispatchers[dialect_of(opening)]
         return dispatcher.answer(message, connection)
-
-    def refuse(self, refusal: MessageRefused) -> Answer:
-        """The answer to bytes that are no message; the same in all dialects."""
-        return self._first.refuse(refusal)
-
-    def refuse_connection(self, message: bytes, why: str) -> bytes:
-        """The answer to the first call of a connection that is not served; the same in all dialects."""
-        return self._first.refuse_connection(message, why)

@@ -3,7 +3,6 @@
 import time
 from dataclasses import dataclass
 from math import inf
-from typing import Protocol
 
 from iotdb_cluster.errors import ClusterError, MalformedInput
 from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, LARGE_READ_BYTES, Stream
@@ -56,16 +55,6 @@ class MessageRefused(ClusterError):
         super().__init__(message)
         self.message = message
         self.head = head
-
-
-class Messages(Protocol):
-    """A way to split a connection into messages."""
-
-    def read(self, begins_by_s: float = inf) -> bytes | None:
-        """The next message; None if the other side has ended. Raises `MessageRefused` or `BlockingIOError`."""
-
-    def prefix(self, message: bytes) -> bytes:
-        """The bytes to send before a message."""
 
 
 class FramedMessages:
@@ -172,6 +161,10 @@ class PlainMessages:
 
     def prefix(self, message: bytes) -> bytes:
         return b""
+
+
+Messages = FramedMessages | PlainMessages
+"""`read` returns the next message, or None if the other side has ended. `prefix` is to be sent before a message."""
 
 
 def _more(stream: Stream, max_bytes: int, ends_at_s: float, *, expects_all: bool = False) -> bytes:

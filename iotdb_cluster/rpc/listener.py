@@ -109,9 +109,9 @@ class ThriftServer:
             self._thread.join(timeout_s)
         self._listener.close()
         threads = self._end_connections(at_once=False)
-        _join(threads, ends_at_s - timeout_s / 4)
+        join_all(threads, ends_at_s - timeout_s / 4)
         threads = self._end_connections(at_once=True)
-        return _join(threads, ends_at_s)
+        return join_all(threads, ends_at_s)
 
     # ---- the listener's thread ----
     def _accept_until_closed(self) -> None:
@@ -244,7 +244,7 @@ def is_outgoing(port: int) -> bool:
     return bool(states) and _LISTEN not in states
 
 
-def _join(threads: list[threading.Thread], ends_at_s: float) -> bool:
+def join_all(threads: list[threading.Thread], ends_at_s: float) -> bool:
     """Wait for threads until a time. True if all have ended."""
     for thread in threads:
         thread.join(max(0.0, ends_at_s - time.monotonic()))

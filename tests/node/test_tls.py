@@ -12,10 +12,11 @@ from iotdb_cluster import Session
 from iotdb_cluster.client import cluster_secrets
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.errors import Fault, RemoteError, StartRefused, TlsFailed
+from iotdb_cluster.node.certificates import NodeCertificates
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.handshake import Greeting
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.tls import Certificates, NodeCertificates, Tls
+from iotdb_cluster.tls import Certificates, Tls
 from tests.certificates import as_settings, issued
 from tests.nodes.rig import ALONE, IP, new_nodes, running
 

@@ -555,7 +555,7 @@ def test_a_refused_connection_fails_at_once_and_the_next_call_does_not_even_try(
     with transport() as made:
         opened = made._connector.open
         monkeypatch.setattr(made._connector, "open", lambda *args: attempts.append(1) or opened(*args))
-        made.now_ms = made._backoff((to, Port.META))._now_ms = lambda: 5
+        made.now_ms = made._backoffs[to, Port.META]._now_ms = lambda: 5
         for _ in range(5):
             with pytest.raises(Unreachable, match="refused"):
                 made.call(to, Port.META, "timeoutNow", arguments(1), TIME_MS).wait()

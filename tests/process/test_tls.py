@@ -12,8 +12,8 @@ import pytest
 from iotdb_cluster import Session
 from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.errors import RemoteError
+from iotdb_cluster.node.certificates import NodeCertificates
 from iotdb_cluster.node.config import load
-from iotdb_cluster.tls import NodeCertificates
 from tests.certificates import as_settings, issued
 from tests.process.clusters import all_written, check_on_every_member, log_of
 from tests.process.conftest import COMMAND, wait_for

@@ -8,7 +8,7 @@ import pytest
 
 from iotdb_cluster.errors import Corruption, Fault, NoLeader, RemoteError
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.rpc.channel import Channel
+from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.wire.codec import ApplicationError
 from iotdb_cluster.wire.header import Protocol
 from iotdb_cluster.wire.idl import STRUCTS
@@ -43,7 +43,7 @@ def test_small_messages_are_sent_at_once_by_both_sides() -> None:
     with serving() as server, RawCaller(server) as caller:
         assert 1 == caller.call(1)
         (connection,) = server._connections
-        channel = Channel(server.address, 1_000)
+        channel = ThriftClient(server.address, "TSIService")
         for each in (connection._stream.socket, channel._stream.socket):
             assert each.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
             assert each.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)

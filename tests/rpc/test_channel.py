@@ -13,7 +13,6 @@ import pytest
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.rpc import caller, channel
 from iotdb_cluster.rpc.caller import Liveness, ThriftClient, shared_codec
-from iotdb_cluster.rpc.channel import Channel
 from iotdb_cluster.wire.codec import ApplicationError
 from tests.rpc.rig import ECHO, SERVICE, framed
 
@@ -128,9 +127,9 @@ def test_a_call_that_the_peer_never_takes_completely_had_no_effect() -> None:
         read.wait(10)
 
     with peer(never_reads) as address:
-        channel = Channel(address, 1_000)
+        channel = ThriftClient(address, SERVICE)
         with pytest.raises(Unreachable, match="did not take the whole call"):
-            channel.send(bytes(60_000_000), 30)
+            channel.end_send(channel.begin_send(bytes(60_000_000)), 30)
         assert not channel.is_open
         read.set()
 
@@ -143,11 +142,11 @@ def test_a_connection_that_the_peer_closed_is_known_to_be_stale() -> None:
         closed.set()
 
     with peer(closes) as address:
-        channel = Channel(address, 1_000)
+        channel = ThriftClient(address, SERVICE)
         assert closed.wait(10)
-        assert channel.is_stale()
+        assert not channel.is_usable
         channel.close()
-        assert channel.is_stale()
+        assert not channel.is_usable
 
 
 def test_a_socket_connected_to_itself_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -162,7 +161,7 @@ def test_a_socket_connected_to_itself_is_refused(monkeypatch: pytest.MonkeyPatch
         address = free.getsockname()
     monkeypatch.setattr(socket, "create_connection", to_itself)
     with pytest.raises(Unreachable, match="no process listens there"):
-        Channel(address, 1_000)
+        ThriftClient(address, SERVICE)
 
 
 def test_a_blocked_caller_can_be_interrupted() -> None:
@@ -276,4 +275,4 @@ def test_a_connection_that_is_reset_at_once_is_unreachable(monkeypatch: pytest.M
 
     monkeypatch.setattr(socket, "create_connection", to_killed)
     with socket.create_server(("127.0.0.1", 0)) as listener, pytest.raises(Unreachable, match="cannot be reached"):
-        Channel(listener.getsockname(), 1000)
+        ThriftClient(listener.getsockname(), SERVICE)

@@ -161,17 +161,16 @@ def test_liveness_asks_an_address_and_verifies_the_name(tls):
     assert [] == [each for each in logs if each["log_level"] == "warning"]
 
 
-def test_changed_files_are_loaded_and_faulty_ones_are_not(tls, tmp_path):
+def test_changed_files_are_loaded_and_faulty_ones_are_not(tls, tmp_path, caplog):
     with serving(tls=tls("a", IP, **EXPIRED)) as server:
         with pytest.raises(TlsFailed, match="expired"):
             echo(server, tls("c"))
         issued(tmp_path, "a", IP)
         assert 5 == echo(server, tls("c"))
         (tmp_path / "c" / "client.key").replace(tmp_path / "a" / "node.key")
-        with capture_logs() as logs:
-            assert [5, 5] == [echo(server, tls("c")), echo(server, tls("c"))]
-        (warning,) = [each for each in logs if each["event"] == "certificates_not_reloaded"]
-        assert "the key does not belong to the certificate" in warning["why"]
+        assert [5, 5] == [echo(server, tls("c")), echo(server, tls("c"))]
+        (warning,) = [each for each in caplog.messages if each.startswith("certificates_not_reloaded")]
+        assert "the key does not belong to the certificate" in warning
 
 
 def test_names_in_a_certificate():

@@ -1,7 +1,6 @@
 """The cluster's own certificate authority: a directory with its certificate and key, and what it has issued."""
 
 import ipaddress
-import os
 import secrets
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -12,6 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from iotdb_cluster.cli.local.new_configuration import write_file
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.tls import VALID_DAYS
 
@@ -52,7 +52,7 @@ class Authority:
             extensions.append(x509.SubjectAlternativeName([_alternative_name(host) for host in hosts]))
         ends = min(self._ends, datetime.now(UTC) + timedelta(days=days))
         kind = "node" if hosts else "client"
-        _write(folder / "ca.pem", self.ca_file.read_bytes(), 0o644)
+        write_file(folder / "ca.pem", self.ca_file.read_bytes(), 0o644)
         self._create(folder / f"{kind}.pem", _name(client or hosts[0]), _new_key(), ends, extensions)
         return f"wrote ca.pem, {kind}.pem and {kind}.key in {folder}, valid until {ends:%Y-%m-%d}"
 
@@ -82,8 +82,8 @@ class Authority:
             builder = builder.add_extension(extension, critical=False)
         certificate = builder.sign(self._key, hashes.SHA256()).public_bytes(_PEM)
         private = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        _write(file.with_suffix(".key"), private, 0o600)
-        _write(file, certificate, 0o644)
+        write_file(file.with_suffix(".key"), private, 0o600)
+        write_file(file, certificate, 0o644)
 
 
 def _new_key() -> ec.EllipticCurvePrivateKey:
@@ -100,13 +100,3 @@ def _alternative_name(host: str) -> x509.GeneralName:
         return x509.IPAddress(ipaddress.ip_address(host))
     except ValueError:
         return x509.DNSName(host)
-
-
-def _write(file: Path, content: bytes, mode: int) -> None:
-    """Replace a file in one step, because a node may load it at any time."""
-    file.parent.mkdir(parents=True, exist_ok=True)
-    new = file.with_name(f"{file.name}.new")
-    new.unlink(missing_ok=True)
-    with open(new, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as output:
-        output.write(content)
-    new.replace(file)

@@ -56,7 +56,6 @@ class BackgroundNode:
         self.address: Address = (self.settings.local_ip, self.settings.local_meta_port)
         remember_configuration(self.settings)
         self._say = say
-        self._process: subprocess.Popen[bytes] | None = None
         self._read_from: dict[Path, int] = {}
 
     # -- start ---------------------------------------------------------------------------------------------------------
@@ -108,14 +107,7 @@ class BackgroundNode:
     def _run(self, *options: str) -> subprocess.Popen[bytes]:
         (self.folder / "log").mkdir(parents=True, exist_ok=True)
         self._read_from = {path: path.stat().st_size for path in self._logs() if path.exists()}
-        with (self.folder / OUTPUT_FILE).open("ab") as output:
-            return subprocess.Popen(
-                [sys.executable, "-m", "iotdb_cluster", *options, "-c", str(self.conf.resolve())],
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=subprocess.STDOUT,
-                start_new_session=True,
-            )
+        return spawn_node(self.conf, self.folder / OUTPUT_FILE, *options, detached=True)
 
     def _logs(self) -> tuple[Path, ...]:
         return (self.folder / OUTPUT_FILE, self.folder / (self.settings.log_file or OUTPUT_FILE))
@@ -225,6 +217,13 @@ class BackgroundNode:
             for each in names:
                 (self.folder / each).rename(aside / each)
         return aside
+
+
+def spawn_node(conf: Path, output: Path, *options: str, detached: bool) -> subprocess.Popen[bytes]:
+    """Start the process of a node, which appends to `output`. If it is `detached`, it survives this one."""
+    command = [sys.executable, "-m", "iotdb_cluster", *options, "-c", str(conf.resolve())]
+    with output.open("ab") as file:
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=detached)
 
 
 def _check_owner(folder: Path) -> None:

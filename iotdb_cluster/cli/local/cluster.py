@@ -12,9 +12,8 @@ import random
 import signal
 import socket
 import subprocess
-import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -22,6 +21,7 @@ from typing import Any
 
 import yaml
 
+from iotdb_cluster.cli.local.background_node import spawn_node
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.client.cluster_status import Ask
 from iotdb_cluster.errors import StartRefused
@@ -64,6 +64,10 @@ class LocalNode:
         return self.folder.name
 
     @property
+    def ports(self) -> set[int]:
+        return {self.meta_port, self.data_port, self.client_port}
+
+    @property
     def pid(self) -> int | None:
         """Its process, even if that has ended."""
         return None if self.process is None else self.process.pid
@@ -79,17 +83,8 @@ class LocalNode:
 
     def described(self) -> dict[str, Any]:
         """The node in the line that `iotdb-cluster local` prints."""
-        return {
-            "ip": self.ip,
-            "meta_port": self.meta_port,
-            "data_port": self.data_port,
-            "client_port": self.client_port,
-            "rpc_port": self.rpc_port,
-            "http_port": self.http_port,
-            "pid": self.pid,
-            "identifier": self.identifier,
-            "dir": str(self.folder),
-        }
+        names = ("ip", "meta_port", "data_port", "client_port", "rpc_port", "http_port", "pid", "identifier")
+        return {name: getattr(self, name) for name in names} | {"dir": str(self.folder)}
 
 
 @dataclass(slots=True)
@@ -127,9 +122,8 @@ class LocalCluster:
             raise StartRefused(f"nodes = {node_count}: must be 1 or more")
         folder = folder.resolve()
         folder.mkdir(parents=True, exist_ok=True)
-        held = ExitStack()
-        try:
-            _lock(folder, held)
+        with ExitStack() as on_error:
+            _lock(folder, on_error)
             nodes = remembered_nodes(folder)
             if nodes:
                 _check_same(folder, nodes, node_count, client_port)
@@ -139,12 +133,9 @@ class LocalCluster:
                 _remember(folder, nodes)
             secret = secret_of(folder)
             settings = {**(_tls_settings(folder) if with_tls else {}), **(settings or {})}
-        except BaseException:
-            held.close()
-            raise
+            held = on_error.pop_all()
         if with_gateways:
-            taken = {port for node in nodes for port in (node.meta_port, node.data_port, node.client_port)}
-            free = (port for port in range(FIRST_HTTP_PORT, PORTS.stop) if port not in taken and _is_free(port))
+            free = _free_among(range(FIRST_HTTP_PORT, PORTS.stop), {port for node in nodes for port in node.ports})
             for node in nodes:
                 node.http_port, node.scheme = next(free), "https" if with_tls else "http"
         cluster = cls(folder, nodes, {"replica_num": min(3, node_count), **settings}, ask, secret, detached, held)
@@ -172,8 +163,7 @@ class LocalCluster:
 
     def prepare_node(self, **settings: object) -> LocalNode:
         """Make the folder and configuration of a node that is not in the cluster yet."""
-        taken = {port for node in self.nodes for port in (node.meta_port, node.data_port, node.client_port)}
-        free = _free_ports(taken)
+        free = _free_ports({port for node in self.nodes for port in node.ports})
         # The folder of a removed node stays, and no other node may use it.
         numbers = itertools.count(len(self.nodes) + 1)
         folder = next(path for path in (self.folder / f"node{number}" for number in numbers) if not path.exists())
@@ -183,14 +173,7 @@ class LocalCluster:
 
     def start_node(self, node: LocalNode, *, mode: str = "-s") -> None:
         """Start the process of a node. Its output goes to `output.txt` in its folder."""
-        with (node.folder / "output.txt").open("ab") as output:
-            node.process = subprocess.Popen(
-                [sys.executable, "-m", "iotdb_cluster", mode, "-c", str(node.folder / "conf")],
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=subprocess.STDOUT,
-                start_new_session=self.detached,
-            )
+        node.process = spawn_node(node.folder / "conf", node.folder / "output.txt", mode, detached=self.detached)
 
     def wait_until_ready(
         self, timeout_s: float = READY_TIMEOUT_S, *, give_up: Callable[[], bool] = lambda: False
@@ -390,7 +373,7 @@ def choose_ports(node_count: int, client_port: int | None) -> list[tuple[int, in
         if not _is_free(port):
             holder = "an outgoing connection has it, for up to a minute" if is_outgoing(port) else "is in use"
             raise StartRefused(f"client port {port}: {holder}; name others by --client-port, or none for free ones")
-    free = _free_ports(taken=set(wanted))
+    free = _free_ports(wanted)
     return [
         (next(free), next(free), wanted[number] if client_port is not None else next(free))
         for number in range(node_count)
@@ -399,18 +382,17 @@ def choose_ports(node_count: int, client_port: int | None) -> list[tuple[int, in
 
 def _next_rpc_port(nodes: Sequence[LocalNode]) -> int:
     """The first free port from the default of Apache IoTDB's clients on."""
-    taken = {node.rpc_port for node in nodes}
-    return next(port for port in range(RPC_PORT, PORTS.start) if port not in taken and _is_free(port))
+    return next(_free_among(range(RPC_PORT, PORTS.start), {node.rpc_port for node in nodes}))
 
 
-def _free_ports(taken: set[int]) -> Iterator[int]:
-    candidates = list(PORTS)
-    # Use no seed, because two clusters that start at the same time must not try the same ports.
-    random.SystemRandom().shuffle(candidates)
-    for port in candidates:
-        if port not in taken and _is_free(port):
-            yield port
-    raise StartRefused(f"no free port from {PORTS.start} to {PORTS.stop}")
+def _free_ports(taken: Container[int]) -> Iterator[int]:
+    """In random order without a seed, because two clusters that start at once must not try the same ports."""
+    return _free_among(random.SystemRandom().sample(PORTS, len(PORTS)), taken)
+
+
+def _free_among(candidates: Sequence[int], taken: Container[int]) -> Iterator[int]:
+    yield from (port for port in candidates if port not in taken and _is_free(port))
+    raise StartRefused(f"no free port from {min(candidates)} to {max(candidates)}")
 
 
 def _listens(port: int) -> bool:

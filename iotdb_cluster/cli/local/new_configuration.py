@@ -47,11 +47,11 @@ def write_configurations(
     authority = Authority(folder / "authority") if tls else None
     lines = [authority.advice] if authority else []
     for home, values in nodes.items():
-        lines.append(_write(home / "conf" / YAML_NAME, as_yaml(values), 0o600))
+        lines.append(write_file(home / "conf" / YAML_NAME, as_yaml(values).encode(), 0o600))
         if authority:
             lines.append(authority.issue(home / "conf" / "tls", hosts=[Settings(**values).local_ip]))
         if systemd:
-            lines.append(_write(home / UNIT_NAME, systemd_unit(), 0o644))
+            lines.append(write_file(home / UNIT_NAME, systemd_unit().encode(), 0o644))
     if hosts and password is None:
         lines.append(f"the password of root is {shared['password']}")
     if hosts and not tls:
@@ -97,8 +97,12 @@ def _own_settings(host: str) -> dict[str, Any]:
     return {"local_ip": host, "http_bind_address": host}
 
 
-def _write(file: Path, text: str, mode: int) -> str:
+def write_file(file: Path, content: bytes, mode: int) -> str:
+    """Replace a file in one step, because a node may load it at any time. Returns a line for the user."""
     file.parent.mkdir(parents=True, exist_ok=True)
-    with open(file, "w", encoding="utf-8", opener=lambda path, flags: os.open(path, flags, mode)) as output:
-        output.write(text)
+    new = file.with_name(f"{file.name}.new")
+    new.unlink(missing_ok=True)
+    with open(new, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as output:
+        output.write(content)
+    new.replace(file)
     return f"wrote {file}"

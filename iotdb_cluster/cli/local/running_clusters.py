@@ -17,14 +17,10 @@ def note_cluster(folder: Path) -> None:
     path = _clusters_file()
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        known = [each for each in _noted_clusters() if each != folder and _runs(each)]
+        known = [each for each in _noted_clusters() if each != folder and _running_in(each)]
         path.write_text("".join(f"{each}\n" for each in [*known, folder]), encoding="utf-8")
     except OSError as error:
         print(f"{path}: {error.strerror}; commands need --node and --meta", file=sys.stderr)
-
-
-def _runs(folder: Path) -> bool:
-    return any(is_in_use(node.folder / LOCK_FILE) for node in _nodes_of(folder))
 
 
 def running_nodes() -> list[LocalNode]:
@@ -34,13 +30,12 @@ def running_nodes() -> list[LocalNode]:
     """
     found: list[LocalNode] = []
     for folder in _noted_clusters():
-        nodes = _nodes_of(folder)
-        running = [node for node in nodes if is_in_use(node.folder / LOCK_FILE)]
+        running = _running_in(folder)
         for node in running:
             with suppress(StartRefused):  # then flags or the environment must name the certificates
                 remember_configuration(load(node.folder / "conf", to_start=False).settings)
         if (folder / SECRET_FILE).exists():
-            remember_secret([(node.ip, node.meta_port) for node in nodes], secret_of(folder))
+            remember_secret([(node.ip, node.meta_port) for node in running], secret_of(folder))
         found = running or found
     return found
 
@@ -53,9 +48,8 @@ def check_ports(conf: Path) -> None:
         return  # the node says it itself, with its exit status
     wanted = {settings.local_meta_port, settings.local_data_port, settings.local_client_port}
     for folder in _noted_clusters():
-        for node in _nodes_of(folder):
-            taken = wanted & {node.meta_port, node.data_port, node.client_port}
-            if taken and is_in_use(node.folder / LOCK_FILE):
+        for node in _running_in(folder):
+            if taken := wanted & node.ports:
                 raise CommandRefused(
                     f"the local cluster in {folder} runs and has port {min(taken)}, which this node needs. Stop that "
                     "cluster first (Ctrl-C in its terminal, or 'kill' its process), or use it: 'iotdb-cluster sql'"
@@ -73,9 +67,9 @@ def _noted_clusters() -> list[Path]:
     return [Path(line) for line in path.read_text(encoding="utf-8").splitlines()] if path.exists() else []
 
 
-def _nodes_of(folder: Path) -> list[LocalNode]:
-    """The nodes of a noted cluster; none if its folder has changed since."""
+def _running_in(folder: Path) -> list[LocalNode]:
+    """The running nodes of a noted cluster; none if its folder has changed since."""
     try:
-        return remembered_nodes(folder)
+        return [node for node in remembered_nodes(folder) if is_in_use(node.folder / LOCK_FILE)]
     except StartRefused:
         return []
