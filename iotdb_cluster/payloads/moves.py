@@ -3,7 +3,6 @@
 Each entry begins with the number of its step. Slots are written as runs.
 """
 
-import struct
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum
@@ -11,23 +10,14 @@ from itertools import groupby
 from typing import TypeVar
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.partition.moves import (
-    Decision,
-    GroupSlots,
-    Move,
-    MoveBook,
-    MoveRecord,
-    MoveStep,
-    SlotState,
-)
-from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all
+from iotdb_cluster.partition.moves import Decision, GroupSlots, Move, MoveBook, MoveRecord, MoveStep, SlotState
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, pairs, read_all
+from iotdb_cluster.payloads.roster import MAX_SLOTS
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Slot
 
 T = TypeVar("T")
 
-MAX_SLOTS = 1_000_000
-RUN_BYTES = 8
 _STEPS = {
     MoveStep.FENCE: 1,
     MoveStep.INSTALL: 2,
@@ -90,7 +80,7 @@ class GroupStep:
 
 
 def intend_payload(source: GroupId, target: GroupId, slots: Iterable[Slot]) -> Payload:
-    return Payload(EntryKind.MOVE_STEP, MetaStep.INTEND.to_bytes() + i32(source) + i32(target) + encode_slots(slots))
+    return Payload(EntryKind.MOVE_STEP, MetaStep.INTEND.to_bytes() + i32(source) + i32(target) + _encode_slots(slots))
 
 
 def progress_payload(step: MetaStep, move: int, group: GroupId = META_GROUP) -> Payload:
@@ -110,10 +100,10 @@ def read_meta_step(reader: PayloadReader) -> Intent | Progress:
 
 
 def step_payload(step: GroupStep) -> Payload:
-    files = i64(step.fence_index) + blob(step.content) if step.kind is MoveStep.INSTALL else b""
-    return Payload(
-        EntryKind.MOVE_STEP, _STEPS[step.kind].to_bytes() + i64(step.move) + encode_slots(step.slots) + files
-    )
+    body = _STEPS[step.kind].to_bytes() + i64(step.move) + _encode_slots(step.slots)
+    if step.kind is MoveStep.INSTALL:
+        body += i64(step.fence_index) + blob(step.content)
+    return Payload(EntryKind.MOVE_STEP, body)
 
 
 def read_step(body: bytes) -> GroupStep:
@@ -134,18 +124,15 @@ def install_in(kind: int, body: bytes) -> bool:
     return kind == EntryKind.MOVE_STEP and body[:1] == _STEPS[MoveStep.INSTALL].to_bytes()
 
 
-# ---- snapshots ----
-
-
 def encode_book(book: MoveBook) -> bytes:
     """`i64 newest | records`, in the order of their numbers."""
 
-    def encode(record: MoveRecord) -> bytes:
+    def encode_record(record: MoveRecord) -> bytes:
         move = record.move
-        head = i64(move.number) + i32(move.source) + i32(move.target) + encode_slots(move.slots)
+        head = i64(move.number) + i32(move.source) + i32(move.target) + _encode_slots(move.slots)
         return head + bytes((record.copied, _DECISIONS[record.decision])) + each(sorted(record.ended), i32)
 
-    return i64(book.newest) + each(book.records, encode)
+    return i64(book.newest) + each(book.records, encode_record)
 
 
 def read_book(reader: PayloadReader) -> MoveBook:
@@ -162,17 +149,19 @@ def read_book(reader: PayloadReader) -> MoveBook:
 def encode_group_slots(slots: GroupSlots) -> bytes:
     """`u8 0 | runs (i32 first | i32 count | u8 held | i64 move | u8 step)`, ascending."""
 
-    def encode(run: tuple[Slot, int, SlotState]) -> bytes:
+    def encode_run(run: tuple[Slot, int, SlotState]) -> bytes:
         first, count, state = run
-        return struct.pack(">ii?qB", first, count, state.is_held, state.move, _STEPS[state.step] if state.step else 0)
+        step = _STEPS[state.step] if state.step else 0
+        return i32(first) + i32(count) + state.is_held.to_bytes() + i64(state.move) + step.to_bytes()
 
-    return b"\0" + each(slots.runs, encode)
+    return b"\0" + each(slots.runs, encode_run)
 
 
 def read_group_slots(reader: PayloadReader) -> GroupSlots:
+    if reader.u8() != 0:
+        raise MalformedInput("slot states have an unknown version")
     known: dict[Slot, SlotState] = {}
-
-    def read_run() -> None:
+    for _ in range(reader.count(18)):
         first, count = reader.i32(), reader.i32()
         if first < 0 or not 0 < count <= MAX_SLOTS - len(known):
             raise MalformedInput(f"a run of {count} slots at {first}")
@@ -180,29 +169,21 @@ def read_group_slots(reader: PayloadReader) -> GroupSlots:
         move, step = reader.i64(), reader.u8()
         state = SlotState(is_held, move, _known(_STEP_OF, step, "step") if step else None)
         known.update(dict.fromkeys(range(first, first + count), state))
-
-    if reader.u8() != 0:
-        raise MalformedInput("slot states have an unknown version")
-    reader.each(read_run, 18)
     return GroupSlots(known)
 
 
-def encode_slots(slots: Iterable[Slot]) -> bytes:
+def _encode_slots(slots: Iterable[Slot]) -> bytes:
     """Runs of `i32 first | i32 count`, ascending."""
-    runs = groupby(enumerate(sorted(set(slots))), key=lambda at: at[1] - at[0])
-    return each([[slot for _, slot in run] for _, run in runs], lambda run: i32(run[0]) + i32(len(run)))
+    runs = [list(run) for _, run in groupby(enumerate(sorted(set(slots))), key=lambda at: at[1] - at[0])]
+    return pairs([(run[0][1], len(run)) for run in runs])
 
 
 def read_slots(reader: PayloadReader) -> tuple[Slot, ...]:
     found: list[Slot] = []
-
-    def read_run() -> None:
-        first, count = reader.i32(), reader.i32()
+    for first, count in reader.pairs():
         if first < 0 or not 0 < count <= MAX_SLOTS - len(found) or (found and first <= found[-1]):
             raise MalformedInput(f"a run of {count} slots at {first}")
         found.extend(range(first, first + count))
-
-    reader.each(read_run, RUN_BYTES)
     return tuple(found)
 
 

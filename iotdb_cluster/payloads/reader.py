@@ -2,8 +2,9 @@
 
 import math
 import struct
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from enum import IntEnum
+from itertools import chain
 from typing import TypeVar
 
 from iotdb_cluster.errors import MalformedInput
@@ -37,7 +38,6 @@ class PayloadReader:
 
     @property
     def left(self) -> int:
-        """Number of unread bytes."""
         return self.end - self.at
 
     def _advance(self, width: int) -> int:
@@ -81,11 +81,10 @@ class PayloadReader:
         return number
 
     def boolean(self) -> bool:
-        """One byte. As in the original, every value except 1 is false."""
+        """One byte. As in IoTDB 0.10, every value except 1 is false."""
         return self.u8() == 1
 
     def ordinal(self, enum: type[Ordinal], number: int) -> Ordinal:
-        """The member of `enum` with this number."""
         try:
             return enum(number)
         except ValueError:
@@ -181,12 +180,12 @@ def i64(number: int) -> bytes:
 
 
 def f32(number: float) -> bytes:
-    """A float of 4 bytes, with the original's only form of NaN."""
+    """A float of 4 bytes, with IoTDB 0.10's only form of NaN."""
     return _F32.pack(number) if not math.isnan(number) else _NAN_F32
 
 
 def f64(number: float) -> bytes:
-    """A float of 8 bytes, with the original's only form of NaN."""
+    """A float of 8 bytes, with IoTDB 0.10's only form of NaN."""
     return _F64.pack(number) if not math.isnan(number) else _NAN_F64
 
 
@@ -203,6 +202,11 @@ def text(value: str) -> bytes:
 def each(values: Collection[T], encode: Callable[[T], bytes]) -> bytes:
     """An i32 count, then the values."""
     return i32(len(values)) + b"".join(map(encode, values))
+
+
+def pairs(values: Sequence[tuple[int, int]]) -> bytes:
+    """An i32 count, then pairs of i32."""
+    return struct.pack(f">{1 + 2 * len(values)}i", len(values), *chain.from_iterable(values))
 
 
 def nullable_text(value: str | None) -> bytes:

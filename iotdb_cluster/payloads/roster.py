@@ -3,14 +3,13 @@
 All iteration is sorted, so that equal values have equal bytes on every node.
 """
 
-from collections.abc import Sequence
-
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.partition.roster import GroupRecord, Roster
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.nodes import LEAST_BYTES as NODE_BYTES
 from iotdb_cluster.payloads.nodes import encode_node, read_node
-from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64
+from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, pairs
+from iotdb_cluster.payloads.tables import read_previous_holders
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
@@ -58,7 +57,6 @@ def read_report(reader: PayloadReader) -> tuple[NodeId, LogIndex, frozenset[Node
 
 
 def encode_nodes(nodes: frozenset[NodeId]) -> bytes:
-    """`i32 count`, then identifiers in ascending order."""
     return each(sorted(nodes), i32)
 
 
@@ -70,7 +68,6 @@ def read_nodes(reader: PayloadReader) -> frozenset[NodeId]:
 
 
 def started_payload(node: NodeId, start: Start) -> Payload:
-    """`i32 identifier | i64 count | i64 random`."""
     return Payload(EntryKind.NODE_STARTED, i32(node) + i64(start.count) + i64(start.random))
 
 
@@ -104,12 +101,8 @@ def read_roster(reader: PayloadReader) -> Roster:
 
 def encode_owners(table: PartitionTable) -> bytes:
     """`i32 replicas | i64 meta index | Node[] | runs (i32 length | i32 owner)[] | previous holders`."""
-    head = i32(table.replica_num) + i64(table.meta_index) + each(table.nodes, encode_node) + _pairs(table.runs)
-    return head + each(table.previous, lambda holder: i32(holder[0]) + _pairs(holder[1]))
-
-
-def _pairs(values: Sequence[tuple[int, int]]) -> bytes:
-    return each(values, lambda pair: i32(pair[0]) + i32(pair[1]))
+    head = i32(table.replica_num) + i64(table.meta_index) + each(table.nodes, encode_node) + pairs(table.runs)
+    return head + each(table.previous, lambda holder: i32(holder[0]) + pairs(holder[1]))
 
 
 def read_table(reader: PayloadReader) -> PartitionTable:
@@ -120,9 +113,4 @@ def read_table(reader: PayloadReader) -> PartitionTable:
         if length <= 0 or len(owners) + length > MAX_SLOTS:
             raise MalformedInput(f"a run of {length} slots after {len(owners)}")
         owners += [NodeId(owner)] * length
-
-    def read_holder() -> tuple[NodeId, tuple[tuple[int, NodeId], ...]]:
-        holder = NodeId(reader.i32())
-        return holder, tuple((slot, NodeId(before)) for slot, before in reader.pairs())
-
-    return PartitionTable(nodes, tuple(owners), replica_num, meta_index, reader.each(read_holder, 8))
+    return PartitionTable(nodes, tuple(owners), replica_num, meta_index, read_previous_holders(reader))

@@ -1,14 +1,15 @@
 """The partition table as the interface carries it."""
 
-import struct
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.nodes import LEAST_BYTES as NODE_BYTES
 from iotdb_cluster.payloads.nodes import encode_node, read_node
-from iotdb_cluster.payloads.reader import PayloadReader, i32
+from iotdb_cluster.payloads.reader import PayloadReader, each, i32, pairs
 from iotdb_cluster.types.identity import Node, NodeId, Slot
+
+PreviousHolders = tuple[tuple[NodeId, tuple[tuple[Slot, NodeId], ...]], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +22,7 @@ class TableLayout:
 
     slot_count: int
     nodes: tuple[tuple[Node, tuple[Slot, ...]], ...]
-    previous_holders: tuple[tuple[NodeId, tuple[tuple[Slot, NodeId], ...]], ...] = ()
+    previous_holders: PreviousHolders = ()
     extension: bytes = b""
 
 
@@ -34,15 +35,9 @@ def layout_of(table: PartitionTable) -> TableLayout:
 
 
 def encode_table(table: TableLayout) -> bytes:
-    parts = [i32(table.slot_count), i32(len(table.nodes))]
-    for node, slots in table.nodes:
-        parts += (encode_node(node), struct.pack(f">{1 + len(slots)}i", len(slots), *slots))
-    parts.append(i32(len(table.previous_holders)))
-    for identifier, holders in table.previous_holders:
-        numbers = [number for pair in holders for number in pair]
-        parts.append(struct.pack(f">{2 + len(numbers)}i", identifier, len(holders), *numbers))
-    parts.append(table.extension)
-    return b"".join(parts)
+    nodes = each(table.nodes, lambda owner: encode_node(owner[0]) + each(owner[1], i32))
+    previous = each(table.previous_holders, lambda holder: i32(holder[0]) + pairs(holder[1]))
+    return i32(table.slot_count) + nodes + previous + table.extension
 
 
 def decode_table(data: bytes) -> TableLayout:
@@ -50,12 +45,11 @@ def decode_table(data: bytes) -> TableLayout:
     slot_count = reader.i32()
     nodes = reader.each(lambda: (read_node(reader), reader.i32s(reader.count(4))), NODE_BYTES + 4)
     _check_slots(slot_count, [slot for _, slots in nodes for slot in slots])
-    previous = reader.each(lambda: (NodeId(reader.i32()), _read_holders(reader)), 8)
-    return TableLayout(slot_count, nodes, previous, reader.rest())
+    return TableLayout(slot_count, nodes, read_previous_holders(reader), reader.rest())
 
 
-def _read_holders(reader: PayloadReader) -> tuple[tuple[Slot, NodeId], ...]:
-    return tuple((slot, NodeId(holder)) for slot, holder in reader.pairs())
+def read_previous_holders(reader: PayloadReader) -> PreviousHolders:
+    return reader.each(lambda: (NodeId(reader.i32()), tuple((slot, NodeId(of)) for slot, of in reader.pairs())), 8)
 
 
 def _check_slots(slot_count: int, slots: list[Slot]) -> None:
