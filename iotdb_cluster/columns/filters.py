@@ -77,6 +77,25 @@ def fulfilled(condition: Filter, points: Points, data_type: DataType) -> Mask:
             assert_never(condition)
 
 
+def may_match(
+    condition: Filter, least: Values, greatest: Values, data_type: DataType, *, negated: bool = False
+) -> Mask:
+    """False for each range of values in which no point matches a checked filter."""
+    match condition:
+        case Not(inner):
+            return may_match(inner, least, greatest, data_type, negated=not negated)
+        case And(left, right) | Or(left, right):
+            one, other = (may_match(each, least, greatest, data_type, negated=negated) for each in (left, right))
+            return one & other if isinstance(condition, And) is not negated else one | other
+        case Compare(op, FilterKind.VALUE, constant):
+            op, value = _OPPOSITE[op] if negated else op, constant.value
+            if op is CompareOp.EQ:
+                is_above = _compare(CompareOp.GT, least, data_type, value)
+                return ~is_above & _compare(CompareOp.GTEQ, greatest, data_type, value)
+            return _compare(op, least, data_type, value) | _compare(op, greatest, data_type, value)
+    return np.ones(len(least), np.bool_)
+
+
 def time_bounds(condition: Filter | None) -> tuple[int, int]:
     """The first and the last time that can match the filter, as i64. If no time can match, the first is greater."""
     if condition is None:

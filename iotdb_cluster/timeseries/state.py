@@ -208,8 +208,7 @@ class Content:
                 memory=memory,
                 deletions=deletions,
             )
-            for pinned in view.pinned:
-                self.pins[pinned] += 1
+            self.pins.update(view.pinned)
             return view
 
     def group_views(self, devices: Iterable[str], series: int) -> list[GroupView]:
@@ -232,8 +231,7 @@ class Content:
                 active, wants_join = group.active.open_parts(series)
                 concerned = tuple([deletion for deletion in deletions if concerns(deletion, path)])
                 views.append(GroupView(path, tuple(members), group.files, (*frozen, *active), concerned, wants_join))
-                for pinned in views[-1].pinned:
-                    self.pins[pinned] += 1
+                self.pins.update(views[-1].pinned)
         return views
 
     def unpin(self, paths: list[str]) -> None:

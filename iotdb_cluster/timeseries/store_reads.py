@@ -2,7 +2,7 @@
 
 import weakref
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
 from iotdb_cluster.columns.filters import check_filter
@@ -12,7 +12,7 @@ from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETE
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.timeseries.read.group_reader import GroupReader
-from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader, value_in
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader
 from iotdb_cluster.timeseries.read.storage_group import SeriesView
 from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
@@ -28,6 +28,7 @@ _MATCHED_SERIES_MAX = 10_000
 """Clients repeat the same statements. Results with more series are not kept."""
 
 Reader = TypeVar("Reader", SeriesReader, GroupReader)
+Found = TypeVar("Found")
 
 
 class StoreReads:
@@ -149,31 +150,26 @@ class StoreReads:
 
     def extent(self, path: str, first: int, last: int) -> Extent:
         """How much must be read for a series between two times, both included."""
-        view = self._view(path)
-        if view is None:
-            return Extent()
-        try:
-            return extent_of(view, first, last)
-        finally:
-            self._unpin(view.pinned)
+        return self._look(path, lambda view: extent_of(view, self._access, first, last)) or Extent()
 
     def value_at(self, path: str, time: int) -> Value | None:
         """The value of a series at a time, or None. Columns are cached, so the next value nearby is fast."""
-        view = self._view(path)
-        if view is None:
-            return None
-        try:
-            return value_in(view, self._access, time)
-        finally:
-            self._unpin(view.pinned)
+        point = self._look(path, lambda view: last_in(view, self._access, time, time))
+        return None if point is None else point[1]
 
     def last_point(self, path: str, data_type: DataType, first: int, last: int) -> tuple[int, Value] | None:
         """The last point of a series between two times, both included. None if there is none of this type."""
+        return self._look(
+            path, lambda view: last_in(view, self._access, first, last) if view.data_type is data_type else None
+        )
+
+    def _look(self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
+        """Find something in the current state of a series. None if the series does not exist."""
         view = self._view(path)
         if view is None:
             return None
         try:
-            return last_in(view, self._access, first, last) if view.data_type is data_type else None
+            return find(view)
         finally:
             self._unpin(view.pinned)
 

@@ -73,7 +73,7 @@ def test_texts_that_end_with_nul_are_themselves(session, sg):
         do(session, f"flush {sg}")
 
 
-def test_aggregates_of_large_parts_of_files_are_cached(session, sg, monkeypatch):
+def test_statistics_answer_aggregates_of_large_parts_of_files(session, sg, monkeypatch):
     read = []
     column = FileReader.column
     monkeypatch.setattr(FileReader, "column", lambda *args, **more: read.append(args) or column(*args, **more))
@@ -85,21 +85,19 @@ def test_aggregates_of_large_parts_of_files_are_cached(session, sg, monkeypatch)
     types = [int(DataType.DOUBLE), int(DataType.BOOLEAN)]
     assert 200 == code(session.insert_batch(device, ["f", "b"], types, count, times, halves + truths).status)
     do(session, f"flush {sg}")
-    for functions, values, reads in (
-        ("count({s}), min_time({s}), max_time({s})", [5_000, 0, 4_999], 0),
-        ("min_value({s}), max_value({s})", [0, 4_999], 0),  # integers: the file's statistics
-        ("sum({s}), avg({s})", [12_497_500.0, 2_499.5], 1),
-        ("sum({s}), max_value({s}), min_value({s})", [12_497_500.0, 4_999, 0], 0),
-        ("first_value({s}), last_value({s})", [0, 4_999], 1),
-        ("min_value({f})", [-2_499.5], 1),
-        ("max_value({f}), min_value({f})", [math.nan, -2_499.5], 1),  # NaN is the greatest
-        ("max_value({f}), min_value({f})", [math.nan, -2_499.5], 0),
-        ("min_value({b}), max_value({b}), first_value({b})", [False, True, False], 1),
+    for functions, values in (
+        ("count({s}), min_time({s}), max_time({s})", [5_000, 0, 4_999]),
+        ("min_value({s}), max_value({s})", [0, 4_999]),
+        ("sum({s}), avg({s})", [12_497_500.0, 2_499.5]),
+        ("sum({s}), max_value({s}), min_value({s})", [12_497_500.0, 4_999, 0]),
+        ("first_value({s}), last_value({s})", [0, 4_999]),
+        ("min_value({f})", [-2_499.5]),
+        ("max_value({f}), min_value({f})", [math.nan, -2_499.5]),  # NaN is the greatest
+        ("min_value({b}), max_value({b}), first_value({b})", [False, True, False]),
     ):
-        del read[:]
         found = ask(session, f"SELECT {functions.format(s='s', f='f', b='b')} FROM {device}")
         assert str(values) == str(found.rows[0][1:]), functions
-        assert reads == len(read), functions
+    assert [] == read
     do(session, f"DELETE FROM {device}.s WHERE time < 10")
     fill(session, device, 1, first=6_000)
     statement = f"SELECT count(s), sum(s), min_value(s), max_value(s), first_value(s), last_value(s) FROM {device}"

@@ -158,10 +158,10 @@ class _Group:
     def _runs_of(self, chunk: Chunk, grid: Grid, columns: Sequence[ColumnOfDevices]) -> list["_Runs"]:
         """The runs of each column in the windows. Those of whole chunks are cached, if they are much smaller."""
         is_within = grid.first <= chunk.parts[:, FIRST].min() and chunk.parts[:, LAST].max() <= grid.last
-        kept = chunk.source.kept(chunk) if is_within else None
-        if kept is None:
+        kept, key = self.reader.cache, chunk.source.key_of(chunk)
+        if key is None or not is_within:
             return self._computed(chunk, grid, columns)
-        keys = [(grid.phase, each.key, each.partials) for each in columns]
+        keys = [(key, grid.phase, each.key, each.partials) for each in columns]
         found: list[_Runs | None] = [kept.get(key) for key in keys]
         missing = [at for at, runs in enumerate(found) if runs is None]
         if missing:

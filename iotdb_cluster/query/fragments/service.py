@@ -25,6 +25,7 @@ from iotdb_cluster.query.remote import calls
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
 from iotdb_cluster.query.remote.listing_bytes import decode_listing, encode_rows
 from iotdb_cluster.query.result_bytes import packed_rows
+from iotdb_cluster.query.scan.row_scan import skip_unmatched
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
 from iotdb_cluster.query.scan.sources import LocalRows, batch_rows
 from iotdb_cluster.replication.runtime import unknown_group
@@ -96,20 +97,21 @@ class Fragments:
         _check_rows(request)
         condition, context = request.condition, self._context(request)
         member = await self._level(request, context.deadline)
-        sources: list[LocalRows] = []
+        readers: dict[int, SeriesReader] = {}
         filters = PointFilters(condition)
         # If no value is tested, `limit` rows of each series are enough.
         count = batch_rows(None if tested_positions(condition) else request.limit)
         try:
             for position, (path, data_type) in enumerate(request.series):
                 await self._held.check(member, path, data_type, context.deadline)
-                reader = _open_series(member.store, path, data_type, filters.of(position))
-                sources.append(LocalRows(data_type, reader, count))
+                readers[position] = _open_series(member.store, path, data_type, filters.of(position))
                 self._held.check_still(member, path)
+            skip_unmatched(readers, condition)
         except BaseException:
-            for source in sources:
-                source.close()
+            for reader in readers.values():
+                reader.close()
             raise
+        sources = [LocalRows(data_type, readers[at], count) for at, (_, data_type) in enumerate(request.series)]
         stream = project(MergeByTime(sources, context), condition, range(request.wanted))
         rows = OpenRows(member.group, request.requester, request.query_id, context, stream, request.limit)
         return self._page(self._node.readers.open(rows), rows, request.max_rows, context.deadline)

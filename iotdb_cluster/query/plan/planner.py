@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain, islice
 
-from iotdb_cluster.columns.filters import time_bounds
+from iotdb_cluster.columns.filters import LAST_TIME, time_bounds
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
 from iotdb_cluster.query.aggregate.fill_at_time import filled_row
@@ -13,7 +13,7 @@ from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.query.functions.options import ExpressionRefused
-from iotdb_cluster.query.functions.partial_aggregates import Function
+from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates
 from iotdb_cluster.query.functions.sql_types import NUMBERS, kind_of, stored_as
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.node_parts import NodeParts
@@ -28,7 +28,7 @@ from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.query.predicates import PointFilters, all_of, time_range
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.query.scan.reverse_scan import ReverseScan, RowSpan
+from iotdb_cluster.query.scan.reverse_scan import LastRow, ReverseScan
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import Catalog, KnownSeries
 from iotdb_cluster.sql.expressions import text_of
@@ -130,7 +130,7 @@ class _Plan:
         self.groups = AggregatePlanner(bound, sources)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
         """How many of the first rows the answer needs. None means all, as FILL may."""
-        self._spans: dict[Scope, RowSpan | None] = {}
+        self._last_rows: dict[Scope, LastRow | None] = {}
 
     def last_points(self) -> RowStream:
         """SELECT LAST."""
@@ -265,31 +265,32 @@ class _Plan:
         return not scope.labels or (self._needed_rows is not None and scope.where is None)
 
     def _backwards(self, scope: Scope, scopes: Sequence[Scope], types: DataTypes) -> RowStream:
-        async def measure() -> RowSpan | None:
-            if scope not in self._spans:
+        async def last_until(time: int) -> LastRow | None:
+            if time < LAST_TIME:
+                return (await self._last_rows_of([scope], time))[scope]
+            if scope not in self._last_rows:
                 first = scopes.index(scope)
-                await self._measure(scopes[first : first + _SCOPES_TOGETHER])
-            return self._spans[scope]
+                self._last_rows |= await self._last_rows_of(scopes[first : first + _SCOPES_TOGETHER], time)
+            return self._last_rows[scope]
 
         between = partial(self._plain, scope, types, None)
-        return Limit(ReverseScan(types, between, measure, self._context, self._needed_rows), 0, self._needed_rows)
+        return Limit(ReverseScan(types, between, last_until, self._context, self._needed_rows), 0, self._needed_rows)
 
-    async def _measure(self, scopes: Sequence[Scope]) -> None:
-        """Find the first and last time of the rows of each scope, and about how many there are.
-
-        Many scopes are measured together, because that takes about as long as to measure one.
-        """
+    async def _last_rows_of(self, scopes: Sequence[Scope], until: int) -> dict[Scope, LastRow | None]:
+        """The last row of each scope up to a time. To find those of many scopes takes about as long as for one."""
         bounds = [time_bounds(PointFilters(all_of(self._bound.times, scope.pushed[0])).of(0)) for scope in scopes]
-        times = time_range(min(first for first, _ in bounds), max(last for _, last in bounds))
-        plan = AggregatePlan.of_each([each for scope in scopes for each in scope.series], Function.COUNT)
+        times = time_range(min(first for first, _ in bounds), min(until, max(last for _, last in bounds)))
+        plan = AggregatePlan.of_each([each for scope in scopes for each in scope.series], Function.MAX_TIME)
         aggregates = await self._aggregates.once(plan, times, Grid(1))
         every = (aggregates[position].alone for position in range(len(plan.series)))
-        for scope in scopes:
-            found = [each for each in islice(every, len(scope.series)) if each.count[0]]
-            self._spans[scope] = None
-            if found:
-                first, last = min(each.min_time[0] for each in found), max(each.max_time[0] for each in found)
-                self._spans[scope] = RowSpan(int(first), int(last), int(max(each.count[0] for each in found)))
+        return {scope: _last_row(islice(every, len(scope.series))) for scope in scopes}
+
+
+def _last_row(series: Iterable[PartialAggregates]) -> LastRow | None:
+    """The last points of some series may come with some earlier ones, which tell how frequent they are."""
+    found = [(int(each.max_time[0]), int(each.min_time[0]), int(each.count[0])) for each in series if each.count[0]]
+    steps = [(last - first) // (count - 1) for last, first, count in found if count > 1]
+    return LastRow(max(found)[0], min(steps, default=1)) if found else None
 
 
 def _type_of_key(scopes: Sequence[Scope], place: int) -> DataType:

@@ -1,12 +1,22 @@
 """Reads the rows of series, from this node and others. Conditions are tested where the points are, if possible."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.query.operators.merge import MergeByTime
 from iotdb_cluster.query.operators.streams import RowStream, project
-from iotdb_cluster.query.predicates import PointFilters, Predicate, tested_positions, with_positions
+from iotdb_cluster.query.predicates import (
+    AllOf,
+    AnyOf,
+    PointFilters,
+    Predicate,
+    ValueTest,
+    tested_positions,
+    with_positions,
+)
 from iotdb_cluster.query.scan.sources import LocalRows, RemoteRows, Sources, batch_rows
 from iotdb_cluster.query.selection import KnownSeries
+from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.identity import GroupId
 
 SERIES_OF_A_CALL = 16
@@ -38,9 +48,9 @@ def scan_rows(
         return MergeByTime([RemoteRows(sources, series, len(wanted), condition, limit)], sources.context)
     # If rows must be tested again, any number of them may be needed to find `limit` matches.
     limit = limit if is_tested else None
-    parts: list[RowStream] = [
-        LocalRows(series[at].data_type, sources.read(series[at], filters.of(at)), batch_rows(limit)) for at in order
-    ]
+    readers = {at: sources.read(series[at], filters.of(at)) for at in order}
+    skip_unmatched(readers, None if is_tested else condition)
+    parts: list[RowStream] = [LocalRows(series[at].data_type, readers[at], batch_rows(limit)) for at in order]
     for positions in remote.values():
         for begin in range(0, len(positions), SERIES_OF_A_CALL):
             some = positions[begin : begin + SERIES_OF_A_CALL]
@@ -54,3 +64,21 @@ def scan_rows(
     places = {position: place for place, position in enumerate(order)}
     residual = None if is_tested else with_positions(condition, order)
     return project(stream, residual, [places[position] for position in range(len(wanted))])
+
+
+def skip_unmatched(readers: Mapping[int, SeriesReader], condition: Predicate | None) -> None:
+    """Let all series skip the times at which statistics rule out a condition. The rows must still be tested with it."""
+
+    def unmatched(term: Predicate | None) -> list[Span]:
+        match term:
+            case ValueTest(position, _, test) if position in readers:
+                return readers[position].unmatched(test)
+            case AllOf(terms):
+                return [span for each in terms for span in unmatched(each)]
+            case AnyOf(terms):
+                return spans_without([span for each in terms for span in spans_without(unmatched(each))])
+        return []
+
+    if spans := unmatched(condition):
+        for reader in readers.values():
+            reader.skip(spans)

@@ -5,7 +5,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise, repeat
 from operator import eq
-from typing import Any, Literal, Protocol
+from typing import Literal, Protocol
 
 import numpy as np
 
@@ -16,7 +16,7 @@ from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times, native
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
-from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
+from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.types.values import value
 
 SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
@@ -61,24 +61,8 @@ class Source(Protocol):
     def rows(self, chunk: int) -> int:
         """The number of rows that must be decoded to read a chunk."""
 
-    def kept(self, chunk: "Chunk") -> "KeptFacts | None":
-        """The cached result over all rows of a chunk. None if some rows do not count, or if they may change."""
-
-
-class KeptFacts:
-    """Results over one chunk of a file, in the cache of its store."""
-
-    def __init__(self, cache: ReadCache, chunk: tuple[str, int]) -> None:
-        self._cache = cache
-        self._chunk = chunk
-
-    def get(self, key: Hashable) -> Any:
-        """The cached value of this key, or None."""
-        return self._cache.get((self._chunk, key))
-
-    def put(self, key: Hashable, value: Any, size: int) -> None:
-        """Keep a value of so many bytes for a while."""
-        self._cache.put((self._chunk, key), value, size)
+    def key_of(self, chunk: "Chunk") -> Hashable:
+        """The key for results over all rows of a chunk. None if some rows do not count, or if they may change."""
 
 
 class FileSource:
@@ -86,7 +70,6 @@ class FileSource:
 
     def __init__(self, access: FileAccess, file: SealedFile, index: FileIndex) -> None:
         self._reader = FileReader(access, file, index)
-        self._cache = access.cache
         self.clean, self.min_time, self.max_time = file.clean, file.min_time, file.max_time
         self.has_statistics = self._reader.has_statistics
 
@@ -133,10 +116,10 @@ class FileSource:
     def rows(self, chunk: int) -> int:
         return self._reader.index.row_groups[chunk]
 
-    def kept(self, chunk: "Chunk") -> KeptFacts | None:
+    def key_of(self, chunk: "Chunk") -> Hashable:
         if len(chunk.parts) < self._reader.index.extent_of(chunk.number)[0] or not chunk.parts[:, WHOLE].all():
             return None
-        return KeptFacts(self._cache, (self._reader.file.folder_path, chunk.number))
+        return self._reader.file.folder_path, chunk.number
 
     def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
         """The statistics of a column in parts that have some. None if the file does not have the column."""
@@ -199,7 +182,7 @@ class BlockSource:
     def rows(self, chunk: int) -> int:
         return 0
 
-    def kept(self, chunk: "Chunk") -> KeptFacts | None:
+    def key_of(self, chunk: "Chunk") -> Hashable:
         return None
 
 

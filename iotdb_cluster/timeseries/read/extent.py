@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass
 
-from iotdb_cluster.timeseries.memory.deletions import spans_left
+from iotdb_cluster.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.timeseries.read.series_reader import parts_between
 from iotdb_cluster.timeseries.read.storage_group import SeriesView
 
 
@@ -23,22 +24,8 @@ class Extent:
         )
 
 
-def extent_of(view: SeriesView, first: int, last: int) -> Extent:
+def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Extent:
     """How much a reader of this series must read between two times, both included."""
-    files: set[str] = set()
-    rows = 0
-    for file, index in view.files:
-        found = index.columns.get(view.measurement)
-        if found is None or found[1] is not view.data_type:
-            continue
-        spans = spans_left(view.deletions, file.clean, first, last)
-        parts = [
-            part
-            for part in index.parts_of(view.device)
-            if any(part.max_time >= low and part.min_time <= high for low, high in spans)
-        ]
-        if parts:
-            files.add(file.folder_path)
-            rows += sum(part.rows for part in parts)
+    parts = {(each.reader.file.folder_path, each.part) for _, each, _, _ in parts_between(view, access, first, last)}
     in_memory = sum(len(memory.points().between(first, last)) for memory in view.memory)
-    return Extent(frozenset(files), rows, in_memory)
+    return Extent(frozenset(path for path, _ in parts), sum(part.rows for _, part in parts), in_memory)

@@ -46,7 +46,7 @@ class GroupReader:
     def __init__(self, view: GroupView, access: FileAccess) -> None:
         self.storage_group = view.storage_group
         self.devices = tuple(sorted(view.devices))
-        self._cache_bytes = access.cache.limit_bytes
+        self.cache = access.cache
         self._deletions = view.deletions
         self._files = [FileSource(access, file, index) for file, index in view.files]
         self._blocks = [
@@ -213,7 +213,7 @@ class GroupReader:
     def fits_cache(self, parts: Positions, columns: int) -> bool:
         """True if the next query may find everything in the cache that must be decoded for these parts."""
         rows = sum(chunk.source.rows(chunk.number) for chunk in self.chunks(parts))
-        return VALUE_BYTES * rows * (columns + 1) <= self._cache_bytes
+        return VALUE_BYTES * rows * (columns + 1) <= self.cache.limit_bytes
 
 
 def _between(parts: Positions, first: int | Times, last: int) -> Positions:

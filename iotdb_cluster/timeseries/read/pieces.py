@@ -1,15 +1,19 @@
 """Reads a series piece by piece, in order of time: merged points, or parts of files that need not be read."""
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.columns.filters import may_match
 from iotdb_cluster.columns.frames import Points, merged_points
 from iotdb_cluster.columns.runs import Runs, RunStatistics
+from iotdb_cluster.columns.values import Values
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
 from iotdb_cluster.timeseries.parquet.format import Part
 from iotdb_cluster.timeseries.parquet.reader import FileReader
+from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
 
 
@@ -43,22 +47,46 @@ class WholePart:
         values = reader.column(part, self.measurement).values if names else rows
         return RunStatistics(start, rows, first, last, {name: runs.reduced(name, values) for name in names})
 
+    def bounds(self) -> tuple[Values, ...] | None:
+        """The least and the greatest value. None without statistics."""
+        is_known = self.reader.has_statistics(self.part.rows)
+        return tuple(self.statistics(("least", "greatest")).partials.values()) if is_known else None
+
     def points(self) -> Points:
         return self.reader.points(self.part, self.measurement)
 
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """Points of one source with times from `first` to `last`, loaded on demand. A greater `age` means newer points.
-
-    `whole` is set if the segment is a complete part of a file.
-    """
+    """Points of one source with times from `first` to `last`, loaded on demand. A greater `age` means newer ones."""
 
     first: int
     last: int
     age: int
-    load: Callable[[], Points]
-    whole: WholePart | None = None
+    source: Points | WholePart
+
+    @property
+    def whole(self) -> WholePart | None:
+        """The part of a file, if the segment has all of it."""
+        part = self.source
+        return (
+            part if isinstance(part, WholePart) and (part.min_time, part.max_time) == (self.first, self.last) else None
+        )
+
+    def load(self) -> Points:
+        return (self.source if isinstance(self.source, Points) else self.source.points()).between(self.first, self.last)
+
+
+def matching_spans(segments: Sequence[Segment], condition: Filter, data_type: DataType) -> list[Span]:
+    """Spans outside of which no point of these segments matches a filter, according to their statistics."""
+    known = [each.whole.bounds() if each.whole and data_type is not DataType.TEXT else None for each in segments]
+    if not any(known):
+        return [(LEAST_TIME, GREATEST_TIME)]
+    least, greatest = map(np.concatenate, zip(*filter(None, known), strict=True))
+    matches = iter(may_match(condition, least, greatest, data_type).tolist())
+    return [
+        (each.first, each.last) for each, bounds in zip(segments, known, strict=True) if not bounds or next(matches)
+    ]
 
 
 def pieces_in_order(segments: Iterable[Segment]) -> Iterator[Points | WholePart]:
@@ -70,13 +98,10 @@ def pieces_in_order(segments: Iterable[Segment]) -> Iterator[Points | WholePart]
         while end < len(waiting) and waiting[end].first <= last:
             last = max(last, waiting[end].last)
             end += 1
-        whole = waiting[begin].whole
         if end > begin + 1:
             yield from _merged(waiting[begin:end])
-        elif whole is not None:
-            yield whole
         else:
-            yield waiting[begin].load()
+            yield waiting[begin].whole or waiting[begin].load()
         begin = end
 
 

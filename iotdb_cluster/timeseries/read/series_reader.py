@@ -1,16 +1,18 @@
 """Reads one series in order of time, each time once, in bounded memory."""
 
-from collections.abc import Callable
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator
+from itertools import product
 
 import numpy as np
 
 from iotdb_cluster.columns.filters import fulfilled, is_time_range, time_bounds
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.columns.values import NATIVE, TIME, Times, Value, Values, python_value
-from iotdb_cluster.timeseries.memory.deletions import Span, spans_left
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, Span, spans_left, spans_without
 from iotdb_cluster.timeseries.parquet.format import FileIndex, Fill, Part
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
-from iotdb_cluster.timeseries.read.pieces import Segment, WholePart, pieces_in_order
+from iotdb_cluster.timeseries.read.pieces import Segment, WholePart, matching_spans, pieces_in_order
 from iotdb_cluster.timeseries.read.storage_group import SeriesView
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
@@ -28,13 +30,27 @@ class SeriesReader:
     def __init__(self, data_type: DataType | None, segments: list[Segment], condition: Filter | None) -> None:
         self.data_type = data_type
         self._condition = condition
-        self._pieces = pieces_in_order(segments)
+        self._segments = segments
+        self._pieces: Iterator[Points | WholePart] | None = None
         self._ready: Points | None = None
         self._on_close: list[Callable[[], None]] = []
 
     def when_closed(self, action: Callable[[], None]) -> None:
         """Call `action` once, at the end of the data or when the reader is closed."""
         self._on_close.append(action)
+
+    def unmatched(self, condition: Filter) -> list[Span]:
+        """Spans in which no point matches a filter, as far as that is known without reading points."""
+        return (
+            [] if self.data_type is None else spans_without(matching_spans(self._segments, condition, self.data_type))
+        )
+
+    def skip(self, spans: Iterable[Span]) -> None:
+        """Before the first read: the caller will drop all points in these spans. Replaced ones may come there."""
+        needed = spans_without(spans)
+        ends = [last for _, last in needed]
+        starts = [*(first for first, _ in needed), GREATEST_TIME + 1]
+        self._segments = [each for each in self._segments if starts[bisect_left(ends, each.first)] <= each.last]
 
     def next_batch(self, max_pairs: int, max_bytes: int = BATCH_MAX_BYTES) -> tuple[Times, Values]:
         """The next `max_pairs` points. There are fewer only at the end, or if long texts reach `max_bytes`.
@@ -69,7 +85,7 @@ class SeriesReader:
 
     def close(self) -> None:
         """Release files and memory. A second call does nothing."""
-        self._pieces = iter(())
+        self._pieces, self._segments = iter(()), []
         self._ready = None
         actions, self._on_close = self._on_close, []
         for action in actions:
@@ -80,6 +96,10 @@ class SeriesReader:
         if self._ready is not None:
             ready, self._ready = self._ready, None
             return ready
+        if self._pieces is None:
+            if self._condition is not None:
+                self.skip(self.unmatched(self._condition))
+            self._pieces = pieces_in_order(self._segments)
         for piece in self._pieces:
             if self._condition is None and isinstance(piece, WholePart):
                 return piece
@@ -105,41 +125,31 @@ def _fitting(points: Points, most: int, room: int) -> tuple[int, int]:
 def open_reader(view: SeriesView, access: FileAccess, condition: Filter | None) -> SeriesReader:
     """Open a reader for a view of a series. The filter must be checked already."""
     first, last = time_bounds(condition)
-    segments: list[Segment] = []
-    for age, (file, index) in enumerate(view.files):
-        if file.max_time < first or file.min_time > last or not _has_series(view, index):
-            continue
-        reader = FileReader(access, file, index)
-        parts = _parts_with_values(view, index)
-        for low, high in spans_left(view.deletions, file.clean, first, last):
-            for part in parts:
-                if part.max_time < low or part.min_time > high:
-                    continue
-                is_whole = low <= part.min_time and part.max_time <= high
-                whole = WholePart(reader, part, view.measurement) if is_whole else None
-                load = _file_points(reader, part, view.measurement, (low, high))
-                segments.append(Segment(max(part.min_time, low), min(part.max_time, high), age, load, whole))
+    segments = [Segment(low, high, age, part) for age, part, low, high in parts_between(view, access, first, last)]
     for age, memory in enumerate(view.memory, len(view.files)):
         points = memory.points().between(first, last)
         if len(points):
-            segments.append(Segment(int(points.times[0]), int(points.times[-1]), age, _loaded(points)))
+            segments.append(Segment(int(points.times[0]), int(points.times[-1]), age, points))
     # Only points within the bounds are loaded, so a condition that is just a time range needs no further check.
     left = None if condition is None or is_time_range(condition) else condition
     return SeriesReader(view.data_type, segments, left)
 
 
-def _file_points(reader: FileReader, part: Part, measurement: str, span: Span) -> Callable[[], Points]:
-    return lambda: reader.points(part, measurement).between(*span)
-
-
-def _loaded(points: Points) -> Callable[[], Points]:
-    return lambda: points
-
-
-def value_in(view: SeriesView, access: FileAccess, time: int) -> Value | None:
-    """The value of a series at one time, or None. The newest source with a value counts."""
-    found = last_in(view, access, time, time)
-    return None if found is None else found[1]
+def parts_between(
+    view: SeriesView, access: FileAccess, first: int, last: int
+) -> Iterator[tuple[int, WholePart, int, int]]:
+    """The parts with points between two times: the position of the file, the part, and the times of it that count."""
+    for age, (file, index) in enumerate(view.files):
+        if file.max_time >= first and file.min_time <= last and _has_series(view, index):
+            reader, spans = FileReader(access, file, index), spans_left(view.deletions, file.clean, first, last)
+            for (low, high), part in product(spans, _parts_with_values(view, index)):
+                if part.max_time >= low and part.min_time <= high:
+                    yield (
+                        age,
+                        WholePart(reader, part, view.measurement),
+                        max(part.min_time, low),
+                        min(part.max_time, high),
+                    )
 
 
 def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> tuple[int, Value] | None:
@@ -148,15 +158,17 @@ def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> tupl
     for memory in reversed(view.memory):
         here = memory.last(first if found is None else found[0] + 1, last)
         found = found if here is None else here
-    for file, index in reversed(view.files):
-        least = first if found is None else found[0] + 1
+    # Late points give old partitions the newest versions. So files are searched by time, and the version breaks ties.
+    newest = len(view.files)
+    for age, (file, index) in sorted(enumerate(view.files), key=lambda each: -each[1][0].max_time):
+        least = first if found is None else found[0] + (age < newest)
         if file.max_time < least or file.min_time > last or not _has_series(view, index):
             continue
         reader = FileReader(access, file, index)
         for span in reversed(spans_left(view.deletions, file.clean, least, last)):
             point = _last_in_file(reader, _parts_with_values(view, index), view, span)
             if point is not None:
-                found = point
+                found, newest = point, age
                 break
     return found
 

@@ -122,7 +122,11 @@ class Process:
             submit=owner.submit,
             removed=owner.was_removed,
             store_settings=StoreSettings(
-                memtable_limit_bytes=hardware.knobs.memtable_limit_bytes * hardware.knobs.groups
+                memtable_limit_bytes=hardware.knobs.memtable_limit_bytes * hardware.knobs.groups,
+                # Clients write a few points at about 100 times.
+                statistics_rows=2,
+                partition_cells=12,
+                partitions_per_day=86_400_000 // 32,
             ),
             moves=owner.moves,
         )

@@ -24,6 +24,8 @@ from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, ProposalBatch, WaitingProposals
 from iotdb_cluster.storage.journal import Journal
+from iotdb_cluster.timeseries.jobs.choice import Choice, _Candidates
+from iotdb_cluster.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.timeseries.jobs.seal import SealJob
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, DeletionList
@@ -219,6 +221,29 @@ def seal_claims_more_than_it_covers(original: Any) -> Any:
         return job
 
     return begin_seal
+
+
+@bug(_Candidates, "_choice", budget=40)
+def merge_skips_a_version(original: Any) -> Any:
+    """Old points get a version above that of the file which has replaced them."""
+
+    def choice(self: _Candidates, seals: Sequence[Any]) -> Choice:
+        found: Choice = original(self, [seals[0], seals[-1]] if len(seals) > 2 else seals)
+        return found
+
+    return choice
+
+
+@bug(CompactionJob, "__init__", budget=40)
+def split_file_gets_a_new_version(original: Any) -> Any:
+    """The parts of a file count as the newest ones of their partitions."""
+
+    def init(self: CompactionJob, *arguments: Any, **named: Any) -> None:
+        original(self, *arguments, **named)
+        if len(self._task.choice.spans) > 1:
+            self._version = self._task.base.next_version - 1
+
+    return init
 
 
 @bug(DataGroupMember, "apply_entry", budget=40)

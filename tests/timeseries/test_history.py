@@ -1,0 +1,364 @@
+"""Long histories with late points, overwrites, deletes and expiry: partitions, folds and statistics."""
+
+import asyncio
+import math
+from collections import Counter
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+import numpy as np
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS, stored_aggregator
+from iotdb_cluster.query.aggregate.local_aggregator import LocalAggregator
+from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
+from iotdb_cluster.query.functions.partial_aggregates import Function
+from iotdb_cluster.query.functions.windows import Grid, Windows
+from iotdb_cluster.query.predicates import AllOf, AnyOf, value_test
+from iotdb_cluster.query.remote.calls import WindowsOfSeries
+from iotdb_cluster.query.scan.row_scan import skip_unmatched
+from iotdb_cluster.timeseries.jobs.check import damage_in
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.timeseries.parquet.reader import FileReader
+from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.types.filters import And, CompareOp, Not, Or
+from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan
+from iotdb_cluster.types.schema import DataType
+from tests.query.test_local_aggregator import GUARD, path_of, within
+from tests.sim.bugs.cluster.bugs import BUGS
+from tests.timeseries.conftest import FOLDER, Bench
+from tests.timeseries.test_timeseries_against_model import World
+from tests.timeseries.timeseries_disk import MemoryDisk
+from tests.timeseries.timeseries_model import _ordered, comparable, create, fulfils, read_all, tablet
+
+I, D, T = DataType.INT32, DataType.DOUBLE, DataType.TEXT  # noqa: E741
+TYPES = {"i": I, "d": D, "t": T}
+DEVICES = ("root.a.p", "root.a.q", "root.a.r")
+SMALL = StoreSettings(
+    rows_per_row_group=16,
+    statistics_rows=3,
+    partition_cells=150,
+    partitions_per_day=86_400_000 // 8,
+    compact_at_tiers=3,
+)
+EVER = (LEAST_TIME, GREATEST_TIME)
+PLAIN = {
+    Function.COUNT: len,
+    Function.SUM: lambda points: sum(value for _, value in points),
+    Function.MIN_TIME: lambda points: points[0][0],
+    Function.MAX_TIME: lambda points: points[-1][0],
+    Function.FIRST_VALUE: lambda points: points[0][1],
+    Function.LAST_VALUE: lambda points: points[-1][1],
+    Function.MIN_VALUE: lambda points: min((value for _, value in points), key=_ordered),
+    Function.MAX_VALUE: lambda points: max((value for _, value in points), key=_ordered),
+}
+
+
+def aggregated(store, types, functions, bounds=EVER, windows=None, *, together=True):
+    """For each series and function, the results of the windows that have points."""
+    wanted = [
+        WantedSeries(at, *split_series(path), kind, frozenset(functions) - ({Function.SUM} if kind is T else set()))
+        for at, (path, kind) in enumerate(types.items())
+    ]
+    series, only_last, grid = LocalSeries(wanted), windows is None and functions == LAST_FUNCTIONS, Grid.of(windows)
+
+    def single(at):
+        one = WindowsOfSeries(path_of(wanted[at]), wanted[at].data_type, within(*bounds), wanted[at].functions)
+        read, last_point = partial(store.open_series, one.path), partial(store.last_point, one.path, one.data_type)
+        return stored_aggregator(one, at, windows, read, last_point, GUARD)
+
+    begin = partial(store.open_devices, series.devices, len(wanted))
+    many = LocalAggregator(begin, series, bounds, single, GUARD, only_last=only_last)
+    found = {}
+    for each in [many] if together else map(single, series.positions):
+        found |= asyncio.run(each.aggregate(grid))
+        each.close()
+    return {
+        (path_of(one), function): found[at].result(function).values[found[at].alone.count > 0].tolist()
+        for at, one in enumerate(wanted)
+        for function in one.functions
+    }
+
+
+class Plant(World):
+    """Time goes on. Most rows arrive in order, but some are late, replace others, or come from a wrong clock."""
+
+    now = 0
+    format = FORMAT_3
+
+    def __init__(self, random):
+        super().__init__(random)
+        self.write(DeleteTimeseriesPlan("root"))
+        for device in DEVICES:
+            for name, kind in TYPES.items():
+                self.write(create(f"{device}.{name}", kind))
+
+    def opened(self):
+        return GroupStore.open(self.disk, FOLDER, replace(SMALL, format=self.format), lambda work: work())
+
+    def play(self, steps):
+        actions = {
+            self.go_ahead: 10, self.late: 6, self.delete: 1.5, self.expire: 0.3, self.seal: 8, self.begin_seal: 1,
+            self.begin_compaction: 6, self.go_on: 8, self.fold: 1, self.crash: 1, self.upgrade: 2, self.ask: 4,
+        }  # fmt: skip
+        for action in self.random.choices(list(actions), list(actions.values()), k=steps):
+            action()
+        self.check()
+
+    def value(self, kind):
+        number = self.random.randrange(-20, 20) + self.now
+        return {I: number, D: math.nan if self.random.random() < 0.02 else number / 4, T: b"%d" % number}[kind]
+
+    def send(self, device, times, names):
+        self.write(
+            tablet(device, {name: (TYPES[name], [self.value(TYPES[name]) for _ in times]) for name in names}, times)
+        )
+
+    def some_names(self):
+        return self.random.sample(list(TYPES), self.random.choice((1, 2, 3, 3, 3)))
+
+    def go_ahead(self):
+        before, self.now = self.now, self.now + self.random.randint(2, 14)
+        for device in DEVICES:
+            self.send(device, [time for time in range(before, self.now) if time % 5], self.some_names())
+
+    def late(self):
+        times = [self.random.randint(0, self.now) for _ in range(self.random.randint(1, 12))]
+        times += [self.random.choice((-(10**9), 10**12))] * (self.random.random() < 0.05)
+        self.send(
+            self.random.choice(DEVICES), sorted({*times}) if self.random.random() < 0.7 else times, self.some_names()
+        )
+
+    def delete(self):
+        first = self.random.randint(0, self.now)
+        path = self.random.choice(["root.a", "root.a.p", "root.a.*.d", "root.a.q.i"])
+        self.write(DeletePlan(first + self.random.randint(0, 20), path, first))
+
+    def expire(self):
+        self.write(ExpirePlan("root.a", self.now // 4))
+
+    def upgrade(self):
+        self.format = FORMAT_4
+        self.store.use_format(FORMAT_4)
+
+    def finish(self):
+        while self.job is not None:
+            self.go_on()
+
+    def seal(self):
+        self.finish()
+        self.begin_seal()
+        self.finish()
+
+    def fold(self):
+        self.finish()
+        for _ in range(200):
+            if (job := self.store.begin_compaction(may_fold=True)) is None:
+                return
+            job.run()
+            job.finish()
+            choice = job._task.choice
+            self.happened["split" if len(choice.spans) > 1 else "merge" if choice.seals > 1 else "rewrite"] += 1
+        raise AssertionError("compaction never ends")
+
+    def ask(self):
+        random, types, windows = self.random, self.model.types, None
+        bounds = EVER if random.random() < 0.6 else tuple(sorted(random.randint(0, self.now) for _ in range(2)))
+        spans = [bounds]
+        if random.random() < 0.5:
+            step, bounds = random.randint(3, 60), (max(0, bounds[0]), min(self.now, bounds[1]))
+            windows = Windows(*bounds, random.choice((step, step - 2)), step)
+            spans = [(at, min(bounds[1], at + windows.unit - 1)) for at in range(bounds[0], bounds[1] + 1, step)]
+        functions = random.choice([LAST_FUNCTIONS, {Function.COUNT}, set(PLAIN)])
+        found = aggregated(self.store, types, functions, bounds, windows, together=random.random() < 0.7)
+        for (path, function), results in found.items():
+            points = sorted(self.model.points[path].items())
+            groups = [[point for point in points if first <= point[0] <= last] for first, last in spans]
+            expected = [PLAIN[function](group) for group in groups if group]
+            expected = [float(each) for each in expected] if function is Function.SUM else expected
+            assert repr(expected) == repr(results), (path, function, bounds, windows)
+        self.ask_with_filters()
+
+    def ask_with_filters(self):
+        random, device = self.random, self.random.choice(DEVICES)
+        paths = [f"{device}.{name}" for name in TYPES]
+        points = [self.model.points[path] for path in paths]
+
+        def test_of(at):
+            value = random.choice([*points[at].values(), self.value(self.model.types[paths[at]])])
+            return value_test(at, self.model.types[paths[at]], random.choice(list(CompareOp)), value)
+
+        at = random.randrange(2)
+        own = random.choice((And, Or))(test_of(at).test, Not(test_of(at).test))
+        own = random.choice((own, Not(own), own.left))
+        expected = [point for point in sorted(points[at].items()) if fulfils(own, *point)]
+        assert comparable(expected) == comparable(read_all(self.store, paths[at], own)), (device, own)
+
+        terms, kind = (test_of(0), test_of(1)), random.choice((AllOf, AnyOf))
+
+        def rows(series):
+            def holds(term, time):
+                return time in series[term.position] and fulfils(term.test, time, series[term.position][time])
+
+            times = sorted({*series[0], *series[1]})
+            times = [time for time in times if (all if kind is AllOf else any)(holds(term, time) for term in terms)]
+            return repr([[time, *[each.get(time) for each in series]] for time in times])
+
+        readers = dict(enumerate(map(self.store.open_series, paths)))
+        skip_unmatched(readers, kind(terms))
+        read = [
+            dict(zip(*[each.tolist() for each in reader.next_batch(10**6)], strict=True)) for reader in readers.values()
+        ]
+        for reader in readers.values():
+            reader.close()
+        assert rows(points) == rows(read), (device, terms)
+
+
+def played(seed, steps=70):
+    plant = Plant(Random(seed))
+    plant.play(steps)
+    plant.upgrade()
+    plant.seal()
+    plant.fold()
+    plant.ask()
+    plant.check()
+    assert [] == list(damage_in(plant.disk, FOLDER))
+    assert all(file.index.statistics_rows for file in plant.store.snapshot().files)
+    return plant.happened
+
+
+@pytest.mark.slow
+@settings(max_examples=settings().max_examples // 10)
+@given(seed=st.integers(0, 2**32))
+def test_a_plant_answers_what_the_model_answers(seed):
+    played(seed)
+
+
+@pytest.mark.slow
+def test_the_plants_reach_every_kind_of_compaction():
+    happened = sum(map(played, range(8)), Counter())
+    assert {"split", "merge", "rewrite", "CompactionJob", "crash"} <= set(happened), happened
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["merge_skips_a_version", "split_file_gets_a_new_version"])
+def test_a_broken_rule_of_versions_is_found(name):
+    (bug,) = [each for each in BUGS if each.name == name]
+    with bug.planted(), pytest.raises(AssertionError, match="root.a"):
+        for seed in range(20):
+            played(seed)
+
+
+# -- 1,000 times of three devices, in partitions of 128 times
+
+SERIES = {f"root.sg.{device}.{name}": I for device in "def" for name in "st"}
+
+
+def rows(device, times, shift=0):
+    values = [time + shift for time in times]
+    return tablet(f"root.sg.{device}", {"s": (I, values), "t": (I, values)}, list(times))
+
+
+def fold(bench):
+    while (job := bench.store.begin_compaction(may_fold=True)) is not None:
+        job.run()
+        job.finish()
+
+
+def files_of(bench):
+    """The name of the file for each first and last time."""
+    with bench.store_snapshot() as snapshot:
+        found = {(each.file.min_time, each.file.max_time): each.file.name for each in snapshot.files}
+        assert len(found) == len(snapshot.files)
+        return found
+
+
+def loaded(number=FORMAT_4):
+    bench = Bench(MemoryDisk(), replace(SMALL, rows_per_row_group=128, partition_cells=1000, format=number))
+    for device in "def":
+        bench.device(f"root.sg.{device}", s=I, t=I)
+    for first in range(0, 1000, 100):
+        bench.write(*[rows(device, range(first, first + 100)) for device in "def"])
+        bench.seal()
+    fold(bench)
+    return bench
+
+
+@pytest.fixture
+def decoded(monkeypatch):
+    """The first time of the file of each row group that is decoded."""
+    found, read = [], FileReader._read
+    monkeypatch.setattr(FileReader, "_read", lambda self, *rest: found.append(self.file.min_time) or read(self, *rest))
+    return found
+
+
+def test_late_points_and_deletions_are_folded_into_their_partition_alone():
+    bench = loaded()
+    before = files_of(bench)
+    assert [(first, first + 127) for first in range(0, 896, 128)] == sorted(before)[:7]
+    bench.write(rows("d", [5, 300], shift=7), DeletePlan(530, "root.sg.e", 520), rows("f", [1000]))
+    bench.seal()
+    assert {(5, 5), (300, 300), (1000, 1000)} == files_of(bench).keys() - before.keys()
+    fold(bench)
+    after = files_of(bench)
+    assert [(0, 127), (256, 383), (512, 639)] == [span for span in sorted(before)[:7] if before[span] != after[span]]
+    assert (307, ()) == (bench.store.value_at("root.sg.d.s", 300), bench.store.snapshot().manifest.deletions)
+
+
+def test_expired_partitions_are_dropped_whole_and_nothing_is_written(decoded):
+    bench = loaded()
+    before = files_of(bench)
+    decoded.clear()
+    bench.write(ExpirePlan("root.sg", 300))
+    assert bench.store.wants_seal(worth_bytes=1000)
+    bench.seal()
+    fold(bench)
+    assert ({span: name for span, name in before.items() if span[0] >= 256}, []) == (files_of(bench), decoded)
+
+
+@pytest.mark.parametrize("together", [False, True])
+def test_statistics_answer_aggregates_except_where_points_overlap(decoded, together):
+    bench = loaded()
+    decoded.clear()
+    assert [499_500] == aggregated(bench.store, SERIES, set(PLAIN), together=together)["root.sg.d.s", Function.SUM]
+    assert [] == decoded
+    bench.write(rows("d", [5, 700], shift=7))
+    if not together:
+        bench.seal()
+    assert [499_514] == aggregated(bench.store, SERIES, set(PLAIN), together=together)["root.sg.d.s", Function.SUM]
+    assert {0, 640} == {first - first % 128 for first in decoded}
+
+
+def test_a_value_filter_decodes_only_the_parts_that_may_match_also_of_other_series(decoded):
+    bench, test = loaded(), value_test(0, I, CompareOp.EQ, 300)
+    decoded.clear()
+    assert [(300, 300)] == read_all(bench.store, "root.sg.d.s", test.test)
+    readers = dict(enumerate(map(bench.store.open_series, ["root.sg.e.s", "root.sg.f.t"])))
+    skip_unmatched(readers, test)
+    np.testing.assert_array_equal(readers[1].next_batch(1000)[0], np.arange(256, 384))
+    assert {256} == set(decoded)
+
+
+def test_the_last_point_needs_no_old_partition_even_if_that_has_the_newest_version(decoded):
+    bench = loaded()
+    bench.write(rows("d", range(0, 800, 50)))
+    bench.seal()
+    decoded.clear()
+    assert (999, 999) == bench.store.last_point("root.sg.d.s", I, *EVER)
+    assert 1 == len(decoded)
+
+
+def test_files_get_statistics_only_once_the_format_allows_it():
+    bench = loaded(FORMAT_3)
+    assert not any(b"statistics" in data for data in bench.disk.files.values())
+    expected = aggregated(bench.store, SERIES, set(PLAIN))
+    bench.store.use_format(FORMAT_4)
+    fold(bench)
+    assert all(b"statistics" in bench.disk.files[name] for name in bench.files if name.endswith(".parquet"))
+    assert expected == aggregated(bench.store, SERIES, set(PLAIN))
