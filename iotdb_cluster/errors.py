@@ -71,20 +71,14 @@ class UnknownVersion(MalformedInput):
 
 
 class PathIllegal(RequestError):
-    """A path that no series or storage group can have."""
-
     code = StatusCode.PATH_ILLEGAL
 
 
 class PathNotFound(RequestError):
-    """The path does not exist."""
-
     code = StatusCode.PATH_NOT_EXIST_ERROR
 
 
 class PathExists(RequestError):
-    """The path exists already."""
-
     code = StatusCode.PATH_ALREADY_EXIST_ERROR
 
 
@@ -97,11 +91,11 @@ class AliasExists(PathExists):
 
 
 class StorageGroupsBelow(PathExists):
-    """A storage group that is to be created above others."""
+    """A database that is to be created above others."""
 
 
 class StorageGroupExists(PathExists):
-    """The storage group to be created exists already, or one above it does."""
+    """The database to be created exists already, or one above it does."""
 
 
 class MetadataRefused(RequestError):
@@ -119,8 +113,6 @@ class NoSuchRollup(MetadataRefused):
 
 
 class StorageGroupUnknown(RequestError):
-    """No storage group exists for this path."""
-
     code = StatusCode.STORAGE_GROUP_ERROR
 
 
@@ -135,7 +127,7 @@ class WrongType(ValueRefused):
 
 
 class OutOfTtl(RequestError):
-    """Points older than the time to live of their storage group."""
+    """Points older than the time to live of their database."""
 
     code = StatusCode.OUT_OF_TTL_ERROR
 
@@ -239,8 +231,6 @@ class FileDamaged(RequestError):
 
 class UnknownGroup(RequestError):
     """This node is in no group with that header."""
-
-    code = StatusCode.EXECUTE_STATEMENT_ERROR
 
 
 class Unsupported(RequestError):

@@ -26,18 +26,11 @@ from iotdb_cluster.cli.node_commands import (
     start,
     stop,
 )
-from iotdb_cluster.cli.options import (
-    complain,
-)
+from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.shell.command import sql
 from iotdb_cluster.client.node_changes import NodeEnded
 from iotdb_cluster.client.tls_flags import with_tls_flags
-from iotdb_cluster.errors import (
-    ClusterError,
-    MalformedInput,
-    PathIllegal,
-    ValueRefused,
-)
+from iotdb_cluster.errors import ClusterError, MalformedInput, PathIllegal, ValueRefused
 from iotdb_cluster.version import VERSION
 
 app = typer.Typer(
@@ -90,16 +83,10 @@ def main() -> None:
         # The reader of the output has closed it, as `head` does. Python must not write to it again at its end.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         sys.exit(1)
-    except NodeEnded as error:
-        complain(str(error))
-        sys.exit(error.status)
     except ClusterError as error:
         # This process itself has refused these, so a code of the interface would not help.
-        if isinstance(error, ValueRefused | PathIllegal | MalformedInput):
-            complain(error.message)
-        else:
-            complain(str(error))
-        sys.exit(1)
+        complain(error.message if isinstance(error, ValueRefused | PathIllegal | MalformedInput) else str(error))
+        sys.exit(error.status if isinstance(error, NodeEnded) else 1)
     except OSError as error:
         where = "" if error.filename is None else f"{error.filename}: "
         complain(f"{where}{error.strerror or error}")

@@ -1,25 +1,23 @@
 """The calls of operators and tools to the meta port of a node."""
 
+from contextlib import closing
 from time import perf_counter
 from typing import Any
 
 from iotdb_cluster.client.cluster_secrets import remember_members, secret_for, tls_for
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.failover import Address, Failover
 from iotdb_cluster.errors import (
     ClusterError,
     NotAuthenticated,
-    NotReady,
+    OutcomeUnknown,
     RemoteError,
     RequestError,
     StatusCode,
     TlsFailed,
-    UnknownGroup,
 )
-from iotdb_cluster.payloads.tables import TableLayout, decode_table
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.handshake import Greeting
-from iotdb_cluster.rpc.nodes import node_of
-from iotdb_cluster.types.identity import LogIndex, Node, NodeId, address_text
+from iotdb_cluster.types.identity import LogIndex, NodeId, address_text
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import ApplicationError
@@ -27,7 +25,6 @@ from iotdb_cluster.wire.codec import ApplicationError
 META_SERVICE = "MetaExtension"
 DATA_SERVICE = "DataExtension"
 CLIENT_SERVICE = "ClientExtension"
-AGREE = -1
 _WITHOUT_HELLO = (ApplicationError.UNKNOWN_METHOD, ApplicationError.PROTOCOL_ERROR)
 
 
@@ -59,10 +56,6 @@ class MetaClient(NodeClient):
     def __init__(self, address: Address, *, timeout_ms: int = 5_000) -> None:
         super().__init__(address, META_SERVICE, timeout_ms)
 
-    def check_alive(self) -> Node:
-        """The node that answers, with its identifier."""
-        return node_of(self.ask("checkAlive"))
-
     def report(self) -> Report:
         """The report of the node. Only nodes of this project have one."""
         return Report.from_json(self.ask("report").json)
@@ -82,26 +75,6 @@ class MetaClient(NodeClient):
     def set_replicas(self, count: int) -> None:
         """Change how many members each data group should have. Asking again is safe."""
         self.ask("setReplicas", count)
-
-    def partition_table(self) -> TableLayout:
-        """The owners of all slots; raises `NotReady` while the node does not know them.
-
-        `addNode` of a node that is in the cluster already answers with the table (interface page "A read, step by
-        step").
-        """
-        itself = self.ask("checkAlive")
-        answer = self.ask("addNode", itself)
-        if answer.respNum != AGREE or answer.partitionTableBytes is None:
-            raise NotReady(f"{self.name} knows no partition table: addNode of itself answers {answer.respNum}")
-        return decode_table(answer.partitionTableBytes)
-
-
-def header_of(table: TableLayout, slot: int) -> Node:
-    """The node that owns a slot."""
-    for node, slots in table.nodes:
-        if slot in slots:
-            return node
-    raise UnknownGroup(f"slot {slot} has no owner in the partition table")
 
 
 def ask_health(address: Address, *, confirm: bool, timeout_ms: int = 3_000) -> Report:
@@ -135,6 +108,19 @@ def ask_report(address: Address, *, timeout_ms: int = 5_000) -> Report | None:
         return None
     remember_members(address, [member.meta_address for member in report.members])
     return report
+
+
+def ask_current_report(address: Address, *, timeout_ms: int = 30_000) -> Report:
+    """The report of a node once it has applied all that was acknowledged before this call. Raises `RequestError`."""
+
+    def attempt(client: MetaClient, left_ms: int) -> Report:
+        index, report = client.commit_index(), client.report()
+        if report.meta is None or report.meta.last_applied < index:
+            raise OutcomeUnknown(f"the node has not applied all {index} entries of the meta log yet")
+        return report
+
+    with closing(Failover([address], lambda at, left_ms: MetaClient(at), timeout_ms)) as node:
+        return node.run(attempt, repeatable=True)
 
 
 def refusal_at(address: Address, *, timeout_ms: int = 1_000) -> str | None:

@@ -191,7 +191,6 @@ class Cursor:
         return self._rows
 
     def _reset(self) -> None:
-        """Close the last result before another statement runs."""
         self._check_open()
         result, self._result, self._rows = self._result, None, None
         self.description, self.rowcount = None, -1
@@ -201,8 +200,7 @@ class Cursor:
     def _check_open(self) -> None:
         if self._is_closed:
             raise InterfaceError("the cursor is closed")
-        if self.connection.session is not self._session:
-            raise InterfaceError("the cursor's connection is closed")
+        _ = self.connection.session  # raises if the connection is closed
 
 
 def connect(

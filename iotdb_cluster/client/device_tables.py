@@ -1,6 +1,6 @@
 """Converts tables with a column of devices to blocks. Values keep their types."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import tzinfo
 from typing import Any
@@ -29,17 +29,6 @@ class TableBlock:
     rows: Positions
     """The position in the table of each row of the block."""
     points: int
-
-
-@dataclass(frozen=True, slots=True)
-class DeviceColumns:
-    """Rows with the same measurements and without gaps. All columns have the same length."""
-
-    devices: Sequence[str]
-    """The device of each row, as a path in stored form."""
-    times: NDArray[np.int64]
-    columns: Mapping[str, NDArray[Any] | Sequence[str]]
-    """By measurement, in stored form: booleans, integers, floats or texts. New series get these types."""
 
 
 def blocks_of(

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.device_tables import BLOCK_BYTES, DeviceColumns, TableBlock
+from iotdb_cluster.client.device_tables import BLOCK_BYTES, TableBlock
 from iotdb_cluster.columns.blocks import ENDS, Positions, packed, packed_texts
 from iotdb_cluster.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
@@ -79,7 +79,18 @@ class MixedRows:
         return list(numbers), rows[kept], field_of[kept], (self.starts[rows] + offsets)[kept]
 
 
-def numbers_of(values: NDArray[Any] | Sequence[Any], texts: list[bytes]) -> NDArray[np.int64]:
+@dataclass(frozen=True, slots=True)
+class DeviceColumns:
+    """Rows with the same measurements and without gaps. All columns have the same length."""
+
+    devices: Sequence[str]
+    """The device of each row, as a path in stored form."""
+    times: NDArray[np.int64]
+    columns: Mapping[str, NDArray[Any] | Sequence[str]]
+    """By measurement, in stored form: booleans, integers, floats or texts. New series get these types."""
+
+
+def _numbers_of(values: NDArray[Any] | Sequence[Any], texts: list[bytes]) -> NDArray[np.int64]:
     """A column as `MixedRows.numbers` has it. Strings are appended to `texts`."""
     if isinstance(values, np.ndarray):
         return values.astype(np.float64).view(np.int64) if values.dtype.kind == "f" else values.astype(np.int64)
@@ -91,7 +102,7 @@ def rows_of_columns(groups: Sequence[DeviceColumns]) -> MixedRows:
     """The rows of all groups, one group after the other."""
     texts: list[bytes] = []
     shapes = [_shape_of(group.columns) for group in groups]
-    tables = [np.column_stack([numbers_of(values, texts) for values in group.columns.values()]) for group in groups]
+    tables = [np.column_stack([_numbers_of(values, texts) for values in group.columns.values()]) for group in groups]
     shape_of = np.repeat(np.arange(len(groups)), [len(table) for table in tables])
     counts = np.array([len(shape) for shape in shapes])[shape_of]
     devices = [device for group in groups for device in group.devices]

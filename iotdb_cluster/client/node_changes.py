@@ -5,13 +5,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from iotdb_cluster.client.admin import AGREE, MetaClient, ask_report
+from iotdb_cluster.client.admin import MetaClient, ask_report
 from iotdb_cluster.client.cluster_status import describe_moves
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NoLeader, OutcomeUnknown, RequestError, StatusCode, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import NO_ANSWER_YET, Report, counted
 
+AGREE = -1
 REJECT = -3
 CLUSTER_TOO_SMALL = -9
 ASK_AGAIN = -10

@@ -7,18 +7,17 @@ from typing import Any, Self
 
 import numpy as np
 
-from iotdb_cluster.client.admin import DATA_SERVICE, MetaClient, NodeClient
+from iotdb_cluster.client.admin import DATA_SERVICE, NodeClient, ask_current_report
 from iotdb_cluster.client.failover import Address, Failover
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.columns.values import NATIVE, TIME
-from iotdb_cluster.errors import ClusterError, OutcomeUnknown, PathNotFound, StorageGroupUnknown
+from iotdb_cluster.errors import ClusterError, PathNotFound, StorageGroupUnknown
 from iotdb_cluster.payloads.batches import NO_MORE, decode_batch
 from iotdb_cluster.payloads.schemas import decode_schemas
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.paths import is_prefix
-from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
 
@@ -33,12 +32,9 @@ class SeriesReader:
     """
 
     def __init__(self, meta: Address) -> None:
-        asked = Failover([meta], lambda address, timeout_ms: MetaClient(address), TIMEOUT_MS)
-        try:
-            self._report = asked.run(lambda client, timeout_ms: _current_report(client), repeatable=True)
-        finally:
-            asked.close()
-        self._data = Failover([self._report.node.data_address], _connect, TIMEOUT_MS)
+        self._report = ask_current_report(meta)
+        data_port = self._report.node.data_address
+        self._data = Failover([data_port], lambda at, left_ms: NodeClient(at, DATA_SERVICE, left_ms), TIMEOUT_MS)
         self._requester = node_struct(Node("client", 0, NodeId(random.randrange(1, 1 << 31)), 0))
 
     def __enter__(self) -> Self:
@@ -88,15 +84,3 @@ class SeriesReader:
             if is_prefix(database, path):
                 return next(node_struct(node) for node in self._report.members if node.identifier == header)
         raise StorageGroupUnknown(f"{path} is in no database")
-
-
-def _current_report(client: MetaClient) -> Report:
-    """Raises `OutcomeUnknown` until the node has applied all that was acknowledged before this call."""
-    index, report = client.commit_index(), client.report()
-    if report.meta is None or report.meta.last_applied < index:
-        raise OutcomeUnknown(f"the node has not applied all {index} entries of the meta log yet")
-    return report
-
-
-def _connect(address: Address, timeout_ms: int) -> ThriftClient:
-    return NodeClient(address, DATA_SERVICE, timeout_ms)

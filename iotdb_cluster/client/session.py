@@ -12,11 +12,11 @@ import pyarrow as pa
 from numpy.typing import ArrayLike
 
 from iotdb_cluster.client.cluster_secrets import tls_for
-from iotdb_cluster.client.device_tables import DeviceColumns, blocks_of
+from iotdb_cluster.client.device_tables import blocks_of
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.client.logins import Account, Login, Logins
-from iotdb_cluster.client.mixed_rows import MixedRows, calls_of, rows_of_columns
+from iotdb_cluster.client.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.row_calls import Refused, RowCalls, TextRow, check_all_written
 from iotdb_cluster.client.sql_calls import SqlCalls
@@ -256,9 +256,8 @@ class Session:
         if data_types is None and times is None and columns is None:
             arrow = arrow_table(measurements, time)
             devices = pa.DictionaryArray.from_arrays(np.zeros(len(arrow), np.int8), [device])
-            return self.insert_table(
-                arrow.append_column(_DEVICE, devices), device=_DEVICE, time=time, rows_max=rows_max
-            )
+            arrow = arrow.append_column(_DEVICE, devices)
+            return self.insert_table(arrow, device=_DEVICE, time=time, rows_max=rows_max)
         if data_types is None or times is None or columns is None:
             raise ValueRefused("a tablet of columns takes measurements, data_types, times and columns")
         if time is not None or is_table(measurements):

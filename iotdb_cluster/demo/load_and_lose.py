@@ -8,13 +8,13 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
-from iotdb_cluster.client.admin import MetaClient, ask_report, header_of
+from iotdb_cluster.client.admin import ask_current_report
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.questions import ask_in_sql
 from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.demo.writers import Loader, create_databases
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.types.report import Report
 
 NODE_COUNT = 3
 LOSE_AT, RETURN_AT = 0.5, 0.75
@@ -42,12 +42,8 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
 def _spread(cluster: LocalCluster, sites: list[Site], console: Console) -> None:
     """Create the databases; raises `CommandRefused` if a data group gets none."""
     create_databases(cluster.nodes, sites)
-    first = cluster.nodes[0]
-    # The partition table gives the owner of every slot, even if this node does not know all databases yet.
-    with MetaClient((first.ip, first.meta_port)) as meta:
-        table = meta.partition_table()
-    headers = [node.identifier for node, _ in table.nodes]
-    held = Counter(header_of(table, slot_of(site.database)).identifier for site in sites)
+    report = _report_of(cluster.nodes[0])
+    headers, held = sorted(report.slots), Counter(report.storage_groups[site.database] for site in sites)
     empty = [header for header in headers if not held[header]]
     if empty:
         raise CommandRefused(f"data group {empty[0]} holds no site, so this run would prove nothing about it")
@@ -66,7 +62,7 @@ def _load(cluster: LocalCluster, loader: Loader, console: Console) -> None:
 
         loader.start()
         loader.wait_for(LOSE_AT, show)
-        led = {node.name: _led_groups(node) for node in cluster.nodes}
+        led = {node.name: _led_groups(_report_of(node)) for node in cluster.nodes}
         lost, lost_at_s = max(cluster.nodes, key=lambda node: led[node.name]), time.monotonic()
         cluster.kill(lost)
         progress.update(task, description=f"[red]{lost.name} lost[/], loading continues")
@@ -87,8 +83,9 @@ def _load(cluster: LocalCluster, loader: Loader, console: Console) -> None:
     )
 
 
-def _led_groups(node: LocalNode) -> int:
-    report = ask_report((node.ip, node.meta_port))
-    if report is None:
-        raise CommandRefused(f"{node.name} does not answer")
+def _report_of(node: LocalNode) -> Report:
+    return ask_current_report((node.ip, node.meta_port))
+
+
+def _led_groups(report: Report) -> int:
     return sum(group.role == "leader" for group in report.groups if group.header is not None)

@@ -10,11 +10,9 @@ import pytest
 
 from iotdb_cluster.client.admin import MetaClient, ask_report
 from iotdb_cluster.client.series import SeriesReader
-from iotdb_cluster.errors import NotReady, PathNotFound, RemoteError, StorageGroupUnknown, UnknownGroup
-from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
+from iotdb_cluster.errors import PathNotFound, RemoteError, StorageGroupUnknown, UnknownGroup
 from iotdb_cluster.payloads.batches import encode_batch
 from iotdb_cluster.payloads.schemas import encode_schemas
-from iotdb_cluster.payloads.tables import TableLayout, encode_table
 from iotdb_cluster.rpc.dispatch import Access, Method
 from iotdb_cluster.rpc.listener import ThriftServer
 from iotdb_cluster.types.identity import Node, NodeId
@@ -47,27 +45,12 @@ class Cluster:
     seen: list[tuple[int, str]] = field(default_factory=list)
     requests: list[Any] = field(default_factory=list)
     open: dict[int, tuple[Any, int]] = field(default_factory=dict)
-    blind: bool = False
 
     def meta_table(self, number: int) -> dict[str, Callable[..., Any]]:
         return {
-            "checkAlive": lambda c: struct_of(self.nodes[number - 1]),
-            "addNode": self.add_node,
             "requestCommitIndex": self.commit_index,
             "report": lambda c: STRUCTS["NodeReport"].make(json=self.report(number).to_json()),
         }
-
-    def add_node(self, node: Any, connection: Any) -> Any:
-        if self.blind:
-            return STRUCTS["AddNodeResponse"].make(respNum=-4)
-        slots = tuple(range(SLOT_COUNT))
-        mine = {slot_of(group) for group in self.storage_groups}
-        rest = tuple(slot for slot in slots if slot not in mine)
-        owned = {node.identifier: () for node in self.nodes} | {3: rest} | {self.owner: tuple(sorted(mine))}
-        if self.owner == 3:
-            owned[NodeId(3)] = slots
-        table = TableLayout(SLOT_COUNT, tuple((node, owned[node.identifier]) for node in self.nodes))
-        return STRUCTS["AddNodeResponse"].make(respNum=-1, partitionTableBytes=encode_table(table))
 
     def commit_index(self, header: Any, connection: Any) -> int:
         self.storage_groups += self.coming
@@ -130,11 +113,6 @@ class Cluster:
         for reader_id, (request, _) in list(self.open.items()):
             if (request.queryId, request.requester.nodeIdentifier) == (query_id, requester.nodeIdentifier):
                 del self.open[reader_id]
-
-
-def struct_of(node: Node) -> Any:
-    make = STRUCTS["Node"].make
-    return make(ip=node.ip, metaPort=node.meta_port, nodeIdentifier=node.identifier, dataPort=node.data_port)
 
 
 @dataclass
@@ -228,14 +206,9 @@ def test_a_storage_group_that_was_made_elsewhere_a_moment_ago_is_found(running: 
         read_series(running.meta, "root.c.d.s")
 
 
-def test_operators_ask_a_node_who_it_is_and_what_it_knows(running: QueryContext) -> None:
+def test_operators_ask_a_node_what_it_knows(running: QueryContext) -> None:
     with MetaClient(running.metas[1].address) as meta:
-        assert running.cluster.nodes[1] == meta.check_alive()
         assert running.cluster.report(2) == meta.report()
-        assert SLOT_COUNT == meta.partition_table().slot_count
-        running.cluster.blind = True
-        with pytest.raises(NotReady, match="-4"):
-            meta.partition_table()
     assert running.cluster.report(1) == ask_report(running.metas[0].address)
     running.metas[0].close()
     assert ask_report(running.metas[0].address) is None

@@ -22,7 +22,6 @@ from iotdb_cluster.errors import CommandRefused, OutcomeUnknown, StartRefused
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.tables import TableLayout
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import Report
 
@@ -82,11 +81,11 @@ def test_every_data_group_of_three_nodes_holds_some_sites(sites):
 def test_a_data_group_without_a_site_stops_it(sites, monkeypatch):
     nodes = [Node("127.0.0.1", port, NodeId(port), port + 10) for port in (1, 2, 3)]
     table = PartitionTable.initial(nodes, replica_num=3)
-    layout = TableLayout(10_000, tuple((node, table.slots_of(node.identifier)) for node in nodes))
-    cluster = SimpleNamespace(nodes=[SimpleNamespace(ip="127.0.0.1", meta_port=1)])
-    meta = SimpleNamespace(partition_table=lambda: layout)
+    owners = {site.database: table.header_of(slot_of(site.database)) for site in sites}
+    report = report_of_slots(1, {1: 1, 2: 1, 3: 1}, owners)
+    cluster = SimpleNamespace(nodes=NODES)
     monkeypatch.setattr(load_and_lose, "create_databases", lambda nodes, names: None)
-    monkeypatch.setattr(load_and_lose, "MetaClient", lambda address: contextlib.nullcontext(meta))
+    monkeypatch.setattr(load_and_lose, "ask_current_report", lambda address: report)
     console = Console(file=io.StringIO())
     load_and_lose._spread(cluster, sites, console)
     of_two = [site for site in sites if 3 != table.header_of(slot_of(site.database))]

@@ -10,7 +10,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.client import mixed_rows
-from iotdb_cluster.client.device_tables import DeviceColumns
+from iotdb_cluster.client.mixed_rows import DeviceColumns
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import OutcomeUnknown, RequestError, RowsRefused
 from iotdb_cluster.replication.reach import Reach

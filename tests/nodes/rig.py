@@ -19,7 +19,7 @@ from thriftpy2.rpc import make_client
 from thriftpy2.thrift import TApplicationException, TClient
 from thriftpy2.transport import TCyFramedTransportFactory, TFramedTransportFactory
 
-from iotdb_cluster.client.admin import ask_report, header_of
+from iotdb_cluster.client.admin import ask_report
 from iotdb_cluster.client.cluster_secrets import remember_secret
 from iotdb_cluster.node.process import NodeProcess
 from iotdb_cluster.partition.slots import slot_of
@@ -196,7 +196,8 @@ class RunningNode:
 
     def header_of(self, path: str) -> Node:
         """The node whose group holds a path; here storage groups have two levels."""
-        return header_of(self.table(), slot_of(".".join(path.split(".")[:2])))
+        slot = slot_of(".".join(path.split(".")[:2]))
+        return next(node for node, slots in self.table().nodes if slot in slots)
 
 
 def close_unstarted(process: NodeProcess) -> None:

@@ -7,6 +7,7 @@ from iotdb_cluster.client.admin import MetaClient, ask_report
 from iotdb_cluster.client.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.payloads.tables import decode_table
 
 GROUPS = tuple(f"root.s{number:02}" for number in range(8))
 
@@ -111,7 +112,7 @@ def owners_of_slots(cluster):
     """The owner of each slot, as a node that runs has it."""
     node = next(iter(running(cluster).values()))
     with MetaClient((node.ip, node.meta_port)) as client:
-        table = client.partition_table()
+        table = decode_table(client.ask("addNode", client.ask("checkAlive")).partitionTableBytes)
     return {slot: owner.identifier for owner, slots in table.nodes for slot in slots}
 
 
