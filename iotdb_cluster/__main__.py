@@ -71,9 +71,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def remove(conf: Path, ip: str, meta_port: str) -> int:
     """Remove the node at an address, and wait until it is gone. Returns a `RemovalResult`, which is 0 if it is gone."""
+    from iotdb_cluster.client.admin.node_changes import Removal
     from iotdb_cluster.client.cluster_secrets import remember_configuration
     from iotdb_cluster.client.failover import parse_address
-    from iotdb_cluster.client.node_changes import Removal
 
     host = f"[{ip}]" if ":" in ip else ip
     try:
@@ -126,9 +126,9 @@ def _complain(reason: str) -> None:
 
 def _show_when_serving(settings: Settings, console: str) -> None:
     """Print what the node waits for, and the address of its console once it serves."""
-    from iotdb_cluster.client.admin import ask_report
+    from iotdb_cluster.client.admin.calls import ask_report
+    from iotdb_cluster.client.admin.node_changes import start_progress
     from iotdb_cluster.client.cluster_secrets import remember_configuration
-    from iotdb_cluster.client.node_changes import start_progress
 
     own = (settings.local_ip, settings.local_meta_port)
     remember_configuration(settings)

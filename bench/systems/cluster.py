@@ -16,7 +16,7 @@ from numpy.typing import ArrayLike
 from bench.answers import check
 from bench.systems.system import Protocol, System, wait_for
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.report import Report

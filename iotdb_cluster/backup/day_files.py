@@ -11,7 +11,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from iotdb_cluster.client.tables import in_pieces
+from iotdb_cluster.client.tables.arrow import in_pieces
 from iotdb_cluster.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow, time_type, times_to_arrow
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column

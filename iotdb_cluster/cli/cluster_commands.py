@@ -10,9 +10,9 @@ from rich.console import Console
 from iotdb_cluster.cli.options import MetaOption, TimeoutOption, complain, say
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
-from iotdb_cluster.client.admin import ask_quorum, ask_report, refusal_at
-from iotdb_cluster.client.cluster_status import ask_cluster
-from iotdb_cluster.client.node_changes import Removal, ReplicaChange
+from iotdb_cluster.client.admin.calls import ask_quorum, ask_report, refusal_at
+from iotdb_cluster.client.admin.node_changes import Removal, ReplicaChange
+from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.identity import NodeId
 

@@ -28,7 +28,7 @@ from iotdb_cluster.cli.node_commands import (
 )
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.shell.command import sql
-from iotdb_cluster.client.node_changes import NodeEnded
+from iotdb_cluster.client.admin.node_changes import NodeEnded
 from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, MalformedInput, PathIllegal, ValueRefused
 from iotdb_cluster.version import VERSION

@@ -7,7 +7,7 @@ from rich.markup import escape
 from rich.table import Column, Table
 
 from iotdb_cluster.cli.text import WAY_OUT, number_columns, titled_table
-from iotdb_cluster.client.cluster_status import MB, ClusterStatus, GroupStatus, NodeStatus
+from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.report import counted

@@ -12,7 +12,7 @@ from iotdb_cluster.cli.local.running_clusters import running_nodes
 from iotdb_cluster.cli.local.single_node import single_conf
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.text import NO_QUORUM
-from iotdb_cluster.client.admin import ask_health, ask_quorum
+from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.session import Session

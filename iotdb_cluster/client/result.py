@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 
 from iotdb_cluster.client.pages import Column, Page, decode_rows, decode_series, joined, side_by_side
 from iotdb_cluster.client.statuses import check, had_no_effect, typed
-from iotdb_cluster.client.tables import TYPE_NAME
+from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.errors import (
     ClusterError,

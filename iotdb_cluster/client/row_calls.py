@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.client.device_tables import TableBlock
 from iotdb_cluster.client.logins import Login, Logins
 from iotdb_cluster.client.statuses import check, error_of_status, had_no_effect
+from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused
 from iotdb_cluster.payloads.blocks import decode_positions
 from iotdb_cluster.payloads.plans import encode_plan

@@ -12,16 +12,16 @@ import pyarrow as pa
 from numpy.typing import ArrayLike
 
 from iotdb_cluster.client.cluster_secrets import tls_for
-from iotdb_cluster.client.device_tables import blocks_of
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.client.logins import Account, Login, Logins
-from iotdb_cluster.client.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.row_calls import Refused, RowCalls, TextRow, check_all_written
 from iotdb_cluster.client.sql_calls import SqlCalls
 from iotdb_cluster.client.statuses import check, check_tablet
-from iotdb_cluster.client.tables import Table, arrow_table, is_table, times_of
+from iotdb_cluster.client.tables.arrow import Table, arrow_table, is_table, times_of
+from iotdb_cluster.client.tables.blocks import blocks_of
+from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
 from iotdb_cluster.client.values import packed_column, text_of, time_of, type_of
 from iotdb_cluster.errors import RemoteError, ValueRefused
 from iotdb_cluster.tls import File

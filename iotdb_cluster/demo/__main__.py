@@ -11,7 +11,7 @@ from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.demo.disaster import disaster
 from iotdb_cluster.demo.grow_and_shrink import grow_and_shrink
 from iotdb_cluster.demo.load_and_lose import NODE_COUNT, load_and_lose

@@ -14,8 +14,8 @@ import numpy as np
 from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import STOP_TIMEOUT_S, LocalCluster, LocalNode, last_output
-from iotdb_cluster.client.node_changes import JoinWatch, Removal, RemovalResult
-from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult
+from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, differences, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.stations import SITE_COUNT, load_sites

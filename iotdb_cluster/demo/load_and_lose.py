@@ -8,7 +8,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
-from iotdb_cluster.client.admin import ask_current_report
+from iotdb_cluster.client.admin.calls import ask_current_report
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.questions import ask_in_sql
 from iotdb_cluster.demo.stations import Site, load_sites

@@ -11,7 +11,7 @@ from rich.table import Table
 
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.cli.text import number_columns, titled_table
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.demo.writers import Writers
 from iotdb_cluster.types.report import Report
 

@@ -6,7 +6,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.tables import type_name_of
+from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.types.schema import LogicalType
 
 PREFIX = "0x"

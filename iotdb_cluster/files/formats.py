@@ -10,7 +10,7 @@ import pyarrow.csv
 import pyarrow.parquet
 
 from iotdb_cluster.client.pages import plain_floats
-from iotdb_cluster.client.tables import type_name_of
+from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.files.binary_columns import as_digits
 from iotdb_cluster.types.schema import LogicalType

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.mixed_rows import MixedRows
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import PathIllegal, ValueRefused

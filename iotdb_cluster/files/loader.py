@@ -15,7 +15,7 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.tables import TYPE_NAME
+from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.errors import CommandRefused, RowsRefused, StatusCode
 from iotdb_cluster.files.importer import ImportJob, Plan, Progress
 from iotdb_cluster.files.layout import ImportOptions, printable

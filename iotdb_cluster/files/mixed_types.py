@@ -12,7 +12,7 @@ import pyarrow as pa
 
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.tables import type_name_of
+from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.files.columns import WHOLE
 from iotdb_cluster.files.formats import DEVICE
 from iotdb_cluster.sql.names import name_text, path_text

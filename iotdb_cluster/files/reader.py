@@ -8,7 +8,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.repeated_hours import RepeatedHours
+from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.columns.frames import Mask

@@ -14,7 +14,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from iotdb_cluster.client.admin import ask_health
+from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.gateway.requests import Call

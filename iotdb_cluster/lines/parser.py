@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.client.mixed_rows import MixedRows
+from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.lines.values import HIDDEN, INT64, LineRefused, shown, values_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.precision import Precision, wrong_unit

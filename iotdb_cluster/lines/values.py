@@ -10,7 +10,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.mixed_rows import Field, Shape
+from iotdb_cluster.client.tables.mixed_rows import Field, Shape
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import Precision

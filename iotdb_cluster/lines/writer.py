@@ -6,9 +6,9 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
-from iotdb_cluster.client.mixed_rows import MixedRows
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.errors import RequestError, RowsRefused, StatusCode
 from iotdb_cluster.lines.parser import Batch, parse
 from iotdb_cluster.lines.paths import DevicePaths

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from iotdb_cluster.cli import cluster_commands, main
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of
-from iotdb_cluster.client.cluster_status import ask_cluster, merge_reports
+from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
 from iotdb_cluster.errors import CommandRefused, MalformedInput
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import GroupReport, MoveReport, Report

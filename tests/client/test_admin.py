@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from iotdb_cluster.client import cluster_secrets
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.cluster_secrets import remember_secret
 from iotdb_cluster.errors import NotAuthenticated
 from tests.nodes.rig import new_nodes, running

@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.client import node_changes
-from iotdb_cluster.client.node_changes import (
+from iotdb_cluster.client.admin import node_changes
+from iotdb_cluster.client.admin.node_changes import (
     JoinWatch,
     NodeEnded,
     Removal,

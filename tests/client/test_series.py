@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 import pytest
 
-from iotdb_cluster.client.admin import MetaClient, ask_report
-from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.client.admin.calls import MetaClient, ask_report
+from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.errors import PathNotFound, RemoteError, StorageGroupUnknown, UnknownGroup
 from iotdb_cluster.payloads.batches import encode_batch
 from iotdb_cluster.payloads.schemas import encode_schemas

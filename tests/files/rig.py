@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from iotdb_cluster.client.tables import type_name_of
+from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.files.importer import open_import
 from iotdb_cluster.files.layout import STORED_AS, ImportOptions
 from iotdb_cluster.files.loader import load

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from iotdb_cluster.client import mixed_rows
-from iotdb_cluster.client.mixed_rows import DeviceColumns
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables import mixed_rows
+from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import OutcomeUnknown, RequestError, RowsRefused
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.types.paths import name_of, node_of, nodes_of, stored_path

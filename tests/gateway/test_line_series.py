@@ -5,7 +5,7 @@ import json
 import pytest
 from structlog.testing import capture_logs
 
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.gateway.names import path_of

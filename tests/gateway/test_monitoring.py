@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from iotdb_cluster.client.admin import ask_health
+from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.gateway.monitoring import READY
 from iotdb_cluster.types.report import Report

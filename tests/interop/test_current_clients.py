@@ -7,7 +7,7 @@ import time
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from tests.certificates import as_settings, issued
 from tests.interop.current_clients import CLIENTS, CLIENTS_OF_ONE_NODE, go, java
 from tests.nodes.rig import one_node

@@ -19,7 +19,7 @@ from thriftpy2.rpc import make_client
 from thriftpy2.thrift import TApplicationException, TClient
 from thriftpy2.transport import TCyFramedTransportFactory, TFramedTransportFactory
 
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.cluster_secrets import remember_secret
 from iotdb_cluster.node.process import NodeProcess
 from iotdb_cluster.partition.slots import slot_of

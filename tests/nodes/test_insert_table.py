@@ -7,8 +7,8 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 
-from iotdb_cluster.client import device_tables
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables import blocks
 from iotdb_cluster.errors import PathIllegal, RowsRefused, ValueRefused
 from iotdb_cluster.types.schema import DataType
 
@@ -45,7 +45,7 @@ def test_an_arrow_table_is_written_with_the_types_of_its_columns(session: Sessio
 def test_a_long_table_goes_out_in_parts_and_says_how_far_it_is(
     session: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(device_tables, "BLOCK_BYTES", 50_000)
+    monkeypatch.setattr(blocks, "BLOCK_BYTES", 50_000)
     count = 10_000
     frame = pd.DataFrame(
         {

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.tables import decode_table
 from iotdb_cluster.types.formats import NEWEST_FORMAT

@@ -3,8 +3,8 @@
 import random
 import threading
 
-from iotdb_cluster.client.admin import MetaClient, ask_report
-from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.client.admin.calls import MetaClient, ask_report
+from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.payloads.tables import decode_table

@@ -13,7 +13,7 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.cli.local.single_node import FOLDER, SETTINGS
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.node.config_text import as_yaml
 from tests.process.clusters import GROUPS, Watcher, Writer, has_settled
 

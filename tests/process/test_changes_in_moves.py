@@ -8,7 +8,7 @@ import time
 import numpy as np
 import pytest
 
-from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import OutcomeUnknown, PathNotFound, RequestError, StatusCode
 from iotdb_cluster.types.schema import DataType

@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LOOPBACK, choose_ports
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from tests.process.conftest import PROJECT, is_alive, wait_for
 
 pytestmark = pytest.mark.process

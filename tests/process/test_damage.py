@@ -5,8 +5,8 @@ from contextlib import suppress
 import numpy as np
 import pytest
 
-from iotdb_cluster.client.admin import ask_report
-from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.client.admin.calls import ask_report
+from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.schema import DataType

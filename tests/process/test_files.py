@@ -6,7 +6,7 @@ import numpy as np
 import pandas
 import pytest
 
-from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.types.schema import DataType

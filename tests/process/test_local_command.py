@@ -10,7 +10,7 @@ import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import running_nodes
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.errors import StartRefused
 from tests.process.conftest import COMMAND, is_alive, wait_for
 

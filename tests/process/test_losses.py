@@ -5,8 +5,8 @@ import signal
 
 import pytest
 
-from iotdb_cluster.client.admin import ask_report
-from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.client.admin.calls import ask_report
+from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.datagroup.sealing import AWAITED_FACTOR
 from iotdb_cluster.errors import RequestError

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from iotdb_cluster.client.series import SeriesReader
+from iotdb_cluster.client.admin.series import SeriesReader
 from tests.process.clusters import (
     address,
     all_written,

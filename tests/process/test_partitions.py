@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from iotdb_cluster.client.admin import ask_health
+from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.process.clusters import GROUPS

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from tests.process.clusters import (
     GROUPS,
     all_written,

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from tests.process.clusters import all_written, check_on_every_member, has_settled, log_of
 from tests.process.conftest import wait_for
 from tests.process.moving import groups_that_will_move

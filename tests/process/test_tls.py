@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.node.certificates import NodeCertificates
 from iotdb_cluster.node.config import load

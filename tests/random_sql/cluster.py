@@ -9,7 +9,7 @@ from typing import Any, Self
 from thriftpy2.thrift import TApplicationException, TException
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.slots import slot_of

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.client.cluster_status import merge_reports
+from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.metagroup.entries import FormatChange
 from iotdb_cluster.rpc.nodes import introduction_struct
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry

@@ -14,10 +14,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
-from iotdb_cluster.client.admin import ask_report, refusal_at
+from iotdb_cluster.client.admin.calls import ask_report, refusal_at
+from iotdb_cluster.client.admin.node_changes import JoinWatch, NodeEnded, Removal, RemovalResult, start_progress
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.client.node_changes import JoinWatch, NodeEnded, Removal, RemovalResult, start_progress
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, StartRefused
 from iotdb_cluster.node.config import load
 from iotdb_cluster.settings import Settings

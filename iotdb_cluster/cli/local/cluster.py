@@ -22,8 +22,8 @@ from typing import Any
 import yaml
 
 from iotdb_cluster.cli.local.background_node import spawn_node
+from iotdb_cluster.client.admin.status import Ask
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
-from iotdb_cluster.client.cluster_status import Ask
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.node.config import load
 from iotdb_cluster.rpc.listener import is_outgoing

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster
-from iotdb_cluster.client.admin import ask_report
+from iotdb_cluster.client.admin.calls import ask_report
 
 LOOK_S = 0.5
 

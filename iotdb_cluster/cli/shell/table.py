@@ -12,7 +12,7 @@ from rich.text import Text
 
 from iotdb_cluster.cli.text import cell_texts, short_names
 from iotdb_cluster.client.result import TIME, Result
-from iotdb_cluster.client.tables import in_pieces
+from iotdb_cluster.client.tables.arrow import in_pieces
 
 TABLE_ROWS = 500
 """Rows of one table if the output is not paged."""

@@ -13,8 +13,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.repeated_hours import RepeatedHours
-from iotdb_cluster.client.tables import is_local, times_of
+from iotdb_cluster.client.tables.arrow import is_local, times_of
+from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.files.cells.dates import ORDERS, local_times, moments_of, offsets_s

@@ -10,7 +10,7 @@ from urllib.parse import unquote
 import pyarrow as pa
 import pyarrow.parquet
 
-from iotdb_cluster.client.tables import data_type_of, is_bytes, type_name_of
+from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, type_name_of
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.files.layout import STORED_AS, printable
 from iotdb_cluster.files.sources.containers import Input, is_hidden

@@ -6,8 +6,8 @@ from dataclasses import asdict
 
 from starlette.responses import JSONResponse, Response
 
-from iotdb_cluster.client.admin import ask_health
-from iotdb_cluster.client.cluster_status import ClusterStatus, merge_reports
+from iotdb_cluster.client.admin.calls import ask_health
+from iotdb_cluster.client.admin.status import ClusterStatus, merge_reports
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader, RequestError

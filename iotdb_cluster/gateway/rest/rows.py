@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.client.mixed_rows import Field, MixedRows, Shape
+from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows, Shape
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.datetimes import date_number, date_text
 from iotdb_cluster.types.paths import check_device, stored_node, stored_path

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import ArrayLike, NDArray
 
-from iotdb_cluster.client.repeated_hours import utc_times_in_order
+from iotdb_cluster.client.tables.local_times import utc_times_in_order
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.paths import stored_node
 from iotdb_cluster.types.precision import Precision

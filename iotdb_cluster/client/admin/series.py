@@ -7,7 +7,7 @@ from typing import Any, Self
 
 import numpy as np
 
-from iotdb_cluster.client.admin import DATA_SERVICE, NodeClient, ask_current_report
+from iotdb_cluster.client.admin.calls import DATA_SERVICE, NodeClient, ask_current_report
 from iotdb_cluster.client.failover import Address, Failover
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.columns.values import NATIVE, TIME

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.device_tables import BLOCK_BYTES, TableBlock
+from iotdb_cluster.client.tables.blocks import BLOCK_BYTES, TableBlock
 from iotdb_cluster.columns.blocks import ENDS, Positions, packed, packed_texts
 from iotdb_cluster.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import Block, BlockColumn, Packed

@@ -9,7 +9,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.tables import Table, arrow_table, columns_of, times_of, type_name_of
+from iotdb_cluster.client.tables.arrow import Table, arrow_table, columns_of, times_of, type_name_of
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import NATIVE, Times, object_array

@@ -5,8 +5,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from iotdb_cluster.client.admin import MetaClient, ask_report
-from iotdb_cluster.client.cluster_status import describe_moves
+from iotdb_cluster.client.admin.calls import MetaClient, ask_report
+from iotdb_cluster.client.admin.status import describe_moves
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NoLeader, OutcomeUnknown, RequestError, StatusCode, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId, address_text

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
 from typing import Any, Protocol
 
-from iotdb_cluster.client.admin import refusal_at
+from iotdb_cluster.client.admin.calls import refusal_at
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
 from iotdb_cluster.types.formats import FORMAT_2

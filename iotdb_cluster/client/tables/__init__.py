@@ -1,0 +1,1 @@
+"""Converts tables and rows of many devices to blocks, and their local times to UTC."""
