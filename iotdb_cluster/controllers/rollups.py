@@ -115,7 +115,7 @@ class RollupController:
                 log.warning("continuous_query_failed", name=rollup.name, reason=error, exc_info=not is_expected)
         has_progress = rollup.backlog.after_step(until, takes=takes).taken != rollup.backlog.taken
         if has_progress or error != rollup.error or (takes and rollup.backlog.waiting):
-            step = RollupAdvanced(rollup.name, rollup.created, rollup.backlog.round, until, takes, error)
+            step = RollupAdvanced(*rollup.step, until, takes, error)
             await self._reach.one(META_GROUP, rollup_plan(step), self._deadline())
         return has_progress
 

@@ -26,8 +26,6 @@ class Rollup(NamedTuple):
     identity: bytes
     time_zone: str
     created: int
-    started: int
-    """When it was created or restored."""
     reach: int
     reads: tuple[str, ...]
     writes: tuple[str, ...]
@@ -38,22 +36,25 @@ class Rollup(NamedTuple):
     def computed_until(self) -> int:
         return min(span.first for span in self.backlog.taken if span.last == ALL_TIMES.last and not span.deleted)
 
+    @property
+    def step(self) -> tuple[str, int, int]:
+        """Names the next step of the backlog. An earlier query of the same name has another time of creation."""
+        return self.name, self.created, self.backlog.round
+
     def watches(self, database: str) -> bool:
         """Targets count, too: a former leader may still write an outdated result, which must be corrected."""
         return overlap((*self.reads, *self.writes), [database + BELOW])
 
     def encode(self) -> bytes:
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
-        patterns = (
-            i64(self.created) + i64(self.started) + i64(self.reach) + each(self.reads, text) + each(self.writes, text)
-        )
+        patterns = i64(self.created) + i64(self.reach) + each(self.reads, text) + each(self.writes, text)
         number, taken, waiting = self.backlog
         return head + patterns + i64(number) + _spans(taken) + _spans(waiting) + text(self.error)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "Rollup":
         head = reader.text(), reader.text(), reader.text(), reader.blob(), reader.text()
-        rest = reader.i64(), reader.i64(), reader.i64(), reader.each(reader.text, 4), reader.each(reader.text, 4)
+        rest = reader.i64(), reader.i64(), reader.each(reader.text, 4), reader.each(reader.text, 4)
         return cls(*head, *rest, Backlog(reader.i64(), _read_spans(reader), _read_spans(reader)), reader.text())
 
 
@@ -86,7 +87,7 @@ class PointsChanged(NamedTuple):
 
 
 class RollupAdvanced(NamedTuple):
-    """A step of a backlog. `created` tells the query from an earlier one of the same name."""
+    """The first three fields are the `Rollup.step` that was made."""
 
     name: str
     created: int
@@ -145,11 +146,14 @@ class Rollups(NamedTuple):
                     queries[query.name] = query._replace(backlog=query.backlog.with_changes(wider))
             case RollupAdvanced(name, created, number, until, takes, error):
                 known = queries.get(name)
-                if known is not None and (known.created, known.backlog.round) == (created, number):
+                if known is not None and known.step == (name, created, number):
                     queries[name] = known._replace(backlog=known.backlog.after_step(until, takes=takes), error=error)
         return Rollups(tuple(sorted(queries.values())), tuple(sorted(expired.items())))
 
     def without(self, database: str) -> "Rollups":
+        """Forget how far a dropped database had expired, unless a query has results of it."""
+        if any(query.watches(database) for query in self.queries):
+            return self
         return Rollups(self.queries, tuple(pair for pair in self.expired if not is_prefix(database, pair[0])))
 
 

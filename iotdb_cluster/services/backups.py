@@ -127,8 +127,7 @@ class BackupService:
         if isinstance(step, RulesAdded):
             if step.queries or step.ttls or self._node.cluster.state.format >= FORMAT_4:
                 self._node.cluster.state.require_format_4("continuous queries and times to live of devices")
-                queries = tuple(query._replace(started=self._node.now()) for query in step.queries)
-                await self._node.reach.one(META_GROUP, rollup_plan(step._replace(queries=queries)), deadline)
+                await self._node.reach.one(META_GROUP, rollup_plan(step), deadline)
             return
         if isinstance(step, BackupMade):
             # The age is measured by the clocks of the nodes.

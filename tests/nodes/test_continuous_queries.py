@@ -169,6 +169,32 @@ def test_older_results_without_points_stay(db):
     becomes(db, "SELECT s FROM root.out.a, root.out.b ALIGN BY DEVICE", [(0, "root.out.a", 9), (HOUR, "root.out.a", 1)])
 
 
+@pytest.mark.parametrize("drop", ["DROP DATABASE root.raw", "DELETE TIMESERIES root.raw.d.s"])
+@pytest.mark.parametrize(("item", "fill"), [("sum(s)", ""), ("sum(s)", "FILL(0)"), ("count(s) * 1", "")])
+def test_results_stay_when_their_source_is_dropped_and_comes_again(db, drop, item, fill):
+    run(db, f"CREATE CQ c BEGIN SELECT {item} INTO root.out.d(r) FROM root.raw.d GROUP BY(100ms) {fill} END")
+    start = (time.time_ns() // 10**8 + 1) * 100
+    query = "SELECT r FROM root.out.d WHERE r > 0"
+    run(db, f"INSERT INTO root.raw.d(time, s) VALUES ({start}, 1)")
+    becomes(db, query, [(start, 1)])
+    run(db, drop, f"INSERT INTO root.raw.d(time, s) VALUES ({start - 100}, 1), ({start + 100}, 1)")
+    becomes(db, query, [(start - 100, 1), (start, 1), (start + 100, 1)])
+    run(db, f"DELETE FROM root.raw.d.s WHERE time = {start + 100}")
+    becomes(db, query, [(start - 100, 1), (start, 1)])
+
+
+def test_a_time_to_live_below_one_window_is_reported(db):
+    run(
+        db,
+        f"INSERT INTO root.raw.d(time, s) VALUES ({time.time_ns() // 10**6 - 2 * HOUR}, 1)",
+        "SET TTL TO root.raw 3h",
+        "CREATE CQ c RESAMPLE BOUNDARY now() - 11h "
+        "BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(10h) END",
+    )
+    wait_for(lambda: "TTL" in str(rows(db, "SHOW CQS")[0][-1]), "the warning", 20)
+    assert [] == rows(db, "SELECT s FROM root.out.d")
+
+
 def test_expiry_changes_no_result(db):
     start = (time.time_ns() // 1_000_000 // HOUR - 10) * HOUR
     points = f"(time, s) VALUES ({start}, 1), ({start + HOUR - 1}, 2), ({start + HOUR}, 4)"

@@ -16,6 +16,7 @@ from tests.upgrade.releases import COMMITS
 
 
 def flush(scene):
+    scene.run_ms(10_000)  # Groups go back to their headers, and each new leader adds an entry.
     for node in scene.nodes:
         for member in node.node.groups:
             node.now(member.seal_soon)

@@ -9,6 +9,7 @@ from iotdb_cluster.columns.frames import Column, Mask, Points
 from iotdb_cluster.columns.values import NUMBERS, TIME, Times
 from iotdb_cluster.controllers.expiry import agreed_time_ns, expiry_of
 from iotdb_cluster.controllers.rollups import statement_of
+from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.metagroup.rollups import Rollup
 from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.functions.options import ExpressionRefused
@@ -22,7 +23,7 @@ from iotdb_cluster.requests.sessions import Login, Session
 from iotdb_cluster.requests.statements.into_targets import Copy
 from iotdb_cluster.requests.statements.select_into import PAGE_BYTES, PAGE_ROWS, Piece, SelectInto, pieces_of
 from iotdb_cluster.requests.writes import Writes
-from iotdb_cluster.sql.expressions import Call, Constant, Path, Time
+from iotdb_cluster.sql.expressions import Call, Constant, Path, Time, parts_of
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
 from iotdb_cluster.types.dialect import Dialect
@@ -49,6 +50,8 @@ class RollupRun:
         self._permissions = Permissions(node, creator)
         self._permissions.require(READ_TIMESERIES, rollup.reads)
         self._permissions.require(INSERT_TIMESERIES, rollup.writes)
+        parts = [part for item in self._query.items for part in parts_of(item.expression)]
+        self._counts = any(isinstance(part, Call) and part.name.startswith("count") for part in parts)
         self._warning = ""
 
     async def bound(self, windows: range) -> tuple[BoundQuery, list[Copy]]:
@@ -93,13 +96,16 @@ class RollupRun:
                 if copy.is_count and self._query.fill is None:
                     valid = valid & (column.values != 0)
                 results[copy].append(times[valid])
-                changed = self._changed(Points(times, column.values), valid, stored.get(copy.path), expired[copy])
+                changed = await self._changed(
+                    Piece(copy, times, Column(column.values, valid)), stored, expired, windows
+                )
                 page[at] = Piece(copy, times, Column(column.values, changed))
         for copy in copies:
             times = stored.get(copy.path, _NO_POINTS).times
             lost = ~np.isin(times, np.concatenate(results[copy])) & (times > expired[copy]) & (times < end)
             if lost.any():
-                await self._delete(copy, times, lost & await self._may_remove(copy, times, windows))
+                lost[lost] = await self._may_replace(copy, times[lost], windows)
+                await self._delete(copy, times, lost)
         for page in pages:
             await self._into.write(page, bound.distinct)
         return windows.stop, self._warning
@@ -110,7 +116,7 @@ class RollupRun:
         end = schedule.end_of(windows.stop - 1)
         bound = await self._in_windows(Query(_items(rollup.reads + rollup.writes, "min_time"), (ROOT,)), windows)
         firsts = [column.present(rows.times).values for rows in await self._pages(bound) for column in rows.columns]
-        first = min([rollup.started if self._query.fill else end, *(int(each[0]) for each in firsts if len(each))])
+        first = min([rollup.created if self._query.fill else end, *(int(each[0]) for each in firsts if len(each))])
         low = min(max(windows.start, schedule.window_at(first - rollup.reach)), windows.stop)
         longest = self._node.precision.per_day // (24 if self._query.grouping is None else 1)
         high = min(schedule.window_at(schedule.start_of(low) + longest), low + _CELLS_MAX // max(1, len(firsts)))
@@ -154,39 +160,46 @@ class RollupRun:
         node = self._node
         await node.cluster.catch_up(self._context.deadline)
         state = node.cluster.state
+        if not any(self._rollup.step == known.step for known in state.rollups.queries):
+            raise NoLeader("the query was dropped, or another leader has continued it")
         time_ns = await agreed_time_ns(node.context, node.cluster) if state.ttls else 0
         rules = dict(state.rollups.expired), expiry_of(state, time_ns)
         devices = {copy: {copy.device, *(split_series(path)[0] for path in copy.reads)} for copy in copies}
         return {copy: max(expired_for(one, each) for one in devices[copy] for each in rules) for copy in copies}
 
-    def _changed(self, new: Points, valid: Mask, old: Points | None, expired: int) -> Mask:
+    async def _changed(
+        self, new: Piece, stored: Mapping[str, Points], expired: Mapping[Copy, int], windows: range
+    ) -> Mask:
         """True for the values to write. Equal results are not written again, since a write causes another run."""
-        is_known = is_same = np.zeros(len(new), np.bool_)
-        if old:
-            at = np.minimum(np.searchsorted(old.times, new.times), len(old) - 1)
-            before, after = old.values[at], new.values.astype(old.values.dtype)
-            is_known = old.times[at] == new.times
+        (copy, times, column), is_whole = new, new.times > expired[new.copy]
+        is_known = is_same = np.zeros(len(times), np.bool_)
+        if old := stored.get(copy.path):
+            at = np.minimum(np.searchsorted(old.times, times), len(old) - 1)
+            before, after = old.values[at], column.values.astype(old.values.dtype)
+            is_known = old.times[at] == times
             is_same = is_known & ((before == after) | ((before != before) & (after != after)))  # noqa: PLR0124 - NaN
-        if (valid & ~is_known & (new.times <= expired) & (new.times >= self._rollup.started)).any():
-            self._warning = "windows began to expire before they were computed: make the TTL longer than a window"
-        changed: Mask = valid & ~is_same & (new.times > expired)
-        return changed
+        changed: Mask = ~is_same if column.valid is None else column.valid & ~is_same
+        if (changed & ~is_known & ~is_whole).any():
+            self._warning = "windows have no result, because they begin before the expiry by a TTL"
+        if self._fills(copy) and (changed & is_known & is_whole).any():
+            changed &= ~is_known | await self._may_replace(copy, times, windows)
+        return changed & is_whole
 
-    async def _may_remove(self, copy: Copy, times: Times, windows: range) -> Mask:
-        """Results from before the query started may stem from points that are long gone, as after a restore.
+    def _fills(self, copy: Copy) -> bool:
+        """True if a window without points may have a value."""
+        return self._query.fill is not None or (self._counts and not copy.is_count)
 
-        They are removed only after a DELETE in their source, or if the conditions exclude the points that are there.
+    async def _may_replace(self, copy: Copy, times: Times, windows: range) -> Mask:
+        """True for the windows that have points, or have lost some by DELETE.
+
+        The result of another window may stem from points that are gone: it was imported, or its source was dropped.
         """
-        rollup, schedule, query = self._rollup, self._schedule, self._query
-        allowed: Mask = times >= schedule.start_of(schedule.window_at(rollup.started))
-        for first, last, deleted in rollup.backlog.taken:
-            if (
-                deleted
-                and first < schedule.start_of(windows.stop)
-                and any(map(Pattern.parse(deleted).matches, copy.reads))
-            ):
+        schedule, query, allowed = self._schedule, self._query, np.zeros(len(times), np.bool_)
+        end = schedule.start_of(windows.stop)
+        for first, last, deleted in self._rollup.backlog.taken:
+            if deleted and first < end and any(map(Pattern.parse(deleted).matches, copy.reads)):
                 allowed |= (times >= schedule.start_of(schedule.window_at(first))) & (times <= last)
-        if (query.where or query.having) and not allowed.all():
+        if (query.where or query.having or self._fills(copy)) and not allowed.all():
             sources = Query(_items(copy.reads, "count" if query.grouping else None), (ROOT,), grouping=query.grouping)
             for rows in await self._pages(await self._in_windows(sources, windows)):
                 has_points = np.any([column.values != 0 for column in rows.columns], 0) if query.grouping else ...

@@ -59,9 +59,7 @@ def _new(statement: CreateContinuousQuery, session: Session, node: NodeParts) ->
     longest = (31 * unit.months + unit.days + bool(unit.months or unit.days)) * node.precision.per_day + unit.fixed
     reach = 0 if unit == statement.schedule.step else min(longest, ALL_TIMES.last)
     creator = session.user, session.login.identity, session.time_zone
-    return Rollup(
-        statement.name, statement.text, *creator, statement.now, statement.now, reach, reads, target_patterns(query)
-    )
+    return Rollup(statement.name, statement.text, *creator, statement.now, reach, reads, target_patterns(query))
 
 
 def show_rollups(state: MetaState, node: NodeParts, session: Session) -> Answer:
