@@ -2,6 +2,8 @@
 
 import pytest
 
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from tests.nodes.rig import LoggedIn, code, logged_in, one_node, read, said
 
@@ -103,6 +105,23 @@ def test_without_auto_create_a_series_needs_its_storage_group(strict):
     number, message = said(session.create("root.other.d.s"))
     assert 312 == number
     assert "root.other.d.s" in message
+
+
+@pytest.mark.parametrize("dialect", ["current", "2020"])
+@pytest.mark.parametrize(
+    "created",
+    [
+        "TIMESERIES root.other.d.s WITH DATATYPE=INT32",
+        "TIMESERIES root.other.d.s WITH DATATYPE=INT32 TAGS(a=b)",
+        "ALIGNED TIMESERIES root.other.d(s DATE)",
+    ],
+)
+def test_without_auto_create_no_statement_creates_the_database_of_a_series(strict, dialect, created):
+    with Session([strict[0].client_address], dialect=dialect) as session:
+        with pytest.raises(RequestError, match="CREATE DATABASE root.other") as refused:
+            session.execute(f"CREATE {created}")
+        assert 312 == refused.value.code
+        assert [("root.known",)] == [row[:1] for row in session.query("SHOW DATABASES")]
 
 
 def test_without_auto_create_an_unknown_series_is_301(strict):

@@ -17,6 +17,7 @@ from iotdb_cluster.errors import (
     StatusCode,
     StorageGroupExists,
     StorageGroupsBelow,
+    StorageGroupUnknown,
     Unsupported,
 )
 from iotdb_cluster.payloads.entries import encode_close_file
@@ -321,6 +322,7 @@ class Change:
         try:
             self._node.cluster.check_free(schema.path)
             paths.check_series(schema.path)
+            await self._check_database_of(schema.path)
             if schema.props:
                 await self._check_alias(schema, "Alias [{}] for Path [{}] already exist")
                 await self._writes.create_series(schema, self._deadline)
@@ -331,6 +333,16 @@ class Change:
             if error.code is StatusCode.PATH_ALREADY_EXIST_ERROR:
                 await self._check_new_series(schema.path)  # Another client may have been faster.
             raise
+
+    async def _check_database_of(self, path: str) -> None:
+        cluster = self._node.cluster
+        if not self._node.context.settings.enable_auto_create_schema and cluster.group_of(path) is None:
+            await cluster.catch_up(self._deadline)
+            if cluster.group_of(path) is None:
+                raise StorageGroupUnknown(
+                    f"no storage group is a prefix of {path}, and enable_auto_create_schema is off: "
+                    f"run CREATE DATABASE {self._rules.path_text('.'.join(paths.nodes_of(path)[:2]))} first"
+                )
 
     async def _check_new_series(self, path: str) -> None:
         if self._rules.refuses_existing and await self._schema_of(path):

@@ -34,9 +34,9 @@ from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.dialect import SQL, Dialect, SqlDialect
-from iotdb_cluster.types.plans import BlockPlan, CreateTimeseriesPlan, PlanKind
+from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.schema import Compression, DataType, Encoding
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
 from iotdb_cluster.types.time_zones import normalised
 from iotdb_cluster.version import INTERFACE_VERSION
 from iotdb_cluster.wire import structs
@@ -128,16 +128,13 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
         """Create a series; a missing storage group is created at level 2 where that is on."""
         path = self._permitted(session, CREATE_TIMESERIES, request.path)
-        self._node.cluster.check_free(path)
-        paths.check_series(path)
-        plan = CreateTimeseriesPlan(
+        schema = TimeseriesSchema(
             path,
             ordinal(DataType, request.dataType, "data type"),
             ordinal(Encoding, request.encoding, "encoding"),
             ordinal(Compression, request.compressor, "compressor"),
         )
-        await self._writes.execute(PlanKind.CREATE_TIMESERIES, path, encode_plan(plan), self._deadline())
-        return self._done
+        return await self._carry_out(sql.CreateTimeseries(schema), session)
 
     async def tag_keys(
         self, session_id: int, path: str, keys: Sequence[str], session: Session
