@@ -26,56 +26,54 @@ Point = tuple[int, Any]
 """A time and a value."""
 
 
-class AggregateScan:
-    """Creates the aggregators of one query."""
+async def aggregate_once(
+    sources: Sources, plan: AggregatePlan, condition: Predicate | None, grid: Grid
+) -> Mapping[int, SeriesAggregates]:
+    """The partial aggregates of a plan, for windows that fit in memory."""
+    with closing(aggregator_of(sources, plan, condition, grid.windows)) as aggregator:
+        return await aggregator.aggregate(grid)
 
-    def __init__(self, sources: Sources) -> None:
-        self.sources = sources
 
-    async def once(
-        self, plan: AggregatePlan, condition: Predicate | None, grid: Grid
-    ) -> Mapping[int, SeriesAggregates]:
-        """The partial aggregates of a plan, for windows that fit in memory."""
-        with closing(self.of(plan, condition, grid.windows)) as aggregator:
-            return await aggregator.aggregate(grid)
+async def last_points(sources: Sources, plan: AggregatePlan, condition: Predicate | None) -> list[Point | None]:
+    """The last point of each series, for a plan that has `last_value` of each."""
+    found = await aggregate_once(sources, plan, condition, Grid(1))
+    cells = [(found[at].together, found[at].number) for at in range(len(plan.series))]
+    return [(int(each.max_time[at]), each.partials["last"][at]) if each.count[at] else None for each, at in cells]
 
-    async def last_points(self, plan: AggregatePlan, condition: Predicate | None) -> list[Point | None]:
-        """The last point of each series, for a plan that has `last_value` of each."""
-        found = await self.once(plan, condition, Grid(1))
-        cells = [(found[at].together, found[at].number) for at in range(len(plan.series))]
-        return [(int(each.max_time[at]), each.partials["last"][at]) if each.count[at] else None for each, at in cells]
 
-    def of(self, plan: AggregatePlan, condition: Predicate | None, windows: Windows | None) -> Aggregator:
-        """An aggregator for the points at which a condition is true.
+def aggregator_of(
+    sources: Sources, plan: AggregatePlan, condition: Predicate | None, windows: Windows | None
+) -> Aggregator:
+    """An aggregator for the points at which a condition is true.
 
-        If possible, it has a part for each data group on other nodes and one for all local series, which run together.
-        """
-        sources, context = self.sources, self.sources.context
-        if windows is not None:
-            condition = time_range(windows.start, windows.end, condition)
-        filters = PointFilters(condition)
+    If possible, it has a part for each data group on other nodes and one for all local series, which run together.
+    """
+    context = sources.context
+    if windows is not None:
+        condition = time_range(windows.start, windows.end, condition)
+    filters = PointFilters(condition)
 
-        def asked(at: int) -> WindowsOfSeries:
-            return WindowsOfSeries(plan.series[at].path, plan.series[at].data_type, filters.of(at), plan.wanted[at])
+    def asked(at: int) -> WindowsOfSeries:
+        return WindowsOfSeries(plan.series[at].path, plan.series[at].data_type, filters.of(at), plan.wanted[at])
 
-        def by_rows(at: int) -> Aggregator:
-            begin = partial(scan_rows, sources, plan.series, condition, [at])
-            return SeriesAggregator(begin, at, plan.series[at].data_type, plan.wanted[at], context)
+    def by_rows(at: int) -> Aggregator:
+        begin = partial(scan_rows, sources, plan.series, condition, [at])
+        return SeriesAggregator(begin, at, plan.series[at].data_type, plan.wanted[at], context)
 
-        def one_by_one(at: int) -> Aggregator:
-            read, last_point = partial(sources.read, plan.series[at]), partial(sources.last_point, plan.series[at])
-            return stored_aggregator(asked(at), at, windows, read, last_point, context)
+    def one_by_one(at: int) -> Aggregator:
+        read, last_point = partial(sources.read, plan.series[at]), partial(sources.last_point, plan.series[at])
+        return stored_aggregator(asked(at), at, windows, read, last_point, context)
 
-        if not filters.are_enough(len(plan.series)):
-            return SequentialAggregator([*map(by_rows, plan.wanted)])
-        local = tuple(filter(sources.is_local, plan.groups))
-        parts: list[Aggregator] = []
-        for group, positions in plan.groups.items():
-            if group not in local:
-                by_points = SequentialAggregator([*map(by_rows, positions)])
-                parts.append(RemoteAggregator(sources, group, windows, {at: asked(at) for at in positions}, by_points))
-        if local:
-            _, series, devices = plan.local_part(local)
-            begin = partial(sources.open_devices, devices, len(series.positions))
-            parts.append(local_aggregator(series, filters.of(series.positions[0]), windows, begin, one_by_one, context))
-        return ConcurrentAggregator(parts)
+    if not filters.are_enough(len(plan.series)):
+        return SequentialAggregator([*map(by_rows, plan.wanted)])
+    local = tuple(filter(sources.is_local, plan.groups))
+    parts: list[Aggregator] = []
+    for group, positions in plan.groups.items():
+        if group not in local:
+            by_points = SequentialAggregator([*map(by_rows, positions)])
+            parts.append(RemoteAggregator(sources, group, windows, {at: asked(at) for at in positions}, by_points))
+    if local:
+        _, series, devices = plan.local_part(local)
+        begin = partial(sources.open_devices, devices, len(series.positions))
+        parts.append(local_aggregator(series, filters.of(series.positions[0]), windows, begin, one_by_one, context))
+    return ConcurrentAggregator(parts)

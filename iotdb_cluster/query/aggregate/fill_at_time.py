@@ -10,7 +10,7 @@ from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
-from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan, Point
+from iotdb_cluster.query.aggregate.aggregate_scan import Point, last_points
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.predicates import time_range
 from iotdb_cluster.query.rows import Rows, empty_column
@@ -21,7 +21,7 @@ from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule
 from iotdb_cluster.types.schema import DataType
 
 
-async def filled_row(series: Sequence[KnownSeries], fill: Fill, scan: AggregateScan) -> Rows:
+async def filled_row(series: Sequence[KnownSeries], fill: Fill, sources: Sources) -> Rows:
     """The row of some series at the time that FILL names."""
     at, rules = fill.at, {rule.data_type: rule for rule in fill.rules}
     columns: dict[str, Column] = {}
@@ -30,10 +30,10 @@ async def filled_row(series: Sequence[KnownSeries], fill: Fill, scan: AggregateS
         plan = AggregatePlan.of_each([each for each in series if each.data_type is data_type], Function.LAST_VALUE)
         earliest = FIRST_TIME if rule.before is None else max(FIRST_TIME, at - rule.before)
         latest = LAST_TIME if rule.after is None else min(LAST_TIME, at + rule.after)
-        for each, before in zip(plan.series, await scan.last_points(plan, time_range(earliest, at)), strict=True):
+        for each, before in zip(plan.series, await last_points(sources, plan, time_range(earliest, at)), strict=True):
             value = None if before is None else before[1]
             if before is not None and before[0] < at and rule.method is FillMethod.LINEAR:
-                after = await _first_point(each, at, latest, scan.sources)
+                after = await _first_point(each, at, latest, sources)
                 value = None if after is None else _interpolate(before, after, at, data_type)
             columns[each.path] = empty_column(1, data_type) if value is None else Column(array_of([value], data_type))
     return Rows(np.array([at], TIME), tuple([columns[each.path] for each in series]))

@@ -14,7 +14,7 @@ import numpy as np
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
-from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
+from iotdb_cluster.query.aggregate.aggregate_scan import aggregate_once, aggregator_of
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
 from iotdb_cluster.query.functions.evaluation import Batch, Layout
@@ -24,6 +24,7 @@ from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.query.operators.streams import Computed, RowStream
 from iotdb_cluster.query.predicates import Predicate, all_of, value_test
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.sql.expressions import Call, Expression
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.filters import CompareOp
@@ -31,13 +32,13 @@ from iotdb_cluster.types.schema import DataType
 
 
 def combine_aggregates(
-    scan: AggregateScan, plan: AggregatePlan, condition: Predicate | None, grid: Grid, rules: Rules, *, shows_last: bool
+    sources: Sources, plan: AggregatePlan, condition: Predicate | None, grid: Grid, rules: Rules, *, shows_last: bool
 ) -> RowStream:
     """Aggregate points where they are stored, and combine the partial results. The windows must not overlap.
 
     With `shows_last`, the time of a row is the last one of its window.
     """
-    aggregator = scan.of(plan, condition, grid.windows)
+    aggregator = aggregator_of(sources, plan, condition, grid.windows)
 
     async def of_numbers(call: StoredCall, block: Grid) -> Column:
         """Compute a call again without NaN. Partial results cannot tell: NaN is the greatest value on all nodes."""
@@ -45,11 +46,11 @@ def combine_aggregates(
         for at in call.positions:
             is_number = value_test(at, plan.series[at].data_type, CompareOp.LTEQ, inf)
             alone = AggregatePlan(plan.series, [StoredCall(call.function, (at,))])
-            parts.append((await scan.once(alone, all_of(condition, is_number), block))[at])
+            parts.append((await aggregate_once(sources, alone, all_of(condition, is_number), block))[at])
         return merged(parts).result(call.function)
 
     async def rows_of(block: Grid) -> Rows:
-        scan.sources.context.check()
+        sources.context.check()
         found, columns = await aggregator.aggregate(block), []
         for function, at, is_exact in plan.calls:
             together = found[at[0]] if len(at) == 1 else merged([found[each] for each in at])

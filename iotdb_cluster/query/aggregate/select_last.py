@@ -7,10 +7,11 @@ import numpy as np
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
-from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
+from iotdb_cluster.query.aggregate.aggregate_scan import last_points
 from iotdb_cluster.query.functions.cast import decimal_text
 from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import OutputColumn
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.schema import DataType, LogicalType
@@ -20,11 +21,11 @@ COLUMNS = (OutputColumn("Timeseries", TEXT), OutputColumn("Value", TEXT), Output
 """The column names of Apache IoTDB. The time of a row is the time of the point."""
 
 
-async def last_point_rows(scan: AggregateScan, plan: AggregatePlan, condition: Predicate | None, rules: Rules) -> Rows:
+async def last_point_rows(sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules) -> Rows:
     """A row for each series of a plan that has a point."""
     times: list[int] = []
     cells: list[tuple[bytes, bytes, bytes]] = []
-    for series, point in zip(plan.series, await scan.last_points(plan, condition), strict=True):
+    for series, point in zip(plan.series, await last_points(sources, plan, condition), strict=True):
         if point is not None:
             times.append(point[0])
             text = _text_of(point[1])

@@ -6,7 +6,6 @@ from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import groupby, islice, product, repeat
 
-from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
 from iotdb_cluster.query.aggregate.operators import Input, aggregate_rows, combine_aggregates
 from iotdb_cluster.query.functions.aggregates import arguments_of
 from iotdb_cluster.query.functions.calendar import Calendar
@@ -108,8 +107,8 @@ class AggregatePlanner:
 
     def _windows(self, scope: Scope, grid: Grid, inputs: Sequence[Input] | None) -> RowStream:
         if scope.stored is not None and not grid.overlaps:
-            scan, condition = AggregateScan(self._sources), all_of(self._times, scope.pushed[0])
-            return combine_aggregates(scan, scope.stored, condition, grid, scope.rules, shows_last=self._shows_last)
+            sources, condition = self._sources, all_of(self._times, scope.pushed[0])
+            return combine_aggregates(sources, scope.stored, condition, grid, scope.rules, shows_last=self._shows_last)
         rows_of = partial(aggregate_rows, inputs or self._inputs(scope), scope.aggregates, scope.rules, self._context)
         steps = (
             partial(rows_of, Groups.of(block), block.lasts() if self._shows_last else block.starts())

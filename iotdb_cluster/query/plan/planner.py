@@ -6,7 +6,7 @@ from itertools import chain, islice
 
 from iotdb_cluster.columns.filters import LAST_TIME, time_bounds
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
-from iotdb_cluster.query.aggregate.aggregate_scan import AggregateScan
+from iotdb_cluster.query.aggregate.aggregate_scan import aggregate_once
 from iotdb_cluster.query.aggregate.fill_at_time import filled_row
 from iotdb_cluster.query.aggregate.select_last import last_point_rows
 from iotdb_cluster.query.answer import Answer
@@ -126,7 +126,6 @@ class _Plan:
         self._query = query = bound.query
         self._context = sources.context
         self._sources = sources
-        self._aggregates = AggregateScan(sources)
         self.groups = AggregatePlanner(bound, sources)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
         """How many of the first rows the answer needs. None means all, as FILL may."""
@@ -138,7 +137,7 @@ class _Plan:
 
         async def rows_of(scope: Scope) -> Rows:
             plan, condition = scope.stored or AggregatePlan((), ()), all_of(bound.times, scope.pushed[0])
-            return await last_point_rows(self._aggregates, plan, condition, scope.rules)
+            return await last_point_rows(self._sources, plan, condition, scope.rules)
 
         steps = (partial(rows_of, scope) for scope in chain(bound.scopes, bound.later_scopes))
         stream = Computed((DataType.TEXT,) * 3, steps)
@@ -235,7 +234,7 @@ class _Plan:
         """The outputs of a scope without aggregates, in order of time. `span` are a first and a last time."""
         fill_at, times = self._query.fill_at, self._bound.times
         if fill_at is not None:
-            row = partial(filled_row, scope.series, fill_at, self._aggregates)
+            row = partial(filled_row, scope.series, fill_at, self._sources)
             return self._outputs(scope, Computed(tuple([each.data_type for each in scope.series]), [row]), types)
         times = time_range(span[0], span[1], times) if span else times
         stream = filtered_rows(scope, times, self._sources, limit)
@@ -281,7 +280,7 @@ class _Plan:
         bounds = [time_bounds(PointFilters(all_of(self._bound.times, scope.pushed[0])).of(0)) for scope in scopes]
         times = time_range(min(first for first, _ in bounds), min(until, max(last for _, last in bounds)))
         plan = AggregatePlan.of_each([each for scope in scopes for each in scope.series], Function.MAX_TIME)
-        aggregates = await self._aggregates.once(plan, times, Grid(1))
+        aggregates = await aggregate_once(self._sources, plan, times, Grid(1))
         every = (aggregates[position].alone for position in range(len(plan.series)))
         return {scope: _last_row(islice(every, len(scope.series))) for scope in scopes}
 
