@@ -4,6 +4,7 @@ from collections import defaultdict
 
 import pytest
 
+from iotdb_cluster.datagroup import sealing
 from iotdb_cluster.timeseries.jobs.seal import SealJob
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
@@ -63,3 +64,36 @@ def test_points_are_flushed_by_age_and_an_idle_group_stays_quiet(seals):
     scene.run_ms(15_000)
     assert [1, 1, 1] == list(map(len, seals.values()))
     assert not any(store.memory_bytes for store in seals)
+
+
+def rows_in_files(scene: Scene) -> set[int]:
+    """How many rows the files of each replica have, including replaced ones."""
+    stores = [member.store for node in scene.nodes for member in node.node.groups]
+    return {sum(file.rows for file in store._manifest.files) for store in stores} - {0}
+
+
+def overwrite_and_flush(scene: Scene) -> None:
+    scene.write()
+    for node in scene.nodes:
+        for member in node.node.groups:
+            node.node.context.runtime.call_soon(member.sealing.request)
+    scene.run_ms(500)
+
+
+def test_replaced_points_are_folded_when_the_group_is_calm_and_within_a_share_of_the_time(monkeypatch):
+    monkeypatch.setattr(sealing, "FOLD_BURST_MS", 0)
+    scene = Scene(storage_groups=1, times=1).boot()
+    for _ in range(2):
+        overwrite_and_flush(scene)
+    assert {2} == rows_in_files(scene)
+    scene.run_ms(sealing.FOLD_DELAY_MS)
+    assert {1} == rows_in_files(scene)
+    for node in scene.nodes:
+        for member in node.node.groups:
+            member.sealing._folds_paid_at_ms = node.clock.now_ms() + 10_000
+    overwrite_and_flush(scene)
+    scene.run_ms(8_000)
+    assert {2} == rows_in_files(scene)
+    scene.run_ms(2_000)
+    assert {1} == rows_in_files(scene)
+    scene.check_everything()

@@ -83,6 +83,8 @@ def from_format_2(session, turn):
 
 
 def from_format_4(session, turn):
+    # Enough rows for statistics. Half of them replace those of the round before.
+    session.insert_rows([("root.db6.long", 300 * turn + at, ["v"], [turn + at / 4]) for at in range(600)])
     if turn == 1:
         session.insert_row("root.expiring.kept", YEAR_2100, ["v"], [1])
         session.execute("SET TTL TO root.expiring.kept INF")

@@ -31,17 +31,10 @@ NO_PARTS = np.empty((0, 9), np.int64)
 class Source(Protocol):
     """A file, or a block in memory. Its rows lie in chunks, sorted by device and time."""
 
-    @property
-    def clean(self) -> int:
-        """The number of the last deletion that was applied to the rows."""
-
-    @property
-    def min_time(self) -> int:
-        """The first time of all rows."""
-
-    @property
-    def max_time(self) -> int:
-        """The last time of all rows."""
+    clean: int
+    """The number of the last deletion that was applied to the rows."""
+    min_time: int
+    max_time: int
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
         """The parts of these sorted devices, sorted by chunk. `DEVICE` is the position among the devices."""

@@ -4,6 +4,7 @@ Sources are never merged. Each one is read by itself, without the points that ar
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import repeat
 
 import numpy as np
 
@@ -172,28 +173,34 @@ class GroupReader:
             if isinstance(chunk.source, FileSource):
                 yield chunk.source, chunk.parts
 
-    def hidden(self, chunk: Chunk, keys: Sequence[ColumnKey]) -> list[Mask | None]:
+    def hidden(self, chunk: Chunk, keys: Sequence[ColumnKey]) -> Iterator[Mask | None]:
         """For each column, the rows of a chunk whose value is deleted or replaced; None if there are none."""
         parts = chunk.parts[chunk.parts[:, WHOLE] == 0]
         if not len(parts):
-            return [None] * len(keys)
-        times = chunk.source.times(chunk.number)
-        found: list[Mask | None] = [None] * len(keys)
-
-        def hide(at: int, rows: Positions) -> None:
-            if len(rows):
-                mask = found[at]
-                found[at] = mask = np.zeros(len(times), np.bool_) if mask is None else mask
-                mask[rows] = True
-
+            yield from repeat(None, len(keys))
+            return
+        deleted: list[tuple[str, Positions]] = []
         for deletion, is_matching, measurement in self._deletions_in(chunk.source):
             own = Chunk(chunk.source, chunk.number, parts[is_matching[parts[:, DEVICE]]])
             begins, ends = own.rows_between(deletion.since, deletion.until)
-            rows = ranges(begins, ends - begins)
-            for at, key in enumerate(keys):
+            deleted.append((measurement, ranges(begins, ends - begins)))
+        times = chunk.source.times(chunk.number)
+        repeated = list(self._repeated(parts, times))
+        for key in keys:
+            is_hidden = np.zeros(len(times), np.bool_)
+            for measurement, rows in deleted:
                 if measurement in (WILDCARD, key[0]):
-                    hide(at, rows)
-        # Deletions of the newer rows do not matter here. They are later than the older rows, too.
+                    is_hidden[rows] = True
+            # Deletions of the newer rows do not matter here. They are later than the older rows, too.
+            for newer, rows, theirs in repeated:
+                if newer.source.is_filled(newer.parts, key):
+                    is_hidden[rows] = True
+                elif (column := newer.source.columns(newer.number, [key], keep=True)[0]) is not None:
+                    is_hidden[rows if column.valid is None else rows[column.valid[theirs]]] = True
+            yield is_hidden if is_hidden.any() else None
+
+    def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
+        """Newer chunks that have rows with the device and time of a row in these parts, and the rows in both."""
         low, high = (self._covered.searchsorted(_keys(parts), side) for side in ("left", "right"))
         covers = self._covers[ranges(low, high - low)]
         for newer in self.chunks(covers[np.lexsort((covers[:, CHUNK], covers[:, SOURCE]))]):
@@ -202,13 +209,8 @@ class GroupReader:
             wanted = newer.source.times(newer.number)[theirs]
             begins, ends = parts[parts[:, DEVICE].searchsorted(newer.parts[:, DEVICE]), BEGIN : END + 1].T
             rows = searched(times, begins.repeat(counts), (ends - 1).repeat(counts), wanted, "left")
-            rows, theirs = rows[times[rows] == wanted], theirs[times[rows] == wanted]
-            for at, key in enumerate(keys if len(rows) else ()):
-                if newer.source.is_filled(newer.parts, key):
-                    hide(at, rows)
-                elif (column := newer.source.columns(newer.number, [key], keep=True)[0]) is not None:
-                    hide(at, rows if column.valid is None else rows[column.valid[theirs]])
-        return found
+            if (is_same := times[rows] == wanted).any():
+                yield newer, rows[is_same], theirs[is_same]
 
     def fits_cache(self, parts: Positions, columns: int) -> bool:
         """True if the next query may find everything in the cache that must be decoded for these parts."""

@@ -52,8 +52,8 @@ class WholePart:
         is_known = self.reader.has_statistics(self.part.rows)
         return tuple(self.statistics(("least", "greatest")).partials.values()) if is_known else None
 
-    def points(self) -> Points:
-        return self.reader.points(self.part, self.measurement)
+    def points(self, *, keep: bool = False) -> Points:
+        return self.reader.points(self.part, self.measurement, keep=keep)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,11 @@ class Segment:
         )
 
     def load(self) -> Points:
-        return (self.source if isinstance(self.source, Points) else self.source.points()).between(self.first, self.last)
+        if isinstance(self.source, Points):
+            return self.source
+        # Other devices of the row group, or the next range of time, may follow. A slice would keep the whole column.
+        points = self.source.points(keep=self.whole is None).between(self.first, self.last)
+        return points if self.whole else Points(points.times.copy(), points.values.copy())
 
 
 def matching_spans(segments: Sequence[Segment], condition: Filter, data_type: DataType) -> list[Span]:
