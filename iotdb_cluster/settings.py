@@ -8,6 +8,7 @@ import ipaddress
 import re
 import secrets
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from difflib import get_close_matches
 from typing import Any, TypeVar
@@ -41,17 +42,11 @@ def _setting(section: str, default: T, meaning: str, check: Check | None = None,
 
 
 def _between(low: int, high: int) -> Check:
-    def check(value: int) -> str | None:
-        return None if low <= value <= high else f"must be from {low} to {high}"
-
-    return check
+    return lambda value: None if low <= value <= high else f"must be from {low} to {high}"
 
 
 def _one_of(*allowed: str) -> Check:
-    def check(value: str) -> str | None:
-        return None if value in allowed else f"must be one of {', '.join(allowed)}"
-
-    return check
+    return lambda value: None if value in allowed else f"must be one of {', '.join(allowed)}"
 
 
 def _not_empty(value: str) -> str | None:
@@ -74,17 +69,10 @@ def host_fault(host: str) -> str | None:
 
 def _advertised(host: str) -> str | None:
     """Check an address that other nodes connect to. The address for all interfaces is refused."""
-    fault = host_fault(host)
-    if fault is None and _is_unspecified(host):
-        return "must be an address that other nodes can connect to; to listen on every interface set bind_address"
-    return fault
-
-
-def _is_unspecified(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_unspecified
-    except ValueError:
-        return False
+    with suppress(ValueError):
+        if ipaddress.ip_address(host).is_unspecified:
+            return "must be an address that other nodes can connect to; to listen on every interface set bind_address"
+    return host_fault(host)
 
 
 def _bindable(host: str) -> str | None:

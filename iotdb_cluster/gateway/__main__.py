@@ -1,6 +1,7 @@
 """Runs a gateway: `python -m iotdb_cluster.gateway --node HOST:PORT`; `iotdb-cluster gateway` does the same."""
 
 import os
+import signal
 import sys
 import threading
 from pathlib import Path
@@ -12,7 +13,7 @@ import typer
 from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
-from iotdb_cluster.gateway.process import GatewayProcess, run_gateway
+from iotdb_cluster.gateway.process import GatewayProcess
 from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, MIB, GatewaySettings
 from iotdb_cluster.types.dialect import GATEWAY_KEY_VARIABLE
 
@@ -74,7 +75,10 @@ def gateway(
             threading.Thread(target=_stop_at_end_of_input, args=(process,), daemon=True).start()
         # This line tells the parent process the address, and that the gateway accepts connections.
         print(process.address, flush=True)
-        run_gateway(process)
+        # uvicorn raises the signal again after it has stopped. Without these handlers that would kill the process.
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, lambda _number, _frame: None)
+        process.run()
     except (ClusterError, ValueError) as error:
         print(f"iotdb-cluster gateway: {getattr(error, 'message', error)}", file=sys.stderr)
         raise typer.Exit(2) from error

@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-import signal
 import socket
 
 import structlog
@@ -71,20 +70,12 @@ class GatewayProcess:
 
     def run(self) -> None:
         """Serve until `stop`, or until a signal if this is the main thread. Running requests may finish."""
+        log.info("gateway_serves", address=self.address)
         with self._listener:
             self._server.run(sockets=[self._listener])
         self._gateway.sessions.close()
+        log.info("gateway_ends")
 
     def stop(self) -> None:
         """End `run`. Any thread may call this."""
         self._server.should_exit = True
-
-
-def run_gateway(process: GatewayProcess) -> None:
-    """Serve until SIGTERM or SIGINT."""
-    # uvicorn raises the signal again after it has stopped. Without these handlers that would kill the process.
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda _number, _frame: None)
-    log.info("gateway_serves", address=process.address)
-    process.run()
-    log.info("gateway_ends")

@@ -95,24 +95,20 @@ def check_address(settings: Settings) -> None:
     """
     if settings.is_loopback_only or settings.bind_address != settings.local_ip:
         return
-    address = _address_of(settings.local_ip)
-    if _is_loopback(address) and not all(_is_loopback(_address_of(seed.ip)) for seed in settings.seeds):
+    if (address := _loopback_of(settings.local_ip)) and not all(_loopback_of(seed.ip) for seed in settings.seeds):
         raise Fault(
             f"local_ip = {settings.local_ip}: this machine takes the name for {address}, where other machines cannot "
             "connect: correct /etc/hosts, or set bind_address to the address of this machine or to 0.0.0.0"
         )
 
 
-def _address_of(host: str) -> str:
-    """The address of a host; empty if the name is unknown."""
+def _loopback_of(host: str) -> str | None:
+    """The address of a host, if its name is known and stands for a loopback address."""
     try:
-        return str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
+        address = str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
     except socket.gaierror:
-        return ""
-
-
-def _is_loopback(address: str) -> bool:
-    return address != "" and ipaddress.ip_address(address).is_loopback
+        return None
+    return address if ipaddress.ip_address(address).is_loopback else None
 
 
 def warnings_about(settings: Settings) -> tuple[str, ...]:

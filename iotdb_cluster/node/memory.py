@@ -1,7 +1,6 @@
 """Tells the memory allocators what to keep, and what to return to the system."""
 
 import ctypes
-import sys
 
 import pyarrow as pa
 
@@ -20,11 +19,7 @@ def keep_freed_memory() -> bool:
     fifth of the processor time of a node that received tablets of 88 kB. Each arena keeps its own memory. Two are
     enough, because the interpreter lets one thread allocate at a time.
     """
-    if not sys.platform.startswith("linux"):
-        return False
-    try:
-        mallopt = ctypes.CDLL(None).mallopt
-    except (OSError, AttributeError):
+    if (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is None:
         return False
     chosen = {
         _M_ARENA_MAX: ARENAS,
@@ -42,7 +37,5 @@ def return_freed_memory() -> None:
     Under load, the next points would need that memory again.
     """
     pa.default_memory_pool().release_unused()
-    if sys.platform.startswith("linux"):
-        trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-        if trim is not None:
-            trim(0)
+    if (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
+        trim(0)

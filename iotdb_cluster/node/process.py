@@ -61,6 +61,8 @@ STOP_LEAST_S = 0.2
 
 
 class NodeProcess:
+    """`joins` adds a new node to the cluster of its seed nodes. `show_end` is told why it ends, unless by a signal."""
+
     def __init__(
         self,
         settings: Settings,
@@ -238,22 +240,14 @@ class NodeProcess:
         self._disk.close()
 
 
-def run_node(
-    settings: Settings,
-    ready: Callable[[], None] | None = None,
-    *,
-    joins: bool = False,
-    gateway: GatewaySupervisor | None = None,
-    show_end: Callable[[str], None] = lambda reason: None,
-) -> int:
+def run_node(settings: Settings, ready: Callable[[], None] | None = None, **options: Any) -> int:
     """Run a node until it ends; returns its exit status (docs/operate.md). Raises `StartRefused` or a `Fault`.
 
-    With `joins`, a node without a cluster joins the one of its seed nodes. `show_end` gets the reason if the node ends
-    without a signal.
+    `options` are those of `NodeProcess`.
     """
     keep_freed_memory()
     allow_open_files()
-    process = NodeProcess(settings, joins=joins, gateway=gateway, show_end=show_end)
+    process = NodeProcess(settings, **options)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda received, _: process.stop(signal.Signals(received).name))
     return process.run(ready)

@@ -25,24 +25,6 @@ SIGNAL_LOOK_S = 1.0
 """How late the main thread may notice a signal that another thread received."""
 
 
-class WakeUp:
-    """Lets one thread sleep until another wakes it. A wake-up before the sleep is kept; several count as one."""
-
-    def __init__(self) -> None:
-        self._asleep = threading.Lock()
-        self._asleep.acquire()
-
-    def wake(self) -> None:
-        if self._asleep.locked():
-            try:
-                self._asleep.release()
-            except RuntimeError:
-                return  # another thread has woken it meanwhile
-
-    def sleep(self, timeout_ms: int) -> None:
-        self._asleep.acquire(timeout=timeout_ms / 1000)
-
-
 class Turns:
     """Runs turns of the runtime when events wait or a timer is due, until it is stopped or a turn fails.
 
@@ -57,7 +39,7 @@ class Turns:
         self._turn = turn
         self._backlog = backlog
         self._on_fault = on_fault
-        self._wake_up = WakeUp()
+        self._wake_ups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self.turn_lock = threading.Lock()
         self.turn_lock.acquire()  # until `start`
         self._over = False
@@ -83,14 +65,14 @@ class Turns:
                 self.turn_lock.release()
             if not self._backlog():
                 break
-        if self._due_at_ms < self._sleeps_until_ms or self._backlog():
-            self._wake_up.wake()
+        if (self._due_at_ms < self._sleeps_until_ms or self._backlog()) and self._wake_ups.empty():
+            self._wake_ups.put(None)
 
     def stop(self, timeout_s: float) -> bool:
         """Take no further turn; False if the current one takes longer than `timeout_s`."""
         ends_at_ms = now_ms() + int(timeout_s * 1000)
         self._over = True
-        self._wake_up.wake()
+        self._wake_ups.put(None)
         self._thread.join(timeout_s)
         if self._thread.is_alive() or not self.turn_lock.acquire(timeout=max(0, ends_at_ms - now_ms()) / 1000):
             return False
@@ -105,7 +87,8 @@ class Turns:
                 self._sleeps_until_ms = self._due_at_ms
             due_ms = self._sleeps_until_ms - now_ms()
             if due_ms > 0 and not self._backlog():
-                self._wake_up.sleep(due_ms)
+                with suppress(queue.Empty):
+                    self._wake_ups.get(timeout=due_ms / 1000)
 
     def _take(self) -> None:
         """Take a turn; only with `turn_lock`."""

@@ -103,12 +103,7 @@ class PeerTransport:
 
     def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Pending[Introduction]:
         ends_at_ms = self.now_ms() + timeout_ms
-
-        def send() -> Callable[[float | None], Introduction]:
-            peer = self._connector.introduce((ip, meta_port), ends_at_ms)
-            return lambda _: peer
-
-        return BlockingCall(send)
+        return BlockingCall(lambda: lambda _: self._connector.introduce((ip, meta_port), ends_at_ms))
 
     def connect(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
         """Connect, unless it is too early for another attempt; raises `Unreachable`."""

@@ -3,7 +3,7 @@
 import socket
 import time
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Any
 
@@ -40,40 +40,31 @@ NEEDS_TLS = (
 HAS_NO_TLS = "this port speaks plain text, but got a TLS handshake: see client_tls and peer_tls"
 
 
+@dataclass(eq=False, slots=True)
 class Connection:
     """One accepted connection, which is the caller to handlers. Other threads call only `end` and `has_hung_up`."""
 
-    def __init__(
-        self,
-        number: int,
-        stream: Stream,
-        name: str,
-        dispatcher: Dispatcher | DialectDispatcher,
-        limits: TransportLimits,
-        plain: Limits | None,
-        tls: Tls | None,
-    ) -> None:
-        self.id = number
-        """Unique in the server."""
-        self.name = name
-        """Address and port of the caller."""
-        self.handshake: tuple[Handshake, Node | None] | None = None
-        """Set by `hello`: the nonces, and the node that the caller claims to be."""
-        self.is_proven = False
-        """True once the caller has proved that it knows the cluster's secret."""
-        self.peer: Node | None = None
-        """The node that the caller has proved to be; None for tools."""
-        self.certificate: dict[str, Any] | None = None
-        """The caller's verified certificate, if it has shown one."""
-        self.closing = False
-        self.dispatcher = dispatcher
-        """Answers the calls. It is replaced once the client's interface is known."""
-        self._stream = stream
-        self._limits = limits
-        self._plain = plain
-        self._tls = tls
-        self._on_close: list[Callable[[Connection], None]] = []
-        self._is_answering = False
+    id: int
+    """Unique in the server."""
+    _stream: Stream
+    name: str
+    """Address and port of the caller."""
+    dispatcher: Dispatcher | DialectDispatcher
+    """Answers the calls. It is replaced once the client's interface is known."""
+    _limits: TransportLimits
+    _plain: Limits | None
+    _tls: Tls | None
+    handshake: tuple[Handshake, Node | None] | None = None
+    """Set by `hello`: the nonces, and the node that the caller claims to be."""
+    is_proven: bool = False
+    """True once the caller has proved that it knows the cluster's secret."""
+    peer: Node | None = None
+    """The node that the caller has proved to be; None for tools."""
+    certificate: dict[str, Any] | None = None
+    """The caller's verified certificate, if it has shown one."""
+    closing: bool = False
+    _on_close: list[Callable[["Connection"], None]] = field(default_factory=list)
+    _is_answering: bool = False
 
     def add_close_callback(self, callback: "Callable[[Connection], None]") -> None:
         """Call `callback(connection)` in the connection's thread when it ends. Adding it twice has no effect."""
@@ -107,7 +98,11 @@ class Connection:
             log.debug("connection_lost", peer=self.name, error=str(error))
         finally:
             self._stream.close()
-            self._run_close_callbacks()
+            for callback in self._on_close:
+                try:
+                    callback(self)
+                except Exception as error:
+                    log.error("close_callback_failed", peer=self.name, exc_info=error)
 
     def _agree_on_tls(self, ends_at_s: float) -> str | None:
         """Make the handshake if the caller begins one. Returns the reason for a refusal if only one side wants TLS."""
@@ -121,7 +116,8 @@ class Connection:
                 return NEEDS_TLS if first and tls.is_required else None
             self.certificate = self._stream.start_tls(tls.listener_context(), None, time.monotonic() + timeout_s)
         except OSError as error:
-            if not isinstance(error, ConnectionResetError):  # load balancers check ports this way
+            # Load balancers check a port by resetting a connection.
+            if not self.closing and not isinstance(error, ConnectionResetError):
                 log.warning("tls_handshake_failed", peer=self.name, why=cause_of(error))
             self._stream.linger(time.monotonic() + LINGER_S)
             raise
@@ -144,10 +140,8 @@ class Connection:
                     return
                 self._is_answering = True
                 answer = self.dispatcher.answer(message, self)
-            if answer.message is None:
-                self._is_answering = False
-                continue
-            self._send(messages, answer.message, is_last=not answer.go_on)
+            if answer.message is not None:
+                self._send(messages, answer.message, is_last=not answer.go_on)
             if not answer.go_on:
                 return
             self._is_answering = False
@@ -187,10 +181,3 @@ class Connection:
             raise
         if is_last:
             self._stream.linger(time.monotonic() + LINGER_S)
-
-    def _run_close_callbacks(self) -> None:
-        for callback in self._on_close:
-            try:
-                callback(self)
-            except Exception as error:
-                log.error("close_callback_failed", peer=self.name, exc_info=error)

@@ -5,6 +5,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -182,14 +183,12 @@ def _listen(address: tuple[str, int], service: str) -> socket.socket:
         family, kind, protocol, _, where = socket.getaddrinfo(
             host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
-        listener = socket.socket(family, kind, protocol)
-        try:
+        with ExitStack() as on_error:
+            listener = on_error.enter_context(socket.socket(family, kind, protocol))
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             _bind(listener, where, service)
             listener.listen(BACKLOG)
-        except OSError:
-            listener.close()
-            raise
+            on_error.pop_all()
     except OSError as error:
         raise _start_error(f"{host}:{port} ({service})", port, error) from error
     return listener
