@@ -93,6 +93,12 @@ class DeviceRows:
         ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
         return DeviceRows(self.devices[first : last + 1], ends, self.times[low:high], _sliced(self.columns, low, high))
 
+    def of_devices(self, first: int, end: int) -> "DeviceRows":
+        """The rows of the devices at the positions `first` to `end`, without copying."""
+        low, high = self.ends.item(first - 1) if first else 0, self.ends.item(end - 1)
+        columns = _sliced(self.columns, low, high)
+        return DeviceRows(self.devices[first:end], self.ends[first:end] - low, self.times[low:high], columns)
+
     def copied(self) -> "DeviceRows":
         """The same rows in memory of their own, unless sparse. A slice keeps all the rows that it was taken from."""
         own = self.columns
@@ -284,7 +290,9 @@ class MergedOrder:
 
     @cached_property
     def is_sparse(self) -> bool:
-        return is_sparse(sum([part.points for part in self._parts]), len(self), len(self.keys))
+        """True if `rows` returns sparse rows. Points are counted only if one for each row would be too few."""
+        shape = len(self), len(self.keys)
+        return is_sparse(len(self), *shape) and is_sparse(sum([part.points for part in self._parts]), *shape)
 
     @cached_property
     def _part_of(self) -> NDArray[np.int32]:

@@ -7,6 +7,7 @@ from iotdb_cluster.partition.moves import GroupSlots
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep, encode_group_slots, read_group_slots
 from iotdb_cluster.payloads.reader import PayloadReader
+from iotdb_cluster.types.block import storage_group_runs
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import ROOT, Pattern, nodes_of
@@ -64,6 +65,9 @@ class HeldSlots:
             case InsertPlan() | TabletPlan():
                 if plan.device:
                     self._check_owner(plan.device)
+            case BlockPlan() if plan.storage_group == ROOT:
+                for _, low, _ in storage_group_runs(plan.block.devices, self.owner):
+                    self._check_owner(plan.block.devices[low])
             case BlockPlan() | CreateSeriesPlan():
                 self.check_storage_group(plan.storage_group)
             case SetStorageGroupPlan() | DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan():

@@ -24,7 +24,7 @@ from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds, device_kinds
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.plans import (
     BlockPlan,
@@ -183,21 +183,24 @@ class Planner:
 
     def _add_block(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PlannedBlock:
         """Add a block after the entries that create its series."""
-        if self.has_series(plan):
-            return PlannedBlock(prepared.add(plan, data), PreparedBlock(plan, False, (), None, ()))
-        self._open_storage_group(plan.storage_group, prepared)
-        known = self.known_series(plan.block.devices)
-        with turn_of(data):
-            found = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
-        for creation in found.creations:
-            prepared.add(creation)
-        if found.plan is None:
-            return PlannedBlock(None, found)
-        if found.is_changed:
+        found = PreparedBlock(plan, False, (), None, ())
+        is_spanning = plan.storage_group == paths.ROOT
+        if not self.has_series(plan):
+            if not is_spanning:
+                self._open_storage_group(plan.storage_group, prepared)
+            known = self.known_series(plan.block.devices)
+            with turn_of(data):
+                found = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
+        if found.is_changed and found.plan is not None:
             # `found.plan` would keep the whole request in memory until the next seal.
             data = encode_plan(found.plan)
             plan = cast(BlockPlan, decode_plan(data))
-        return PlannedBlock(prepared.add(plan, data), found)
+        may_span = len(data) <= self.entry_max_bytes and prepared.plan_kind >= EntryKind.PLAN_4
+        if is_spanning and (found.creations or found.refusals or not may_span):
+            raise must_be_divided()
+        for creation in found.creations:
+            prepared.add(creation)
+        return PlannedBlock(None if found.plan is None else prepared.add(plan, data), found)
 
     def _add_tablet(self, tablet: TabletPlan, prepared: Prepared) -> int:
         """Add a tablet of 2020 as a block.

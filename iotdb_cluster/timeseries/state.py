@@ -7,7 +7,7 @@ from typing import assert_never
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import DeviceRows, counts_of, joined, rows_of
+from iotdb_cluster.columns.blocks import DeviceRows, joined, rows_of
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.errors import (
     MetadataRefused,
@@ -35,6 +35,7 @@ from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.read.storage_group import GroupView, Indexed, SeriesView, StorageGroup
 from iotdb_cluster.timeseries.schema.file import SchemaJournal
 from iotdb_cluster.timeseries.schema.shapes import (
+    Refusal,
     first_refused,
     row_shape,
     rows_without_series,
@@ -42,9 +43,10 @@ from iotdb_cluster.timeseries.schema.shapes import (
 )
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.block import Block
+from iotdb_cluster.types.block import Block, must_be_divided, storage_group_runs
 from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.paths import (
+    ROOT,
     Pattern,
     check_device,
     check_measurement,
@@ -338,27 +340,30 @@ class Content:
 
     def _insert_block(self, plan: BlockPlan) -> None:
         """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
-        group = self._group(plan.storage_group)
         for column in plan.block.columns:
             if column.data_type is None:
                 raise ValueRefused(f"{column.name}: texts that the leader did not convert")
         rows, layout = rows_of(plan.block), self._checked(plan.block)
         rows = DeviceRows(layout.devices, rows.ends, rows.times, rows.columns)
         refusals = rows_without_series(self.schema, plan.block, rows, layout)
-        marks = group.marks
-        until = np.repeat([*map(marks.expired_for, rows.devices)], counts_of(rows.ends)) if marks.expired else None
-        is_limited = until is not None or group.expired != NOTHING_DELETED
-        if is_limited and (expired := rows.times <= (group.expired if until is None else until)).any():
-            refusals.append((_out_of_ttl(group), np.flatnonzero(expired)))
-        written = rows
-        if refusals:
-            keep = np.ones(len(rows), np.bool_)
-            keep[np.concatenate([positions for _, positions in refusals])] = False
-            written = rows.where(keep)
-        if len(written):
+        if plan.storage_group == ROOT:
+            if refusals or not all(map(self.schema.devices.__contains__, rows.devices)):
+                raise must_be_divided()
+            runs = storage_group_runs(rows.devices, lambda device: self.schema.devices[device].storage_group)
+            parts = [(self.groups[path or ""], rows.of_devices(low, high)) for path, low, high in runs]
+            if any(_expired_rows(*part) for part in parts):
+                raise must_be_divided()
+        else:
+            group = self._group(plan.storage_group)
+            if refusals := refusals + _expired_rows(group, rows):
+                keep = np.ones(len(rows), np.bool_)
+                keep[np.concatenate([positions for _, positions in refusals])] = False
+                rows = rows.where(keep)
+            parts = [(group, rows)] if len(rows) else []
+        for group, written in parts:
             self.applied_points += written.points
-            if marks.changes.round:
-                group.marks = marks.after_rows(written.times)
+            if group.marks.changes.round:
+                group.marks = group.marks.after_rows(written.times)
             with self.lock:
                 self.active_bytes += group.active.add(written, self.next_deletion - 1)
         if refusals:
@@ -439,6 +444,15 @@ class Content:
         created = self.schema.next_created if created is None else created
         self.schema.add_series(group, device, new, range(created, created + len(new)))
         self.journal.series_added(group, created, new, device)
+
+
+def _expired_rows(group: StorageGroup, rows: DeviceRows) -> list[Refusal]:
+    marks = group.marks
+    if not marks.expired and group.expired == NOTHING_DELETED:
+        return []
+    until = np.repeat([*map(marks.expired_for, rows.devices)], rows.counts) if marks.expired else group.expired
+    expired = np.flatnonzero(rows.times <= until)
+    return [(_out_of_ttl(group), expired)] if len(expired) else []
 
 
 def _out_of_ttl(group: StorageGroup) -> OutOfTtl:

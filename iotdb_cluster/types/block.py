@@ -1,5 +1,9 @@
-"""Blocks: rows of many devices of one storage group, stored by column."""
+"""Blocks: rows of many devices, stored by column."""
 
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Sequence
+
+from iotdb_cluster.errors import StorageGroupUnknown
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
@@ -43,6 +47,27 @@ class Block:
     @property
     def rows(self) -> int:
         return len(self.times) // 8
+
+
+def must_be_divided() -> StorageGroupUnknown:
+    """The refusal of a block for several storage groups, which is written as a whole or not at all."""
+    return StorageGroupUnknown("this block must be divided by storage groups; it had no effect")
+
+
+def storage_group_runs(
+    devices: Sequence[str], storage_group_of: Callable[[str], str | None]
+) -> Iterator[tuple[str | None, int, int]]:
+    """Divide sorted devices by storage group, without a look at each: the group, its first position and the end.
+
+    A storage group may come more than once. Each device without one comes alone, with None.
+    """
+    low = 0
+    while low < len(devices):
+        owner = storage_group_of(devices[low])
+        # "/" is the character after ".". Other paths may lie between a storage group and those below it.
+        high = low + 1 if owner in (None, devices[low]) else bisect_left(devices, f"{owner}/", low)
+        yield owner, low, high
+        low = high
 
 
 def are_inside(devices: tuple[str, ...], storage_group: str) -> bool:

@@ -25,10 +25,14 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.block import are_inside
+from iotdb_cluster.types.block import are_inside, storage_group_runs
+from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.precision import Precision
+
+Refused = dict[int, RequestError]
+"""Why rows were not written, by their position in the request."""
 
 
 def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
@@ -79,7 +83,7 @@ class Router:
             refusal = with_ttl(error, state.storage_group_of(device) or "", state)
             raise refusal or error from error
 
-    async def insert(self, rows: RowBlocks, deadline: Deadline) -> dict[int, RequestError]:
+    async def insert(self, rows: RowBlocks, deadline: Deadline) -> Refused:
         """Write the rows of a request; returns by position why rows were not written, empty when all were.
 
         This is the way in for every protocol. The columns have types, or are still texts, which the leader of the group
@@ -87,13 +91,23 @@ class Router:
         settings allow it.
         """
         refused = {row: error for error, positions in rows.refusals for row in positions}
+        # A block for several storage groups may have to be sent again, which must not change the order of a device.
+        devices = [device for each in rows.blocks for device in each.block.devices] if len(rows.blocks) > 1 else ()
+        may_span = self._cluster.ready_state().format >= FORMAT_4 and len(set(devices)) == len(devices)
+        await self._insert_blocks(rows.blocks, refused, deadline, may_span=may_span)
+        return refused
+
+    async def _insert_blocks(
+        self, blocks: Sequence[PlacedBlock], refused: Refused, deadline: Deadline, *, may_span: bool
+    ) -> None:
+        """Write blocks, and add what refuses their rows."""
         parts: list[tuple[str, PlacedBlock]] = []
-        for each in rows.blocks:
+        for each in blocks:
             try:
-                parts += await self._by_storage_group(each, refused, deadline)
+                parts += await self._divided(each, refused, deadline, may_span=may_span)
             except RequestError as refusal:
                 refused |= dict.fromkeys(each.rows.tolist(), refusal)
-        outcomes = await self._insert_parts(parts, deadline)
+        outcomes = await self._insert_parts(parts, refused, deadline)
         state = self._cluster.ready_state()
         for (storage_group, each), found in zip(parts, outcomes, strict=True):
             outcome = with_ttl(found, storage_group, state)
@@ -102,7 +116,6 @@ class Router:
                     refused |= dict.fromkeys(each.rows[positions].tolist(), error)
             elif outcome is not None:
                 refused |= dict.fromkeys(each.rows.tolist(), outcome)
-        return refused
 
     async def group_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> GroupId:
         """The data group that owns the storage group of `path`.
@@ -134,17 +147,20 @@ class Router:
         await self._set_storage_group(storage_group, deadline)
         return storage_group
 
-    async def _by_storage_group(
-        self, given: PlacedBlock, refused: dict[int, RequestError], deadline: Deadline
+    async def _divided(
+        self, given: PlacedBlock, refused: Refused, deadline: Deadline, *, may_span: bool
     ) -> list[tuple[str, PlacedBlock]]:
-        """A block divided by storage groups; adds what refuses rows that have none."""
+        """A block divided by storage groups, or by data groups; adds what refuses rows that have no storage group.
+
+        Each part comes with one of its storage groups.
+        """
         state, devices = self._cluster.ready_state(), given.block.devices
         owner = state.storage_group_of(devices[0])
         if owner is not None and are_inside(devices, owner):
             return [(owner, given)]
         places: dict[str, list[int]] = {}
         unknown: list[int] = []
-        for owner, low, high in state.storage_group_runs(devices):
+        for owner, low, high in storage_group_runs(devices, state.storage_group_of):
             (unknown if owner is None else places.setdefault(owner, [])).extend(range(low, high))
         if unknown:
             # They may have been created by another node. To create one above them would be refused.
@@ -164,67 +180,75 @@ class Router:
                 places[await self._create_storage_group(path, plan, deadline)] = members
             except RequestError as refusal:
                 refused |= dict.fromkeys(part.rows.tolist(), refusal)
+        if may_span and not unknown:
+            first_of: dict[GroupId, str] = {}
+            for owner in list(places):
+                first = first_of.setdefault(self._cluster.group_of_storage_group(owner), owner)
+                if first != owner:
+                    places[first] += places.pop(owner)
         return [(owner, given.of_devices(sorted(members))) for owner, members in places.items()]
 
-    async def _insert_parts(self, parts: Sequence[tuple[str, PlacedBlock]], deadline: Deadline) -> list[Outcome]:
+    async def _insert_parts(
+        self, parts: Sequence[tuple[str, PlacedBlock]], refused: Refused, deadline: Deadline
+    ) -> list[Outcome]:
         """Write rows of storage groups; an outcome for each.
 
         The parts of a data group travel together, so that its log is synced once for all of them.
         """
-        plans = [encode_plan(BlockPlan(storage_group, each.block)) for storage_group, each in parts]
+        outcomes: list[Outcome] = [None] * len(parts)
+
+        async def send(group: GroupId, members: Sequence[int]) -> None:
+            try:
+                found = await self._reach.leader(group, [_plan(*parts[at]) for at in members], deadline)
+            except RequestError as failure:
+                found = [failure] * len(members)
+            for at, outcome in zip(members, found, strict=True):
+                outcomes[at] = outcome
+
+        async def send_again(members: Sequence[int]) -> None:
+            # One after the other, because they may have rows of the same device.
+            for at in members:
+                try:
+                    outcomes[at] = await self._insert_again(*parts[at], refused, deadline)
+                except RequestError as failure:
+                    outcomes[at] = failure
+
         by_group: dict[GroupId, list[int]] = {}
         for at, (storage_group, _) in enumerate(parts):
             by_group.setdefault(self._cluster.group_of_storage_group(storage_group), []).append(at)
-
-        async def send(group: GroupId, members: Sequence[int]) -> list[Outcome]:
-            try:
-                return await self._reach.leader(group, [plans[at] for at in members], deadline)
-            except RequestError as failure:
-                return [failure] * len(members)
-
-        found = await gather([send(group, members) for group, members in by_group.items()])
-        outcomes: list[Outcome] = [None] * len(parts)
-        for members, own in zip(by_group.values(), found, strict=True):
-            for at, outcome in zip(members, own, strict=True):
-                outcomes[at] = outcome
-        # These had no effect: the slot moves, or the storage group was deleted and this node had not heard of that.
+        await gather([send(group, members) for group, members in by_group.items()])
+        # These had no effect: the slot moves, the storage group was deleted, or a block must be divided further.
         again: dict[str, list[int]] = {}
         for at, outcome in enumerate(outcomes):
             if isinstance(outcome, SlotMoving | StorageGroupUnknown):
                 again.setdefault(parts[at][0], []).append(at)
-        if not again:
-            return outcomes
-
-        async def send_again(members: Sequence[int]) -> list[Outcome]:
-            # One after the other, because they may have rows of the same device.
-            return [await self._insert_again(*parts[at], deadline) for at in members]
-
-        found = await gather([send_again(members) for members in again.values()])
-        for members, own in zip(again.values(), found, strict=True):
-            for at, outcome in zip(members, own, strict=True):
-                outcomes[at] = outcome
+        if again:
+            await gather([send_again(members) for members in again.values()])
         return outcomes
 
-    async def _insert_again(self, storage_group: str, rows: PlacedBlock, deadline: Deadline) -> Outcome:
-        """Write rows of one storage group once its slot is served."""
-        plan = encode_plan(BlockPlan(storage_group, rows.block))
+    async def _insert_again(
+        self, storage_group: str, rows: PlacedBlock, refused: Refused, deadline: Deadline
+    ) -> Outcome:
+        """Write rows of one storage group once its slot is served. Others are routed again, and add to `refused`."""
 
         async def attempt() -> Outcome:
             group = self._cluster.group_of_storage_group(storage_group)
-            (outcome,) = await self._reach.leader(group, (plan,), deadline)
+            (outcome,) = await self._reach.leader(group, (_plan(storage_group, rows),), deadline)
             if isinstance(outcome, SlotMoving):
                 raise outcome
             return outcome
 
-        try:
+        if are_inside(rows.block.devices, storage_group):
             outcome = await self._reach.until_open(attempt, deadline)
             if not isinstance(outcome, StorageGroupUnknown):
                 return outcome
             await self._cluster.catch_up(deadline)
             if storage_group in self._cluster.ready_state().storage_groups:
                 return await self._reach.until_open(attempt, deadline)
-            count = rows.block.rows
-            refused = await self.insert(RowBlocks(count, [PlacedBlock(rows.block, np.arange(count))], []), deadline)
-            return RowsNotWritten([(error, [row]) for row, error in refused.items()]) if refused else None
-        except RequestError as failure:
-            return failure
+        await self._insert_blocks([rows], refused, deadline, may_span=False)
+        return None
+
+
+def _plan(storage_group: str, rows: PlacedBlock) -> bytes:
+    is_alone = are_inside(rows.block.devices, storage_group)
+    return encode_plan(BlockPlan(storage_group if is_alone else paths.ROOT, rows.block))
