@@ -99,12 +99,6 @@ class DeviceRows:
         columns = _sliced(self.columns, low, high)
         return DeviceRows(self.devices[first:end], self.ends[first:end] - low, self.times[low:high], columns)
 
-    def copied(self) -> "DeviceRows":
-        """The same rows in memory of their own, unless sparse. A slice keeps all the rows that it was taken from."""
-        own = self.columns
-        columns = own if isinstance(own, SparseColumns) else {key: own[key].copied() for key in own}
-        return DeviceRows(self.devices, self.ends.copy(), self.times.copy(), columns)
-
     def with_values(self) -> "DeviceRows":
         """Drop rows without any value, and columns without any value."""
         rows, own = self.where(self.has_value()), self.columns

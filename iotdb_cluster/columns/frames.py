@@ -76,10 +76,6 @@ class Column:
         """Rows `low` to `high`, without copying."""
         return Column(self.values[low:high], None if self.valid is None else self.valid[low:high])
 
-    def copied(self) -> "Column":
-        """The same column in memory of its own."""
-        return Column(self.values.copy(), None if self.valid is None else self.valid.copy())
-
     def where(self, keep: "Mask | NDArray[np.intp]") -> "Column":
         """The rows for which `keep` is true, or the rows at these positions."""
         return Column(self.values[keep], None if self.valid is None else self.valid[keep])

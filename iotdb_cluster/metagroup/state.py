@@ -52,6 +52,7 @@ from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, encode_book
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
+from iotdb_cluster.types.block import storage_group_runs
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Slot, Start
@@ -163,17 +164,7 @@ class MetaState:
         return restore.path if restore is not None and is_prefix(restore.path, path) else self.storage_group_of(path)
 
     def storage_group_runs(self, devices: Sequence[str]) -> Iterator[tuple[str | None, int, int]]:
-        """Divide sorted devices by storage group, without a look at each: the group, its first position and the end.
-
-        A storage group may come more than once. Each device without one comes alone, with None.
-        """
-        low = 0
-        while low < len(devices):
-            owner = self.storage_group_of(devices[low])
-            # "/" is the character after ".". Other paths may lie between a storage group and those below it.
-            high = low + 1 if owner in (None, devices[low]) else bisect_left(devices, f"{owner}/", low)
-            yield owner, low, high
-            low = high
+        return storage_group_runs(devices, self.storage_group_of)
 
     def storage_groups_below(self, path: str) -> tuple[str, ...]:
         prefix = path + "."

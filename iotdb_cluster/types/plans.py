@@ -98,7 +98,10 @@ class TabletPlan:
 
 @value
 class BlockPlan:
-    """Rows of many devices of one storage group. A row that cannot be written is refused alone."""
+    """Rows of many devices of one storage group. A row that cannot be written is refused alone.
+
+    From format 4 on, `root` stands for several storage groups. Then all rows are written, or none.
+    """
 
     storage_group: str
     block: Block

@@ -143,7 +143,7 @@ def pieces_of(
     reader = FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), file, index)
 
     def read(row_group: int) -> DeviceRows:
-        rows = reader.rows(row_group, [(name, data_type) for name, (_, data_type) in index.columns.items()])
+        rows = reader.rows(row_group)
         # An open file is mapped to memory. What was read of it counts as memory of this process.
         opened.forget(file.folder_path)
         return without_deleted(select(rows_within(rows, span)), file.clean, deletions)

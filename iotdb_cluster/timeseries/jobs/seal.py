@@ -202,11 +202,11 @@ def _by_partition(
     partitions = Partitions([*map(load_of, files), *loads], settings)
     found: dict[int, list[DeviceRows]] = {}
     for rows, (first, last, _) in zip(blocks, loads, strict=True):
-        for number in partitions.numbers(first, last):
-            found.setdefault(number, []).append(rows)
-    for number in sorted(found):
-        if parts := [part for rows in found[number] if len(part := rows_within(rows, partitions.span(number)))]:
-            yield parts
+        numbers = partitions.numbers(first, last)
+        for number in numbers:
+            if len(part := rows if len(numbers) == 1 else rows_within(rows, partitions.span(number))):
+                found.setdefault(number, []).append(part)
+    return (found.pop(number) for number in sorted(found))
 
 
 def save_changes(

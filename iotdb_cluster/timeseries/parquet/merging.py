@@ -94,7 +94,8 @@ def regrouped(pieces: Iterable[DeviceRows], row_target: int) -> Iterator[DeviceR
             *full, (low, high) = row_groups(together.ends, row_target)
             for begin, end in full:
                 yield together.slice(begin, end)
-            waiting, count = [together.slice(low, high).copied()], high - low
+            # A slice would keep all the rows in memory.
+            waiting, count = [together.where(np.arange(high) >= low)], high - low
             del together
     if waiting:
         together = joined(waiting)

@@ -1,7 +1,7 @@
 """Reads sealed files: checksums, the index, and the points of a series in one part."""
 
 from collections import OrderedDict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import takewhile
@@ -202,14 +202,13 @@ class FileReader:
         """The points of a series in a part. The times stay cached, because a query often reads several series."""
         return self.column(part, measurement, keep=keep).present(self.times(part, keep=True))
 
-    def rows(self, row_group: int, columns: Iterable[ColumnKey]) -> DeviceRows:
-        """Read a whole row group with those of the columns that the file has. A sparse file gives all of its own."""
+    def rows(self, row_group: int) -> DeviceRows:
+        """Read a whole row group."""
         devices, ends = self.index.rows_in(row_group)
-        own = self.index.columns
-        here = [] if self.index.is_sparse else [key for key in columns if own.get(key[0], (0, None))[1] is key[1]]
-        times, *values = self.whole_columns(row_group, [None, *here], keep=False)
-        found = self._sparse(row_group) if self.index.is_sparse else dict(zip(here, values, strict=True))
-        return DeviceRows(devices, ends.astype(ENDS), times.values, found)
+        keys = [] if self.index.is_sparse else list(zip(self.index.columns, self.index.types, strict=True))
+        times, *values = self.whole_columns(row_group, [None, *keys], keep=False)
+        columns = self._sparse(row_group) if self.index.is_sparse else dict(zip(keys, values, strict=True))
+        return DeviceRows(devices, ends.astype(ENDS), times.values, columns)
 
     def _sparse(self, row_group: int) -> SparseColumns:
         """All values in a row group of a sparse file. They stay cached, because a query often reads several series."""
