@@ -18,6 +18,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.plans import (
     BlockPlan,
     CreateSeriesPlan,
@@ -29,6 +30,7 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
 )
 from iotdb_cluster.types.schema import DataType, Measurement
+from tests.timeseries.timeseries_model import block as block_plan
 from tests.timeseries.timeseries_model import rows_in
 
 DEVICE = "root.sg.d"
@@ -203,3 +205,14 @@ def test_a_converted_block_keeps_only_the_bytes_of_its_entry_in_memory():
     plan, body = found.plans[-1], found.payloads[-1].body
     assert isinstance(plan, BlockPlan)
     assert all(data.obj is body for data in (plan.block.times, *(column.values for column in plan.block.columns)))
+
+
+@pytest.mark.parametrize(
+    ("kind", "entry_max_bytes", "is_taken"),
+    [(EntryKind.PLAN_4, 1_000, True), (EntryKind.PLAN_3, 1_000, False), (EntryKind.PLAN_4, 10, False)],
+)
+def test_a_block_for_several_storage_groups_needs_format_4_and_one_entry(kind, entry_max_bytes, is_taken):
+    plan = encode_plan(block_plan("root", [(DEVICE, 1, {("i", DataType.INT32): 1})]))
+    found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan], None, kind)
+    assert ([plan] if is_taken else []) == [payload.body for payload in found.payloads]
+    assert is_taken != isinstance(found.results[0], StorageGroupUnknown)

@@ -308,5 +308,15 @@ def test_a_second_node_joins_while_slots_move_to_the_first_and_a_founder_leaves_
     scene.check_everything()
 
 
+def test_a_block_for_all_storage_groups_is_divided_at_a_fence() -> None:
+    scene = MovingScene().boot()
+    scene.write_everywhere()
+    scene.add()
+    scene.until(lambda: scene.has_step(scene.nodes[0], MoveStep.FENCE))
+    scene.do(lambda client: client.insert_rows(everywhere=True))
+    scene.balanced()
+    scene.check_everything()
+
+
 def test_rows_of_many_devices_wait_for_a_fence_and_are_all_there_behind_it() -> None:
     assert fault_of_blocks(0) is None

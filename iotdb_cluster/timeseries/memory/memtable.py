@@ -40,7 +40,7 @@ _VALUE_BYTES = 40
 
 JOINED_CELLS = 1 << 20
 JOINED_CELLS_PER_POINT = 4
-"""Dense blocks with different columns are joined up to so many cells, or so many for each point."""
+"""Blocks are joined up to so many cells, or so many for each point. Sparse rows have no empty cells."""
 
 POINTS_PER_VISIT = 20
 """Searching one block for one series takes as long as joining about this many points."""
@@ -252,29 +252,26 @@ class MemoryTable:
         newest = self.blocks[-1]
         total, points, keys = len(newest.rows), newest.points, set(newest.rows.columns)
         first = len(self.blocks) - 1
-        has_sparse = any(isinstance(block.rows.columns, SparseColumns) for block in self.blocks)
         # An older block waits until the newer ones have half its size. So each row is joined only a few times.
         while first and len(self.blocks[first - 1].rows) <= 2 * total:
             older = self.blocks[first - 1]
             total += len(older.rows)
             points += older.points
             keys.update(older.rows.columns)
-            if not has_sparse and len(keys) * total > max(JOINED_CELLS, JOINED_CELLS_PER_POINT * points):
+            is_cheap = points <= JOINED_CELLS and is_sparse(points, total, len(keys))
+            if not is_cheap and len(keys) * total > max(JOINED_CELLS, JOINED_CELLS_PER_POINT * points):
                 break
             first -= 1
         return self.blocks[first:] if first < len(self.blocks) - 1 else []
 
     def finish_join(self, before: Sequence[MemoryBlock], rows: DeviceRows, clean: int) -> int:
         """Replace blocks by their joined rows, if they are still here. Return by how many bytes the memory grew."""
-        try:
-            at = self.blocks.index(before[0])
-        except ValueError:
-            return 0
+        at = self.blocks.index(before[0]) if before[0] in self.blocks else 0
         if self.blocks[at : at + len(before)] != before:
             return 0
-        block = MemoryBlock(rows, clean) if len(rows) else None
-        self.blocks = [*self.blocks[:at], *([] if block is None else [block]), *self.blocks[at + len(before) :]]
-        grown: int = (0 if block is None else block.size_bytes) - sum(each.size_bytes for each in before)
+        after = [MemoryBlock(rows, clean)] if len(rows) else []
+        self.blocks = [*self.blocks[:at], *after, *self.blocks[at + len(before) :]]
+        grown: int = sum(each.size_bytes for each in after) - sum(each.size_bytes for each in before)
         return grown
 
 

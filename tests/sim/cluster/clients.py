@@ -250,10 +250,11 @@ class Client:
             "deleteData", writes, lambda session: (_Delete(session, [f"root.*.d.{name}"], upto),), is_whole=False
         )
 
-    async def insert_rows(self) -> None:
+    async def insert_rows(self, everywhere: bool = False) -> None:
         """Rows of several devices in one call; each is an attempt of its own.
 
-        They go as texts, or as typed blocks under the rules of either interface.
+        They go as texts, or as typed blocks under the rules of either interface. With `everywhere`, they are one
+        block with a row for each storage group.
         """
         session = await self._open_session()
         if session is None:
@@ -261,6 +262,7 @@ class Client:
         around = self.around
         connection, session_id = session
         groups = [self._storage_group() for _ in range(self.random.randint(1, 3))]
+        groups = list(around.space.storage_groups) if everywhere else groups
         names, texts, times, attempts, cells = [], [], [], [], []
         for group in groups:
             chosen, time = self._measurements(), self._time()
@@ -275,7 +277,7 @@ class Client:
             attempts.append(around.oracle.begin(self.place, around.scheduler.now_us, writes))
         around.trace.note(self.place, "insertRowInBatch", [attempt.number for attempt in attempts], self._host)
         devices = [self._device(group) for group in groups]
-        rules = (None, V2020_WRITES, CURRENT_WRITES)[around.cells % 3]
+        rules = (None, V2020_WRITES, CURRENT_WRITES)[0 if everywhere else around.cells % 3]
         if rules is None:
             arguments = (_InsertRows(session_id, devices, names, texts, times),)
             answer = await self._call(connection, "insertRowInBatch", arguments)

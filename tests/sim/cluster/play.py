@@ -1,7 +1,10 @@
 """Which world a cluster seed is played in."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
+from unittest.mock import patch
 
+from iotdb_cluster.columns import sparse
 from tests.sim.cluster.growth import MovingWorld, ReplicaWorld
 from tests.sim.cluster.world import Result, World
 
@@ -11,10 +14,14 @@ MOVING_EVERY = 8
 REPLICAS_EVERY = 16
 """Of so many seeds one changes the number of replicas besides."""
 
+SPARSE_EVERY = 3
+"""Of so many seeds one stores all rows with a gap as sparse rows. Its few series would never be sparse otherwise."""
+
 
 def play(seed: int, show: Callable[[str], None] | None = None) -> Result:
     """One cluster seed from its beginning to its judgement."""
     world = MovingWorld if seed % MOVING_EVERY == 0 else World
     if seed % REPLICAS_EVERY == MOVING_EVERY // 2:
         world = ReplicaWorld
-    return world(str(seed), show).run()
+    with patch.object(sparse, "CELLS_PER_POINT", 1) if seed % SPARSE_EVERY == 0 else nullcontext():
+        return world(str(seed), show).run()
