@@ -122,6 +122,9 @@ class Witness:
             return
         attempts: set[int] = set()
         cells = list(written_cells(plan, self.space))
+        is_spanning = isinstance(plan, BlockPlan) and plan.storage_group == "root"
+        if is_spanning and not all(self._serves(group, key[0]) for key, _ in cells):
+            return  # A block for several storage groups is written as a whole or not at all.
         # Of two rows with the same time the last one counts. In a block they may be of two attempts.
         counting = dict(cells)
         for key, value in cells:
