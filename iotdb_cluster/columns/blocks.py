@@ -3,7 +3,7 @@
 No function loops over rows, except for texts.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import pairwise
@@ -57,8 +57,7 @@ class DeviceRows:
         if isinstance(self.columns, SparseColumns):
             return self.columns.points
         masks = [column.valid for column in self.columns.values() if column.valid is not None]
-        full = len(self.times) * (len(self.columns) - len(masks))
-        return full + sum([int(np.count_nonzero(valid)) for valid in masks])
+        return len(self.times) * (len(self.columns) - len(masks)) + int(sum(map(np.count_nonzero, masks)))
 
     @property
     def size_bytes(self) -> int:
@@ -93,12 +92,6 @@ class DeviceRows:
         ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
         return DeviceRows(self.devices[first : last + 1], ends, self.times[low:high], _sliced(self.columns, low, high))
 
-    def of_devices(self, first: int, end: int) -> "DeviceRows":
-        """The rows of the devices at the positions `first` to `end`, without copying."""
-        low, high = self.ends.item(first - 1) if first else 0, self.ends.item(end - 1)
-        columns = _sliced(self.columns, low, high)
-        return DeviceRows(self.devices[first:end], self.ends[first:end] - low, self.times[low:high], columns)
-
     def with_values(self) -> "DeviceRows":
         """Drop rows without any value, and columns without any value."""
         rows, own = self.where(self.has_value()), self.columns
@@ -130,6 +123,12 @@ def counts_of(ends: Ends) -> NDArray[np.int32]:
     counts = ends.copy()
     counts[1:] -= ends[:-1]
     return counts
+
+
+def rows_by_device(ends: Ends, rows: Positions) -> Iterator[tuple[int, Positions]]:
+    """Divide ascending positions of rows by their device. Each part comes with the position of that device."""
+    places, begins = np.unique(ends.searchsorted(rows, "right"), return_index=True)
+    return zip(places.tolist(), np.split(rows, begins[1:]), strict=False)
 
 
 # -- blocks ------------------------------------------------------------------------------------------------------------
@@ -199,13 +198,6 @@ def present_of(column: BlockColumn, rows: int) -> Mask | None:
         return None
     bits = np.frombuffer(column.present, np.uint8)
     return np.unpackbits(bits, count=rows, bitorder="little").view(np.bool_)
-
-
-def rows_of_devices(block: Block, places: Sequence[int]) -> Positions:
-    """The rows of the devices at these positions in a block."""
-    wanted = np.zeros(len(block.devices), np.bool_)
-    wanted[places] = True
-    return np.flatnonzero(np.repeat(wanted, counts_of(np.frombuffer(block.row_ends, ENDS))))
 
 
 def chosen_rows(block: Block, rows: Positions) -> Block:

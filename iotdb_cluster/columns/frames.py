@@ -81,11 +81,6 @@ class Column:
         return Column(self.values[keep], None if self.valid is None else self.valid[keep])
 
 
-def is_ascending(times: Times) -> bool:
-    """True if the times are strictly ascending."""
-    return len(times) < 2 or bool((times[1:] > times[:-1]).all())
-
-
 def last_of_equal(times: Times) -> Mask:
     """True for the last of each run of equal times. The times must be sorted."""
     keep = np.ones(len(times), dtype=np.bool_)
@@ -102,7 +97,7 @@ def merged_times(sources: Sequence[Times]) -> Times:
 
 def selection_of_latest(times: Times) -> NDArray[np.intp] | None:
     """Positions that sort the times and keep the last of equal ones; None if the times are ascending already."""
-    if is_ascending(times):
+    if len(times) < 2 or (times[1:] > times[:-1]).all():
         return None
     order = np.argsort(times, kind="stable")
     return order[last_of_equal(times[order])]

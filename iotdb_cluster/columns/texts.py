@@ -62,13 +62,7 @@ class Texts:
         numbers = numbers_of([self], data_type, wanted)
         if numbers is not None:
             return numbers[0], {}
-        return self._one_by_one(data_type, self.present_in(wanted))
-
-    def present_in(self, wanted: Mask | None) -> Mask | None:
-        """True for each wanted row with a text. None stands for all rows."""
-        return self.present if wanted is None else wanted if self.present is None else wanted & self.present
-
-    def _one_by_one(self, data_type: DataType, present: Mask | None) -> tuple[Column, Mapping[int, ValueRefused]]:
+        present = self.present_in(wanted)
         convert = CONVERTERS[data_type]
         values: list[Any] = [b"" if data_type is DataType.TEXT else 0] * len(self.ends)
         errors: dict[int, ValueRefused] = {}
@@ -82,6 +76,10 @@ class Texts:
             present = np.ones(len(values), np.bool_) if present is None else present.copy()
             present[list(errors)] = False
         return Column(array_of(values, data_type), present), errors
+
+    def present_in(self, wanted: Mask | None) -> Mask | None:
+        """True for each wanted row with a text. None stands for all rows."""
+        return self.present if wanted is None else wanted if self.present is None else wanted & self.present
 
 
 def numbers_of(columns: Sequence[Texts], data_type: DataType, wanted: Mask | None = None) -> Sequence[Column] | None:

@@ -11,7 +11,16 @@ from itertools import product
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, Ends, block_of, counts_of, rows_of
+from iotdb_cluster.columns.blocks import (
+    ColumnKey,
+    DeviceRows,
+    Ends,
+    Positions,
+    block_of,
+    counts_of,
+    rows_by_device,
+    rows_of,
+)
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.texts import Texts, numbers_of
 from iotdb_cluster.columns.values import DECIMALS, NUMBERS, WIDER, Values, blank, fitting, rounding_error
@@ -24,8 +33,6 @@ from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement
 from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES
-
-Positions = NDArray[np.intp]
 
 
 @value
@@ -175,10 +182,8 @@ class BlockPlanner:
     def _refuse_type(
         self, name: str, data_type: DataType, series_type: DataType, positions: Positions, rows: DeviceRows
     ) -> None:
-        places = np.searchsorted(rows.ends, positions, "right")
-        for own in np.split(positions, np.flatnonzero(np.diff(places)) + 1):
-            device = rows.devices[int(np.searchsorted(rows.ends, own[0], "right"))]
-            self._refusals.append((wrong_type(device, name, series_type, data_type), own))
+        for place, own in rows_by_device(rows.ends, positions):
+            self._refusals.append((wrong_type(rows.devices[place], name, series_type, data_type), own))
 
     def _converted(self, texts: Sequence[Texts], ends: Ends) -> dict[ColumnKey, Column]:
         """Convert texts to the types of their series. Columns whose series all have the same type share one call."""
@@ -258,8 +263,7 @@ class BlockPlanner:
             if not keys:
                 continue
             low, high = rows.bounds(place)
-            if any(rows.columns[key].valid is not None for key in keys):
-                keys = tuple(key for key in keys if _has_any(rows.columns[key].valid, low, high))
+            keys = tuple([key for key in keys if (valid := rows.columns[key].valid) is None or valid[low:high].any()])
             refused = [(key, refusal) for key in keys if (refusal := self._refusal_of(device, key[0])) is not None]
             for key, refusal in refused:
                 valid = rows.columns[key].valid
@@ -294,10 +298,6 @@ class BlockPlanner:
         except RequestError as refusal:
             return refusal
         return None
-
-
-def _has_any(valid: Mask | None, low: int, high: int) -> bool:
-    return valid is None or bool(valid[low:high].any())
 
 
 def mistyped_rows(prepared: PreparedBlock, applied: RequestError | None) -> list[int]:

@@ -5,7 +5,7 @@ every node gets the same error as its outcome.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from functools import cached_property, reduce
 from typing import TypeVar
@@ -52,7 +52,6 @@ from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, encode_book
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
-from iotdb_cluster.types.block import storage_group_runs
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, NEWEST_FORMAT, release_too_old
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Slot, Start
@@ -162,9 +161,6 @@ class MetaState:
         """Like `storage_group_of`, but it also finds a database that is being restored."""
         restore = self.backups.unfinished_near(path) if self.backups.restores else None
         return restore.path if restore is not None and is_prefix(restore.path, path) else self.storage_group_of(path)
-
-    def storage_group_runs(self, devices: Sequence[str]) -> Iterator[tuple[str | None, int, int]]:
-        return storage_group_runs(devices, self.storage_group_of)
 
     def storage_groups_below(self, path: str) -> tuple[str, ...]:
         prefix = path + "."

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from iotdb_cluster.columns.values import NATIVE, PACKED
+from iotdb_cluster.columns.values import NATIVE, PACKED, Times
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.reader import PayloadReader, blob, i32, i64
 from iotdb_cluster.types.schema import DataType
@@ -17,7 +17,6 @@ from iotdb_cluster.types.schema import DataType
 NO_MORE = b""
 """The answer of `fetchSingleSeries` at the end of the data."""
 
-Times = npt.NDArray[np.int64]
 Values = npt.NDArray[Any] | Sequence[bytes]
 """A numpy column, or byte strings for TEXT."""
 

@@ -16,6 +16,7 @@ from iotdb_cluster.requests.permissions import Permissions, permitted_rows
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
+from iotdb_cluster.types.block import storage_group_runs
 from iotdb_cluster.types.dialect import Dialect, forwarded_address
 from iotdb_cluster.types.identity import host_of
 from iotdb_cluster.types.time_zones import normalised
@@ -73,9 +74,10 @@ class Clients:
     def other_leaders(self, rows: RowBlocks) -> list[Address | None]:
         """The node where the next write to a device is faster, for each written part of a request. None: this node."""
         found: list[Address | None] = [None] * rows.count
+        storage_group_of = self.node.cluster.state.storage_group_of
         for each in rows.blocks:
             ends = np.frombuffer(each.block.row_ends, ENDS)
-            for storage_group, low, high in self.node.cluster.state.storage_group_runs(each.block.devices):
+            for storage_group, low, high in storage_group_runs(each.block.devices, storage_group_of):
                 leader = None if storage_group is None else self._other_leader(storage_group)
                 if leader is not None:
                     for part in set(each.rows[ends[low - 1] if low else 0 : ends[high - 1]].tolist()):

@@ -1,7 +1,7 @@
 """The state of a data group in memory: schema, memory tables, files and deletions. Applies plans."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from threading import Lock
 from typing import assert_never
 
@@ -39,7 +39,6 @@ from iotdb_cluster.timeseries.schema.shapes import (
     first_refused,
     row_shape,
     rows_without_series,
-    values_without_series,
 )
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
 from iotdb_cluster.types.backlog import Span
@@ -187,6 +186,7 @@ class Content:
         The caller must call `unpin` afterwards. Until then, the files stay on disk.
         """
         device_path, measurement = split_series(path)
+        self._join_blocks((device_path,), 1)
         with self.lock:
             device = self.schema.devices.get(device_path)
             if device is None or measurement not in device.template.measurements:
@@ -213,11 +213,12 @@ class Content:
             self.pins.update(view.pinned)
             return view
 
-    def group_views(self, devices: Iterable[str], series: int) -> list[GroupView]:
+    def group_views(self, devices: Collection[str], series: int) -> list[GroupView]:
         """The current state of some devices, one view for each storage group. Unknown devices are left out.
 
         `series` is the number of series that will be read. The caller must call `unpin` for each view afterwards.
         """
+        self._join_blocks(devices, series)
         found: dict[str, list[str]] = {}
         views: list[GroupView] = []
         with self.lock:
@@ -229,10 +230,9 @@ class Content:
             deletions = self.deletions.all() if len(self.deletions) else ()
             for path, members in found.items():
                 group = self.groups[path]
-                frozen, _ = group.frozen.open_parts(0)
-                active, wants_join = group.active.open_parts(series)
+                memory = (*group.frozen.open_parts(), *group.active.open_parts())
                 concerned = tuple([deletion for deletion in deletions if concerns(deletion, path)])
-                views.append(GroupView(path, tuple(members), group.files, (*frozen, *active), concerned, wants_join))
+                views.append(GroupView(path, tuple(members), group.files, memory, concerned))
                 self.pins.update(views[-1].pinned)
         return views
 
@@ -258,17 +258,14 @@ class Content:
                     found.extend(device.series_named(wanted, or_alias=by_alias))
         return found
 
-    def join_blocks(self, storage_group: str) -> None:
-        """Join blocks in memory if they were read often enough. For any thread. Holds the lock only briefly."""
-        group = self.groups.get(storage_group)
-        if group is None:
-            return
-        with self.lock:
-            table = group.active
-            blocks = table.begin_join()
-            deletions = self.deletions.all() if blocks else ()
-            clean = self.next_deletion - 1
-        if blocks:
+    def _join_blocks(self, devices: Iterable[str], series: int) -> None:
+        """Before so many series are read, join blocks if that saves time. Holds the lock only briefly."""
+        for path in sorted({device.storage_group for device in map(self.schema.devices.get, devices) if device}):
+            with self.lock:
+                group = self.groups.get(path)
+                if group is None or not (blocks := group.active.begin_join(series)):
+                    continue
+                table, deletions, clean = group.active, self.deletions.all(), self.next_deletion - 1
             rows = joined([without_deleted(block.rows, block.clean, deletions) for block in blocks])
             with self.lock:
                 grown = table.finish_join(blocks, rows, clean)
@@ -287,7 +284,7 @@ class Content:
             if None in [column.data_type for column in block.columns]:
                 return False
             layout = self._checked(block)
-            return not layout.missing or next(values_without_series(block, layout), None) is None
+            return not layout.missing or next(rows_without_series(self.schema, block, layout), None) is None
         device = self.schema.devices.get(plan.device or "")
         if device is None:
             return False
@@ -345,12 +342,13 @@ class Content:
                 raise ValueRefused(f"{column.name}: texts that the leader did not convert")
         rows, layout = rows_of(plan.block), self._checked(plan.block)
         rows = DeviceRows(layout.devices, rows.ends, rows.times, rows.columns)
-        refusals = rows_without_series(self.schema, plan.block, rows, layout)
+        refusals = list(rows_without_series(self.schema, plan.block, layout))
         if plan.storage_group == ROOT:
             if refusals or not all(map(self.schema.devices.__contains__, rows.devices)):
                 raise must_be_divided()
             runs = storage_group_runs(rows.devices, lambda device: self.schema.devices[device].storage_group)
-            parts = [(self.groups[path or ""], rows.of_devices(low, high)) for path, low, high in runs]
+            starts = [0, *rows.ends.tolist()]
+            parts = [(self.groups[path or ""], rows.slice(starts[low], starts[high])) for path, low, high in runs]
             if any(_expired_rows(*part) for part in parts):
                 raise must_be_divided()
         else:

@@ -2,7 +2,7 @@
 
 import weakref
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import TypeVar
 
 from iotdb_cluster.columns.filters import check_filter
@@ -110,7 +110,7 @@ class StoreReads:
 
         Raise `ValueRefused` or `Unsupported` if the filter does not fit the type of the series.
         """
-        view = self._view(path)
+        view = self._content.view(path)
         if view is None:
             if condition is not None:
                 check_filter(condition, None)
@@ -124,19 +124,12 @@ class StoreReads:
             raise
         return self._pinned(reader, view.pinned)
 
-    def open_devices(self, devices: Iterable[str], series: int) -> list[GroupReader]:
+    def open_devices(self, devices: Collection[str], series: int) -> list[GroupReader]:
         """A reader for each storage group of some devices. Unknown devices are left out.
 
         `series` is the number of series that will be read.
         """
         views = self._content.group_views(devices, series)
-        crowded = [view.storage_group for view in views if view.wants_join]
-        if crowded:
-            for view in views:
-                self._unpin(view.pinned)
-            for storage_group in crowded:
-                self._content.join_blocks(storage_group)
-            views = self._content.group_views(devices, 0)
         return [self._pinned(GroupReader(view, self._access), view.pinned) for view in views]
 
     def _pinned(self, reader: Reader, paths: list[str]) -> Reader:
@@ -165,20 +158,13 @@ class StoreReads:
 
     def _look(self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
         """Find something in the current state of a series. None if the series does not exist."""
-        view = self._view(path)
+        view = self._content.view(path)
         if view is None:
             return None
         try:
             return find(view)
         finally:
             self._unpin(view.pinned)
-
-    def _view(self, path: str) -> SeriesView | None:
-        """The current state of a series. Its files are pinned. Joins blocks in memory if later readers save time."""
-        view = self._content.view(path)
-        if view is not None and any(memory.wants_join for memory in view.memory):
-            self._content.join_blocks(view.storage_group)
-        return view
 
     def _unpin(self, paths: list[str]) -> None:
         """Release the files of a view."""

@@ -257,7 +257,7 @@ def test_what_a_slow_reader_joined_does_not_undo_a_delete(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(*(tablet("root.sg.d", {"s": (I, [n, n + 1])}, [n, n + 1]) for n in (0, 2, 4)))
     table = bench.store._content.groups["root.sg"].active
-    while not (blocks := table.begin_join()):
+    while not (blocks := table.begin_join(1)):
         assert [0, 1, 2, 3, 4, 5] == table.view("root.sg.d", "s", I, ()).points().times.tolist()
     rows = joined([block.rows for block in blocks])
     bench.write(DeletePlan(3, "root.sg.d.s"), tablet("root.sg.d", {"s": (I, [7, 8])}, [7, 8]))

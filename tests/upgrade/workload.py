@@ -85,6 +85,10 @@ def from_format_2(session, turn):
 def from_format_4(session, turn):
     # Enough rows for statistics. Half of them replace those of the round before.
     session.insert_rows([("root.db6.long", 300 * turn + at, ["v"], [turn + at / 4]) for at in range(600)])
+    # Enough measurements for a sparse file, and then a block for several databases.
+    values = [turn, turn / 4, f"text {turn}", True]
+    session.insert_rows([("root.wide.d", 100 * turn + at, [f"s{at}"], [values[at % 4]]) for at in range(40)])
+    session.insert_rows([(f"root.db{database}.a", 100 * turn + 50, ["n"], [database]) for database in range(8)])
     if turn == 1:
         session.insert_row("root.expiring.kept", YEAR_2100, ["v"], [1])
         session.execute("SET TTL TO root.expiring.kept INF")

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.blocks import ENDS, chosen_rows, packed, rows_of_devices
+from iotdb_cluster.columns.blocks import ENDS, chosen_rows, counts_of, packed
 from iotdb_cluster.columns.texts import joined_parts
 from iotdb_cluster.columns.values import PACKED, TIME, Times, native
 from iotdb_cluster.errors import MalformedInput, RequestError
@@ -68,7 +68,8 @@ class PlacedBlock:
         """The rows of the devices at some places."""
         if len(places) == len(self.block.devices):
             return self
-        rows = rows_of_devices(self.block, places)
+        counts = counts_of(np.frombuffer(self.block.row_ends, ENDS))
+        rows = np.flatnonzero(np.isin(np.arange(len(counts)), places).repeat(counts))
         return PlacedBlock(chosen_rows(self.block, rows), self.rows[rows])
 
 

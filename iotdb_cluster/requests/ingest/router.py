@@ -25,7 +25,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.block import are_inside
+from iotdb_cluster.types.block import are_inside, storage_group_runs
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import BlockPlan
@@ -160,7 +160,7 @@ class Router:
             return [(owner, given)]
         places: dict[str, list[int]] = {}
         unknown: list[int] = []
-        for owner, low, high in state.storage_group_runs(devices):
+        for owner, low, high in storage_group_runs(devices, state.storage_group_of):
             (unknown if owner is None else places.setdefault(owner, [])).extend(range(low, high))
         if unknown:
             # They may have been created by another node. To create one above them would be refused.
@@ -222,8 +222,7 @@ class Router:
         for at, outcome in enumerate(outcomes):
             if isinstance(outcome, SlotMoving | StorageGroupUnknown):
                 again.setdefault(parts[at][0], []).append(at)
-        if again:
-            await gather([send_again(members) for members in again.values()])
+        await gather([send_again(members) for members in again.values()])
         return outcomes
 
     async def _insert_again(

@@ -8,7 +8,7 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from operator import itemgetter
 from sys import intern
 from typing import NamedTuple
@@ -69,24 +69,19 @@ Row = tuple[str, int, RowShape, tuple[Value, ...]]
 class MemoryBlock:
     """Rows that arrived together or were joined. `clean` is the number of the last deletion that was applied."""
 
-    __slots__ = ("_latest", "clean", "points", "rows", "size_bytes")
-
     def __init__(self, rows: DeviceRows, clean: int) -> None:
         self.rows = rows
         self.clean = clean
-        self._latest: int | None = None
         self.points = rows.points
         self.size_bytes = rows.size_bytes
 
-    @property
+    @cached_property
     def latest(self) -> int:
         """The greatest time. The first reader computes it, not the writer.
 
         numpy lets other threads run meanwhile. The thread that applies all entries would have to wait for them.
         """
-        if self._latest is None:
-            self._latest = int(self.rows.times.max())
-        return self._latest
+        return int(self.rows.times.max())
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +97,6 @@ class SeriesMemory:
     """The deletions that affect the series."""
     clean: int
     """The number of the last deletion before `rows`."""
-    wants_join: bool = False
-    """True if the blocks were read so often that joining them saves time."""
 
     def points(self) -> Points:
         """All points without deleted ones. At equal times, the last value counts."""
@@ -217,21 +210,13 @@ class MemoryTable:
 
     def view(self, device: str, measurement: str, data_type: DataType, deletions: tuple[Deletion, ...]) -> SeriesMemory:
         """The current state of a series."""
-        self._visits += len(self.blocks)
         rows = tuple(self.rows) if device in self._row_devices else ()
-        wants_join = self._wants_join
-        return SeriesMemory(device, measurement, data_type, tuple(self.blocks), rows, deletions, self.clean, wants_join)
+        return SeriesMemory(device, measurement, data_type, tuple(self.blocks), rows, deletions, self.clean)
 
-    def open_parts(self, series: int) -> tuple[list[tuple[DeviceRows | tuple[Row, ...], int]], bool]:
-        """As `parts`, but the single rows as they are; and whether joining the blocks saves time.
-
-        `series` is the number of series that will be read.
-        """
-        self._visits += len(self.blocks) * series
+    def open_parts(self) -> list[tuple[DeviceRows | tuple[Row, ...], int]]:
+        """As `parts`, but the single rows as they are."""
         parts: list[tuple[DeviceRows | tuple[Row, ...], int]] = [(block.rows, block.clean) for block in self.blocks]
-        if self.rows:
-            parts.append((tuple(self.rows), self.clean))
-        return parts, self._wants_join
+        return [*parts, (tuple(self.rows), self.clean)] if self.rows else parts
 
     def parts(self) -> list[tuple[DeviceRows, int]]:
         """All rows, oldest first, each part with the number of the last deletion before it."""
@@ -240,13 +225,10 @@ class MemoryTable:
 
     # -- joining -------------------------------------------------------------------------------------------------------
 
-    @property
-    def _wants_join(self) -> bool:
-        return len(self.blocks) > 1 and self._visits * POINTS_PER_VISIT >= self._points_since_join
-
-    def begin_join(self) -> list[MemoryBlock]:
-        """The newest blocks if joining them saves time, else none. The caller must join them."""
-        if not self._wants_join:
+    def begin_join(self, series: int) -> list[MemoryBlock]:
+        """Count a read of so many series. If a join saves time, return the blocks that the caller must join."""
+        self._visits += len(self.blocks) * series
+        if len(self.blocks) < 2 or self._visits * POINTS_PER_VISIT < self._points_since_join:
             return []
         self._visits = self._points_since_join = 0
         newest = self.blocks[-1]

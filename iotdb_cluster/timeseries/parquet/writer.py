@@ -75,9 +75,7 @@ SortedRows = Callable[[], Iterable[DeviceRows]]
 
 
 class _BinaryNeeded(Exception):
-    def __init__(self, measurement: str) -> None:
-        super().__init__(measurement)
-        self.measurement = measurement
+    """A column has a text that is not valid UTF-8. The argument is its name."""
 
 
 class _MayBeSparse(Exception):
@@ -143,7 +141,7 @@ def write_sealed(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[SealedFi
             points, count = np.sum([(piece.points, len(piece)) for piece in rows()], axis=0).tolist()
             sparse = is_sparse(points, count, len(plan.signature))
         except _BinaryNeeded as error:
-            binary |= {error.measurement}
+            binary = binary.union(error.args)
 
 
 def _gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:

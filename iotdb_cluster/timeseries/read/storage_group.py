@@ -72,7 +72,6 @@ class GroupView:
     """Each with the number of the last deletion before it."""
     deletions: tuple[Deletion, ...]
     """Those that may affect the storage group."""
-    wants_join: bool
 
     @property
     def pinned(self) -> list[str]:

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, counts_of, present_of
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, counts_of, present_of, rows_by_device
 from iotdb_cluster.columns.values import CONVERTERS, refused
 from iotdb_cluster.errors import RequestError, ValueRefused, WrongType
 from iotdb_cluster.timeseries.memory.memtable import RowShape, shape_of
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, SchemaTree
-from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType
 
@@ -42,29 +42,15 @@ def first_refused(shape: RowShape, values: tuple[str | None, ...]) -> ValueRefus
     raise AssertionError("every value converts")
 
 
-def values_without_series(block: Block, layout: CheckedLayout) -> Iterator[tuple[BlockColumn, int]]:
-    """The columns, and the positions of devices, that have values but no series of their type."""
+def rows_without_series(schema: SchemaTree, block: Block, layout: CheckedLayout) -> Iterator[Refusal]:
+    """The rows of a block with a value that has no series of its type, by column and device."""
     for at, is_missing in layout.missing.items():
-        column = block.columns[at]
-        present = present_of(column, block.rows)
-        if present is not None and len(block.devices) < block.rows:
-            ends = np.frombuffer(block.row_ends, ENDS)
-            present = np.logical_or.reduceat(present, ends - counts_of(ends))
-        for place in np.flatnonzero(is_missing if present is None else is_missing & present).tolist():
-            yield column, place
-
-
-def rows_without_series(schema: SchemaTree, block: Block, rows: DeviceRows, layout: CheckedLayout) -> list[Refusal]:
-    """The rows of a block with a value that has no series of its type. `rows` are those of the block."""
-    refusals: list[Refusal] = []
-    for column, place in values_without_series(block, layout):
+        column, ends = block.columns[at], np.frombuffer(block.row_ends, ENDS)
         assert column.data_type is not None
-        key = column.name, column.data_type
-        low, high = rows.bounds(place)
-        valid = rows.columns[key].valid
-        positions = np.arange(low, high) if valid is None else low + np.flatnonzero(valid[low:high])
-        refusals.append((_no_series(schema, rows.devices[place], key), positions))
-    return refusals
+        lacks, present = is_missing.repeat(counts_of(ends)), present_of(column, block.rows)
+        (rows,) = (lacks if present is None else lacks & present).nonzero()
+        for place, own in rows_by_device(ends, rows) if len(rows) else ():
+            yield _no_series(schema, block.devices[place], (column.name, column.data_type)), own
 
 
 def _no_series(schema: SchemaTree, device: str, key: ColumnKey) -> RequestError:
