@@ -4,12 +4,13 @@ They need no login. They report on the first node of the settings, which usually
 `/health` tries the other nodes, too: it says whether this gateway can serve requests.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from http import HTTPStatus
+from itertools import accumulate
 from typing import NamedTuple
 
 from prometheus_client import CollectorRegistry
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
+from prometheus_client.core import Metric
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from starlette.responses import JSONResponse, PlainTextResponse, Response
@@ -125,6 +126,21 @@ def _health(health: str, reason: str, status: str, message: str) -> Mapping[str,
 # -- metrics -----------------------------------------------------------------------------------------------------------
 
 MEANINGS = {
+    "up": "1 if the node responds.",
+    "info": "The node.",
+    "ready": "1 if every check of /readyz passes.",
+    "cluster_nodes": "Nodes of the cluster.",
+    "slots": "Slots that the node's own group owns.",
+    "slots_to_move": "Slots that will move to another group.",
+    "disk_free_bytes": "Free disk.",
+    "disk_reserve_bytes": "With less free disk the node refuses writes.",
+    "quorum_seconds": "How long a majority took to confirm the leader of the meta group.",
+    "has_leader": "1 if the node knows a leader of the group.",
+    "is_leader": "1 if the node leads the group.",
+    "term": "Raft term; each election raises it.",
+    "committed_index": "Last committed entry that the node knows.",
+    "applied_index": "Last applied entry.",
+    "pending_entries": "Entries of the log that are not applied yet.",
     "log_sync_seconds": "Syncs of the Raft log; every write waits for one on a majority.",
     "call_seconds": "Duration of requests to the node.",
     "calls_refused_total": "Requests that failed, by status code.",
@@ -152,83 +168,46 @@ class NodeCollector(Collector):
         """Return nothing, because only the node's report has the names of its metrics."""
         return []
 
-    def collect(self) -> Iterator[Metric]:
+    def collect(self) -> Iterable[Metric]:
         """All metrics of the node, or only `iotdb_up` if it does not answer."""
         try:
             report = ask_health(self._node, confirm=True)
         except RequestError:
-            yield GaugeMetricFamily("iotdb_up", UP, 0)
-            return
-        yield from _gauges(report)
-        yield from _samples(report.samples)
+            return _families([Sample("up", {}, 0)])
+        return _families([Sample("up", {}, 1), *_gauges(report), *report.samples])
 
 
-UP = "1 if the node responds."
-
-
-def _gauges(report: Report) -> Iterator[Metric]:
-    yield GaugeMetricFamily("iotdb_up", UP, 1)
-    info = GaugeMetricFamily("iotdb_info", "The node.", labels=("version", "cluster", "node"))
-    info.add_metric((report.version, report.cluster_name, str(report.node.identifier)), 1)
-    yield info
-    values: dict[str, tuple[str, float]] = {
-        "iotdb_ready": ("1 if every check of /readyz passes.", not any(check.fault(report) for check in READY)),
-        "iotdb_cluster_nodes": ("Nodes of the cluster.", len(report.members)),
-        "iotdb_slots": ("Slots that the node's own group owns.", report.slots.get(report.node.identifier, 0)),
-        "iotdb_slots_to_move": ("Slots that will move to another group.", report.slots_to_move),
-        "iotdb_disk_free_bytes": ("Free disk.", report.disk_free_bytes),
-        "iotdb_disk_reserve_bytes": (
-            "With less free disk the node refuses writes.",
-            report.disk_reserve_bytes,
-        ),
-    }
+def _gauges(report: Report) -> Iterator[Sample]:
+    own = report.node.identifier
+    yield Sample("info", {"version": report.version, "cluster": report.cluster_name, "node": str(own)}, 1)
+    yield Sample("ready", {}, not any(check.fault(report) for check in READY))
+    yield Sample("cluster_nodes", {}, len(report.members))
+    yield Sample("slots", {}, report.slots.get(own, 0))
+    yield Sample("slots_to_move", {}, report.slots_to_move)
+    yield Sample("disk_free_bytes", {}, report.disk_free_bytes)
+    yield Sample("disk_reserve_bytes", {}, report.disk_reserve_bytes)
     if report.quorum_ms is not None:
-        text = "How long a majority took to confirm the leader of the meta group."
-        values["iotdb_quorum_seconds"] = (text, report.quorum_ms / 1000)
-    for name, (meaning, value) in values.items():
-        yield GaugeMetricFamily(name, meaning, float(value))
-    by_group = {
-        "iotdb_has_leader": "1 if the node knows a leader of the group.",
-        "iotdb_is_leader": "1 if the node leads the group.",
-        "iotdb_term": "Raft term; each election raises it.",
-        "iotdb_committed_index": "Last committed entry that the node knows.",
-        "iotdb_applied_index": "Last applied entry.",
-        "iotdb_pending_entries": "Entries of the log that are not applied yet.",
-    }
-    families = {name: GaugeMetricFamily(name, meaning, labels=("group",)) for name, meaning in by_group.items()}
+        yield Sample("quorum_seconds", {}, report.quorum_ms / 1000)
     for group in report.groups:
-        found = (
-            group.leader is not None,
-            group.role == "leader",
-            group.term,
-            group.commit_index,
-            group.last_applied,
-            group.last_index - group.last_applied,
-        )
-        for family, value in zip(families.values(), found, strict=True):
-            family.add_metric((group_name(group.header),), float(value))
-    yield from families.values()
+        labels = {"group": group_name(group.header)}
+        yield Sample("has_leader", labels, group.leader is not None)
+        yield Sample("is_leader", labels, group.role == "leader")
+        yield Sample("term", labels, group.term)
+        yield Sample("committed_index", labels, group.commit_index)
+        yield Sample("applied_index", labels, group.last_applied)
+        yield Sample("pending_entries", labels, group.last_index - group.last_applied)
 
 
-def _samples(samples: tuple[Sample, ...]) -> Iterator[Metric]:
-    """The metrics that the node measures itself."""
+def _families(samples: Iterable[Sample]) -> Iterable[Metric]:
     families: dict[str, Metric] = {}
     for sample in samples:
         name = sample.name if sample.name.startswith("process_") else f"iotdb_{sample.name}"
-        meaning, labels = MEANINGS.get(sample.name, sample.name.replace("_", " ")), tuple(sample.labels)
-        family = families.get(name)
+        kind = "histogram" if sample.counts else "counter" if name.endswith("_total") else "gauge"
+        meaning, labels = MEANINGS.get(sample.name, sample.name.replace("_", " ")), dict(sample.labels)
+        family = families.setdefault(name, Metric(name.removesuffix("_total"), meaning, kind))
         if sample.counts:
-            family = family or HistogramMetricFamily(name, meaning, labels=labels)
-            assert isinstance(family, HistogramMetricFamily)
-            so_far, buckets = 0, []
-            for bound, count in zip((*map(str, SECONDS), "+Inf"), sample.counts, strict=True):
-                so_far += count
-                buckets.append((bound, so_far))
-            family.add_metric(tuple(sample.labels.values()), buckets, sample.value)
-        else:
-            kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
-            family = family or kind(name, meaning, labels=labels)
-            assert isinstance(family, CounterMetricFamily | GaugeMetricFamily)
-            family.add_metric(tuple(sample.labels.values()), sample.value)
-        families[name] = family
-    yield from families.values()
+            for bound, count in zip((*map(str, SECONDS), "+Inf"), accumulate(sample.counts), strict=True):
+                family.add_sample(f"{name}_bucket", {**labels, "le": bound}, count)
+            family.add_sample(f"{name}_count", labels, sum(sample.counts))
+        family.add_sample(f"{name}_sum" if sample.counts else name, labels, float(sample.value))
+    return families.values()

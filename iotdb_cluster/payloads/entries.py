@@ -24,6 +24,14 @@ def _header(data: bytes) -> tuple[int, int, int, int, int]:
     return header
 
 
+def encode_chain(prev: EntryId, entries: Sequence[Entry]) -> list[bytes]:
+    """The entries of an append, which follow `prev`."""
+    return [
+        HEADER.pack(entry.kind, before.index, before.term, entry.index, entry.term) + entry.body
+        for before, entry in zip([prev, *(each.id for each in entries)], entries, strict=False)
+    ]
+
+
 def decode_chain(entries: Sequence[bytes]) -> tuple[EntryId, tuple[Entry, ...]]:
     """The entries of an append, and the id of the entry before them.
 

@@ -4,9 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from iotdb_cluster.errors import MalformedInput, RequestError, StatusCode
-from iotdb_cluster.payloads.append_call import append_arguments
 from iotdb_cluster.payloads.blocks import encode_positions
-from iotdb_cluster.payloads.entries import decode_chain
+from iotdb_cluster.payloads.entries import decode_chain, encode_chain
 from iotdb_cluster.raft.messages import (
     Answer,
     AppendAnswer,
@@ -58,7 +57,8 @@ def invocation(message: Message, me: Node, head: structs.Node | None) -> Invocat
     """The call for a message from `me`; `head` names the data group, None the meta group."""
     match message:
         case AppendRequest():
-            return "appendEntries", append_arguments(message.term, message.prev, message.entries, head)
+            entries = encode_chain(message.prev, message.entries)
+            return "appendEntries", (structs.AppendEntriesRequest(term=message.term, entries=entries, header=head),)
         case Heartbeat():
             request = structs.HeartBeatRequest(
                 term=message.term,

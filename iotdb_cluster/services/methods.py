@@ -62,9 +62,7 @@ def meta_service(parts: ClusterPorts) -> Service:
         "queryNodeStatus": Method(service.query_node_status, ANYONE),
         "checkAlive": Method(service.check_alive, ANYONE),
     }
-    return Service(
-        "MetaExtension", methods, partial(_admit_to_cluster, parts.node.context.settings.are_cluster_ports_open)
-    )
+    return Service("MetaExtension", methods, partial(_admit_to_cluster, parts))
 
 
 def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
@@ -88,9 +86,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         "fetchRows": Method(queries.fetch_rows, NODE),
         "runningQueries": Method(queries.running_queries, NODE),
     }
-    return Service(
-        "DataExtension", methods, partial(_admit_to_cluster, parts.node.context.settings.are_cluster_ports_open)
-    )
+    return Service("DataExtension", methods, partial(_admit_to_cluster, parts))
 
 
 def client_service(service: ClientService, backups: BackupService) -> Service:
@@ -145,7 +141,8 @@ def client_service(service: ClientService, backups: BackupService) -> Service:
 
 def current_client_service(clients: Clients, dialect: Dialect) -> Service:
     """The client port for current clients: `IClientRPCService`."""
-    service, writes = CurrentClientService(clients, dialect), CurrentWriteService(clients, dialect)
+    service, in_blocks = (CurrentClientService(clients, dialect, as_blocks=each) for each in (False, True))
+    writes = CurrentWriteService(clients, dialect)
     refused = service.statuses.of_error
     executed = _in_answer(structs_v3.TSExecuteStatementResp, refused)
     not_fetched = _in_answer(structs_v3.TSFetchResultsResp, refused, hasResultSet=False, isAlign=True)
@@ -160,19 +157,21 @@ def current_client_service(clients: Clients, dialect: Dialect) -> Service:
         "getTimeZone": Method(service.get_time_zone, SESSION, no_time_zone),
         "getProperties": Method(service.get_properties, ANYONE),
         "testConnectionEmptyRPC": Method(service.test_connection, ANYONE),
-        "fetchResults": Method(partial(service.fetch_results, as_blocks=False), SESSION, not_fetched),
-        "fetchResultsV2": Method(partial(service.fetch_results, as_blocks=True), SESSION, not_fetched),
+        "executeFastLastDataQueryForOneDeviceV2": Method(in_blocks.query_last_data_of_device, SESSION, executed),
+        "executeFastLastDataQueryForOnePrefixPath": Method(in_blocks.query_last_data_below, SESSION, executed),
         "querySchemaTemplate": Method(service.refuse_template, SESSION, no_template),
     }
-    methods |= {name: Method(handler, SESSION, refused) for name, handler in _status_handlers(service, writes).items()}
-    methods |= {name: Method(handler, SESSION, executed) for name, handler in _query_handlers(service).items()}
-    methods |= {name: Method(writes.test_insert, ANYONE) for name in _TEST_INSERTS}
-    return Service("IClientRPCService", methods, partial(_admit_client, service.sessions))
-
-
-def _status_handlers(service: CurrentClientService, writes: CurrentWriteService) -> dict[str, Callable[..., Any]]:
-    """The methods that answer with a status alone."""
-    return {
+    for suffix, queries in (("", service), ("V2", in_blocks)):
+        methods |= {
+            f"executeStatement{suffix}": Method(queries.execute, SESSION, executed),
+            f"executeQueryStatement{suffix}": Method(queries.execute, SESSION, executed),
+            f"executeUpdateStatement{suffix}": Method(queries.execute, SESSION, executed),
+            f"executeRawDataQuery{suffix}": Method(queries.query_raw_data, SESSION, executed),
+            f"executeLastDataQuery{suffix}": Method(queries.query_last_data, SESSION, executed),
+            f"executeAggregationQuery{suffix}": Method(queries.query_aggregations, SESSION, executed),
+            f"fetchResults{suffix}": Method(queries.fetch_results, SESSION, not_fetched),
+        }
+    with_status_only: dict[str, Callable[..., Any]] = {
         "closeSession": service.close_session,
         "setTimeZone": service.set_time_zone,
         "setStorageGroup": service.set_storage_group,
@@ -195,28 +194,9 @@ def _status_handlers(service: CurrentClientService, writes: CurrentWriteService)
         "cancelOperation": service.cancel_operation,
         **dict.fromkeys(_TEMPLATE_CALLS, service.refuse_template),
     }
-
-
-def _query_handlers(service: CurrentClientService) -> dict[str, Callable[..., Any]]:
-    """The methods that answer with rows: as a data set, or as blocks if the name ends with V2."""
-    handlers: dict[str, Callable[..., Any]] = {
-        "executeStatement": service.execute,
-        "executeQueryStatement": service.execute,
-        "executeUpdateStatement": service.execute,
-        "executeRawDataQuery": service.query_raw_data,
-        "executeLastDataQuery": service.query_last_data,
-        "executeAggregationQuery": service.query_aggregations,
-    }
-    in_both_forms = {
-        name + suffix: partial(handler, as_blocks=bool(suffix))
-        for name, handler in handlers.items()
-        for suffix in ("", "V2")
-    }
-    return {
-        **in_both_forms,
-        "executeFastLastDataQueryForOneDeviceV2": service.query_last_data_of_device,
-        "executeFastLastDataQueryForOnePrefixPath": service.query_last_data_below,
-    }
+    methods |= {name: Method(handler, SESSION, refused) for name, handler in with_status_only.items()}
+    methods |= dict.fromkeys(_TEST_INSERTS, Method(writes.test_insert, ANYONE))
+    return Service("IClientRPCService", methods, partial(_admit_client, service.sessions))
 
 
 _TEST_INSERTS = (
@@ -229,10 +209,11 @@ _TEMPLATE_CALLS = (
 )  # fmt: skip
 
 
-def _admit_to_cluster(is_open: bool, access: Access, call: Call, caller: Caller) -> Caller:
+def _admit_to_cluster(parts: ClusterPorts, access: Access, call: Call, caller: Caller) -> Caller:
     """Raise `NotAuthenticated` for a caller that must know the secret and has not proved it."""
     if access is NODE and caller.certificate and not caller.peer and call.method not in ("report", "setReplicas"):
         raise NotAuthenticated(f"{call.method} is served only to a node whose certificate has its name")
+    is_open = not caller.is_proven and parts.node.context.settings.are_cluster_ports_open
     if caller.is_proven or access is ANYONE or (access is MIRRORED and is_open):
         return caller
     if access is MIRRORED:

@@ -20,12 +20,6 @@ _REPLY = int(MessageKind.REPLY)
 _BINARY = Protocol.BINARY
 
 
-class EncodedArguments(tuple[bytes, ...]):
-    """Arguments that are already encoded in the binary protocol, so that one encoding serves several receivers."""
-
-    __slots__ = ()
-
-
 class EncodedResult(bytes):
     """The result of a method, already encoded in the strict binary protocol. `Codec.encode_reply` copies it."""
 
@@ -141,12 +135,7 @@ class Codec:
         self, service: str, method: str, args: Sequence[Any], *, seqid: int, protocol: Protocol = Protocol.BINARY
     ) -> bytes:
         """`args` has a value for each argument, None for an absent header."""
-        struct = self._services[service].methods[method].args
-        if isinstance(args, EncodedArguments):
-            if protocol is _BINARY:
-                return b"".join((write_head(_CALL, method, seqid), *args))
-            args = self._read(b"".join(args), 0, struct)
-        return _encoded(protocol, _CALL, method, seqid, struct, args)
+        return _encoded(protocol, _CALL, method, seqid, self._services[service].methods[method].args, args)
 
     def decode_reply(self, frame: bytes, service: str, method: str, seqid: int) -> Any:
         """The result of a call. Raise `RemoteError` for an exception, `MalformedInput` for anything but its answer."""

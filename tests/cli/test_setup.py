@@ -37,6 +37,7 @@ def test_init_without_hosts_configures_one_node_on_loopback(tmp_path):
     settings = configuration.settings
     assert (1, 1, True) == (len(settings.seeds), settings.replica_num, settings.is_loopback_only)
     assert ("root", str(tmp_path / "data"), ()) == (settings.password, settings.data_dir, configuration.notices)
+    assert settings.require_read_schema
 
 
 def test_the_commented_settings_are_the_defaults(tmp_path):

@@ -15,7 +15,7 @@ from iotdb_cluster.types.dialect import forwarded_for
 from iotdb_cluster.types.plans import SetTtlPlan
 from tests.backup.conftest import Server
 from tests.gateway.rig import gateway
-from tests.nodes.current_client import DOUBLE, connected, current_session, open_session, packed
+from tests.nodes.current_client import DOUBLE, IDL, connected, current_session, open_session, packed
 from tests.nodes.rig import CLUSTER, RPC, code, logged_in, one_node, refused, stock
 
 PASSWORD = "a secret"
@@ -263,6 +263,14 @@ def test_a_user_sees_the_granted_series_and_the_way_to_them(http, new_user, data
     assert [fleet] == column(user.own, "SHOW DATABASES")
     assert [f"{fleet}.truck.mine.v"] == column(user.own, "SHOW TIMESERIES") == user.own.paths()
     assert {f"{fleet}.truck": [("plate",)]} == user.own.tag_keys()
+
+
+def test_a_hidden_series_gets_the_response_of_a_missing_one(new_user, fleet):
+    client, responses = new_user().current.client, []
+    for truck in ("mine", "missing"):
+        request = IDL.TSLastDataQueryReq(sessionId=0, paths=[f"{fleet}.truck.{truck}.v"], time=0, statementId=1)
+        responses.append({**vars(client.executeLastDataQueryV2(request)), "queryId": 0})
+    assert responses[0] == responses[1]
 
 
 def test_read_data_does_not_include_read_schema(new_user, fleet):

@@ -1,23 +1,16 @@
-"""Entries as an append carries them: a chain or nothing, and written without detours."""
-
-from typing import Any
+"""Entries as an append carries them: a chain or nothing."""
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.payloads.append_call import append_arguments
-from iotdb_cluster.payloads.entries import decode_chain
+from iotdb_cluster.payloads.entries import decode_chain, encode_chain
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
-from iotdb_cluster.wire import structs
-from iotdb_cluster.wire.codec import Codec
-from iotdb_cluster.wire.header import Protocol
 from tests.payloads.by_hand import encode_entry
 from tests.wire import strategies
 
-CODEC = Codec()
 EMPTY = EntryKind.EMPTY_CONTENT
 
 
@@ -69,20 +62,7 @@ def test_an_unknown_log_type_is_named() -> None:
             decode_chain([bytes((kind,)) + bytes(32)])
 
 
-@pytest.mark.parametrize("protocol", Protocol)
-def test_arguments_written_straight_from_entries_are_those_of_the_struct(protocol: Protocol) -> None:
-    node = structs.Node(ip="127.0.0.1", metaPort=9003, nodeIdentifier=5, dataPort=40010)
-
-    @settings(max_examples=50)
-    @given(
-        strategies.i64s, strategies.identities, st.lists(strategies.entries, max_size=4), st.sampled_from([None, node])
-    )
-    def equal(term: int, prev: EntryId, entries: list[Entry], header: Any) -> None:
-        request = structs.AppendEntriesRequest(term=term, entries=chain(*entries, prev=prev), header=header)
-
-        def call(args: Any) -> bytes:
-            return CODEC.encode_call("DataExtension", "appendEntries", args, seqid=9, protocol=protocol)
-
-        assert call((request,)) == call(append_arguments(term, prev, entries, header))
-
-    equal()
+@settings(max_examples=50)
+@given(strategies.identities, st.lists(strategies.entries, max_size=4))
+def test_each_entry_is_written_with_the_one_before_it(prev: EntryId, entries: list[Entry]) -> None:
+    assert chain(*entries, prev=prev) == encode_chain(prev, entries)

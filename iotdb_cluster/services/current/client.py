@@ -5,14 +5,18 @@ A session belongs to its connection. The session id in a request is ignored, bec
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import replace
+from itertools import zip_longest
+from typing import Any
 
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.clients import Clients
+from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.rpc.dispatch import PartsRefused
+from iotdb_cluster.services.client_calls import ClientCalls, stored
 from iotdb_cluster.services.current.encoded_tablets import GORILLA
 from iotdb_cluster.services.current.status import SqlDialectRefused, Statuses
 from iotdb_cluster.services.current.values import first_reply, next_reply, nothing_found
@@ -45,6 +49,8 @@ CAMEL = 14
 """Another encoding of decimals. Files have encodings of their own, so its series are shown as GORILLA."""
 
 LOGICAL_TYPES = frozenset(LogicalType)
+_LAST = Query((), (ROOT,), last=True)
+_Executed = structs.TSExecuteStatementResp
 
 AGGREGATIONS = (
     "count", "avg", "sum", "first_value", "last_value", "max_time", "min_time", "max_value", "min_value", "extreme",
@@ -54,15 +60,13 @@ AGGREGATIONS = (
 """By their ordinals in `executeAggregationQuery`."""
 
 
-class CurrentClientService:
-    """The handlers for one dialect."""
+class CurrentClientService(ClientCalls[structs.TSStatus]):
+    """The handlers for one dialect. Queries return blocks with `as_blocks`, else data sets."""
 
-    def __init__(self, clients: Clients, dialect: Dialect) -> None:
-        self.sessions = clients.sessions
+    def __init__(self, clients: Clients, dialect: Dialect, *, as_blocks: bool) -> None:
         self.statuses = Statuses(dialect)
-        self._clients = clients
-        self._statements = clients.statements
-        self._dialect = dialect
+        super().__init__(clients, self.statuses.success, self.statuses.success)
+        self._dialect, self._as_blocks = dialect, as_blocks
 
     # -- sessions ----------------------------------------------------------------------------------------------------
 
@@ -84,24 +88,14 @@ class CurrentClientService:
         # Clients that name no version never follow redirects, and Rust's takes their code for an error.
         session.follows_redirects = "version" in configuration
         return structs.TSOpenSessionResp(
-            status=self.statuses.success,
+            status=self._success,
             serverProtocolVersion=PROTOCOL_V3,
             sessionId=session.id,
-            configuration={"timestamp_precision": self._clients.node.precision.value},
+            configuration={"timestamp_precision": self._node.precision.value},
         )
 
-    def close_session(self, request: structs.TSCloseSessionReq, session: Session) -> structs.TSStatus:
-        """Log out."""
-        self.sessions.close(session.id)
-        return self.statuses.success
-
-    def request_statement_id(self, session_id: int, connection: Caller) -> int:
-        """A fresh number."""
-        return self.sessions.statement_id()
-
     def get_time_zone(self, session_id: int, session: Session) -> structs.TSGetTimeZoneResp:
-        """The session's zone."""
-        return structs.TSGetTimeZoneResp(status=self.statuses.success, timeZone=session.time_zone)
+        return structs.TSGetTimeZoneResp(status=self._success, timeZone=session.time_zone)
 
     def set_time_zone(self, request: structs.TSSetTimeZoneReq, session: Session) -> structs.TSStatus:
         """Set the session's zone. An unknown zone is refused and changes nothing."""
@@ -109,32 +103,25 @@ class CurrentClientService:
         # Python's client sets a zone at each connection. It never recovers if a node dies that it was redirected to, so
         # it gets no redirects.
         session.follows_redirects = False
-        return self.statuses.success
+        return self._success
 
     def get_properties(self, connection: Caller) -> structs.ServerProperties:
         """Version, functions over time, and precision; needs no session."""
         return structs.ServerProperties(
             version=CURRENT_INTERFACE_VERSION,
             supportedTimeAggregationOperations=["max_time", "min_time"],
-            timestampPrecision=self._clients.node.cluster.ready_state().precision.value,
-            maxConcurrentClientNum=self._clients.node.context.settings.max_concurrent_client_num,
+            timestampPrecision=self._node.cluster.ready_state().precision.value,
+            maxConcurrentClientNum=self._node.context.settings.max_concurrent_client_num,
         )
 
     def test_connection(self, connection: Caller) -> structs.TSStatus:
-        """Answer a test of the connection."""
-        return self.statuses.success
+        return self._success
 
     # -- schema ------------------------------------------------------------------------------------------------------
 
     async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:
         """Create a storage group, which these clients call a database."""
         return await self._carry_out(sql.SetStorageGroup(stored_path(path)), session)
-
-    async def delete_storage_groups(
-        self, session_id: int, storage_groups: Sequence[str], session: Session
-    ) -> structs.TSStatus:
-        """Delete storage groups with everything in them. Unknown names are ignored if others exist."""
-        return await self._carry_out(sql.DeleteStorageGroups(_stored(storage_groups)), session)
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
         """Create a series."""
@@ -146,9 +133,7 @@ class CurrentClientService:
         self, request: structs.TSCreateMultiTimeseriesReq, session: Session
     ) -> structs.TSStatus:
         """Create series. If some fail, the others are created all the same."""
-        labels = _labels_of_each(request, len(request.paths))
-        kinds = (request.dataTypes, request.encodings, request.compressors)
-        return await self._create_each(request.paths, *kinds, labels, session)
+        return await self._create_each(request.paths, request.measurementAliasList, request, session)
 
     async def create_aligned_timeseries(
         self, request: structs.TSCreateAlignedTimeseriesReq, session: Session
@@ -156,19 +141,22 @@ class CurrentClientService:
         """Create series of one device. If some fail, the others are created all the same."""
         device = stored_path(request.prefixPath)
         series = [series_path(device, stored_node(measurement)) for measurement in request.measurements]
-        labels = [{**each, ALIGNED: "true"} for each in _labels_of_each(request, len(series))]
-        kinds = (request.dataTypes, request.encodings, request.compressors)
-        return await self._create_each(series, *kinds, labels, session)
+        return await self._create_each(series, request.measurementAlias, request, session, {ALIGNED: "true"})
 
     async def _create_each(
         self,
         series: Sequence[str],
-        data_types: Sequence[int],
-        encodings: Sequence[int],
-        compressors: Sequence[int],
-        labels: Sequence[Mapping[str, str]],
+        aliases: Sequence[str] | None,
+        request: structs.TSCreateMultiTimeseriesReq | structs.TSCreateAlignedTimeseriesReq,
         session: Session,
+        shared: dict[str, str] | None = None,
     ) -> structs.TSStatus:
+        data_types, encodings, compressors = request.dataTypes, request.encodings, request.compressors
+        nothing = [None] * len(series)
+        lists = (aliases or nothing, request.tagsList or nothing, request.attributesList or nothing)
+        if any(len(each) != len(series) for each in lists):
+            raise MalformedInput(f"{len(series)} series need as many aliases, tags and attributes, or none")
+        labels = [_labels(*each) | (shared or {}) for each in zip(*lists, strict=True)]
         if not len(series) == len(data_types) == len(encodings) == len(compressors) == len(labels):
             raise MalformedInput(
                 f"{len(series)} series, {len(data_types)} types, {len(encodings)} encodings, {len(compressors)} "
@@ -183,32 +171,22 @@ class CurrentClientService:
                 outcomes.append(error)
         return self.statuses.of_parts(outcomes)
 
-    async def delete_timeseries(self, session_id: int, patterns: Sequence[str], session: Session) -> structs.TSStatus:
-        """Delete series with their points. Patterns without a match are ignored if others have one."""
-        return await self._carry_out(sql.DeleteTimeseries(_stored(patterns)), session)
-
     def refuse_template(self, request: structs.TSTemplateReq, session: Session) -> structs.TSStatus:
         """Refuse a call about schema templates."""
         raise Unsupported("schema templates are not supported: create the series of each device")
 
     async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
         """Delete points in a range of time, both ends included. Patterns without a match are ignored."""
-        statement = sql.DeleteData(_stored(request.paths), request.startTime, request.endTime)
+        statement = sql.DeleteData(stored(request.paths), request.startTime, request.endTime)
         return await self._carry_out(statement, session)
-
-    async def _carry_out(self, statement: sql.Statement, session: Session) -> structs.TSStatus:
-        await self._statements.change(session).carry_out(statement)
-        return self.statuses.success
 
     # -- statements --------------------------------------------------------------------------------------------------
 
-    async def execute(
-        self, request: structs.TSExecuteStatementReq, session: Session, *, as_blocks: bool
-    ) -> structs.TSExecuteStatementResp:
+    async def execute(self, request: structs.TSExecuteStatementReq, session: Session) -> _Executed:
         """Any statement."""
         statement = self._statements.parsed(request.statement, session)
         if statement.is_query:
-            return await self._query(statement, request.statement, request, session, as_blocks=as_blocks)
+            return await self._query(statement, request.statement, request, session)
         return structs.TSExecuteStatementResp(status=await self._carry_out(statement, session))
 
     async def execute_batch(self, request: structs.TSExecuteBatchStatementReq, session: Session) -> structs.TSStatus:
@@ -218,99 +196,83 @@ class CurrentClientService:
             raise PartsRefused(outcomes, self.statuses.of_parts(outcomes))
         return self.statuses.of_parts(outcomes)
 
-    async def query_raw_data(
-        self, request: structs.TSRawDataQueryReq, session: Session, *, as_blocks: bool
-    ) -> structs.TSExecuteStatementResp:
+    async def query_raw_data(self, request: structs.TSRawDataQueryReq, session: Session) -> _Executed:
         """The points of some series, from `startTime` up to `endTime`, which is excluded."""
-        wanted = _SeriesQuery(request.paths, _between(request.startTime, request.endTime))
-        return await self._query_series(wanted, request, session, as_blocks=as_blocks)
+        query = Query((), (ROOT,), _between(request.startTime, request.endTime))
+        return await self._query_series(query, request.paths, request, session)
 
-    async def query_last_data(
-        self, request: structs.TSLastDataQueryReq, session: Session, *, as_blocks: bool
-    ) -> structs.TSExecuteStatementResp:
+    async def query_last_data(self, request: structs.TSLastDataQueryReq, session: Session) -> _Executed:
         """The newest points of some series, unless they are older than `time`."""
-        wanted = _SeriesQuery(request.paths, _between(request.time, None), last=True)
-        return await self._query_series(wanted, request, session, as_blocks=as_blocks)
+        query = replace(_LAST, where=_between(request.time, None))
+        return await self._query_series(query, request.paths, request, session)
 
     async def query_last_data_of_device(
         self, request: structs.TSFastLastDataQueryForOneDeviceReq, session: Session
-    ) -> structs.TSExecuteStatementResp:
+    ) -> _Executed:
         """The newest points of some measurements of a device."""
         series = [f"{request.deviceId}.{measurement}" for measurement in request.sensors]
-        return await self._query_series(_SeriesQuery(series, last=True), request, session, as_blocks=True)
+        return await self._query_series(_LAST, series, request, session)
 
     async def query_last_data_below(
         self, request: structs.TSFastLastDataQueryForOnePrefixPathReq, session: Session
-    ) -> structs.TSExecuteStatementResp:
+    ) -> _Executed:
         """The newest points of all series below a path, which is given as its nodes."""
-        wanted = _SeriesQuery([".".join([*request.prefixes, "**"])], last=True)
-        return await self._query_series(wanted, request, session, as_blocks=True)
+        return await self._query_series(_LAST, [".".join([*request.prefixes, "**"])], request, session)
 
-    async def query_aggregations(
-        self, request: structs.TSAggregationQueryReq, session: Session, *, as_blocks: bool
-    ) -> structs.TSExecuteStatementResp:
+    async def query_aggregations(self, request: structs.TSAggregationQueryReq, session: Session) -> _Executed:
         """Aggregate some series, over a range of time or over its windows."""
-        return await self._query_series(_aggregations(request), request, session, as_blocks=as_blocks)
+        if len(request.paths) != len(request.aggregations):
+            raise MalformedInput(f"{len(request.paths)} paths and {len(request.aggregations)} aggregations")
+        functions = [_function(number) for number in request.aggregations]
+        start, end, interval = request.startTime, request.endTime, request.interval
+        query = Query((), (ROOT,), _between(start, end))
+        if interval and start is not None and end is not None:
+            unit, step = CalendarDuration(0, interval), CalendarDuration(0, request.slidingStep or interval)
+            query = Query((), (ROOT,), None, TimeGroups(start, end, unit, step))
+        return await self._query_series(query, request.paths, request, session, functions)
 
     async def _query_series(
-        self, wanted: "_SeriesQuery", request: "_SeriesRequest", session: Session, *, as_blocks: bool
-    ) -> structs.TSExecuteStatementResp:
-        """Query series by their full paths. Series that do not exist have no column."""
-        patterns = _stored(wanted.paths)
-        context = self._statements.new_context(session)
-        found = await CatalogReader(self._clients.node, context).named(patterns)
-        functions: Sequence[str | None] = wanted.functions or [None] * len(patterns)
+        self, query: Query, paths: Sequence[str], request: Any, session: Session, functions: Sequence[str] = ()
+    ) -> _Executed:
+        """Run a query with the series at these paths, each with its function. Missing series have no column."""
+        patterns, context = stored(paths), self._statements.new_context(session)
+        found = await CatalogReader(self._node, context).named(patterns)
+        sees = Permissions(self._node, session).visible((READ_TIMESERIES, *SHOW_SCHEMA))
         items: list[Item] = []
-        for pattern, function in zip(patterns, functions, strict=True):
-            for series in found[pattern]:
-                path = Path(series.path[len(ROOT) + 1 :])
+        for pattern, function in zip_longest(patterns, functions):
+            for series in filter(sees, [each.path for each in found[pattern]]):
+                path = Path(series[len(ROOT) + 1 :])
                 items.append(Item(Call(function, (path,), written=function.upper()) if function else path))
         if not items:
-            return nothing_found(self.statuses.success, context.id, as_blocks=as_blocks)
-        statement = Query(tuple(items), (ROOT,), wanted.where, wanted.windows, last=wanted.last)
+            return nothing_found(self._success, context.id, as_blocks=self._as_blocks)
         # SHOW QUERIES must not list matches that the user may not see.
         text = f"SELECT {', '.join([each.removeprefix(f'{ROOT}.') for each in patterns])}"
-        return await self._query(statement, text, request, session, as_blocks=as_blocks)
+        return await self._query(replace(query, items=tuple(items)), text, request, session)
 
-    async def _query(
-        self,
-        statement: sql.Statement,
-        text: str,
-        request: "structs.TSExecuteStatementReq | _SeriesRequest",
-        session: Session,
-        *,
-        as_blocks: bool,
-    ) -> structs.TSExecuteStatementResp:
-        # Python's DB-API sends its timeout, 0, as the fetch size.
-        size = request.fetchSize
-        rows = size if size and size > 0 else self._clients.node.context.settings.fetch_size
+    async def _query(self, statement: sql.Statement, text: str, request: Any, session: Session) -> _Executed:
         query_id, answer, pages = await self._statements.query(
-            statement, text, session, request.statementId, rows, request.timeout
+            statement, text, session, request.statementId, self._page_rows(request.fetchSize), request.timeout
         )
-        # Clients that get blocks do not fetch again after the last one.
-        is_all = as_blocks and self._statements.queries.end_finished(session.id, query_id)
+        has_more, as_blocks = not self._end_finished(session, query_id), self._as_blocks
         return first_reply(
-            self.statuses.success,
-            query_id,
-            answer,
-            pages[0],
-            self._dialect,
-            has_more=not is_all,
-            as_blocks=as_blocks,
+            self._success, query_id, answer, pages[0], self._dialect, has_more=has_more, as_blocks=as_blocks
         )
+
+    def _page_rows(self, fetch_size: int | None) -> int:
+        # Python's DB-API sends its timeout, 0, as the fetch size.
+        return fetch_size if fetch_size and fetch_size > 0 else self._node.context.settings.fetch_size
+
+    def _end_finished(self, session: Session, query_id: int) -> bool:
+        # Clients that get blocks do not fetch again after the last one.
+        return self._as_blocks and self._statements.queries.end_finished(session.id, query_id)
 
     # -- open queries ------------------------------------------------------------------------------------------------
 
-    async def fetch_results(
-        self, request: structs.TSFetchResultsReq, session: Session, *, as_blocks: bool
-    ) -> structs.TSFetchResultsResp:
+    async def fetch_results(self, request: structs.TSFetchResultsReq, session: Session) -> structs.TSFetchResultsResp:
         """The next page of a query. A page without rows ends the query."""
-        rows = request.fetchSize if request.fetchSize > 0 else self._clients.node.context.settings.fetch_size
-        answer, pages = await self._statements.next_page(session, request.queryId, rows)
-        has_more = len(pages[0]) > 0
-        if has_more and as_blocks:
-            has_more = not self._statements.queries.end_finished(session.id, request.queryId)
-        return next_reply(self.statuses.success, answer, pages[0], has_more=has_more, as_blocks=as_blocks)
+        answer, pages = await self._statements.next_page(session, request.queryId, self._page_rows(request.fetchSize))
+        has_more = len(pages[0]) > 0 and not self._end_finished(session, request.queryId)
+        return next_reply(self._success, answer, pages[0], has_more=has_more, as_blocks=self._as_blocks)
 
     def close_operation(self, request: structs.TSCloseOperationReq, session: Session) -> structs.TSStatus:
         """End a query, or all queries of a statement if no query is named. Unknown ids are ignored."""
@@ -319,16 +281,7 @@ class CurrentClientService:
             queries.end_query(session.id, request.queryId, "the query was closed")
         elif request.statementId is not None:
             queries.end_statement(session.id, request.statementId)
-        return self.statuses.success
-
-    def cancel_operation(self, request: structs.TSCancelOperationReq, session: Session) -> structs.TSStatus:
-        """End a query, even while a call waits for its rows."""
-        self._statements.queries.end_query(session.id, request.queryId, "the query was cancelled")
-        return self.statuses.success
-
-
-def _stored(given: Sequence[str]) -> tuple[str, ...]:
-    return tuple(map(stored_path, given))
+        return self._success
 
 
 def _creation(
@@ -354,51 +307,6 @@ def _labels(alias: str | None, tags: Mapping[str, str] | None, attributes: Mappi
     labels = {ALIAS: alias} if alias else {}
     labels |= {TAG + key: value for key, value in (tags or {}).items()}
     return labels | {ATTRIBUTE + key: value for key, value in (attributes or {}).items()}
-
-
-def _labels_of_each(
-    request: structs.TSCreateMultiTimeseriesReq | structs.TSCreateAlignedTimeseriesReq, count: int
-) -> list[dict[str, str]]:
-    """The labels of each series. Raises `MalformedInput` if only some series have them."""
-    nothing = [None] * count
-    aliases = request.measurementAliasList if isinstance(request, structs.TSCreateMultiTimeseriesReq) else None
-    if isinstance(request, structs.TSCreateAlignedTimeseriesReq):
-        aliases = request.measurementAlias
-    lists = (aliases or nothing, request.tagsList or nothing, request.attributesList or nothing)
-    if any(len(each) != count for each in lists):
-        raise MalformedInput(f"{count} series need as many aliases, tags and attributes, or none")
-    return [_labels(*each) for each in zip(*lists, strict=True)]
-
-
-@dataclass(frozen=True, slots=True)
-class _SeriesQuery:
-    """A query of some series. `functions` is empty, or has one for each path."""
-
-    paths: Sequence[str]
-    where: Expression | None = None
-    functions: Sequence[str] = ()
-    windows: TimeGroups | None = None
-    last: bool = False
-
-
-_SeriesRequest = (
-    structs.TSRawDataQueryReq
-    | structs.TSLastDataQueryReq
-    | structs.TSFastLastDataQueryForOneDeviceReq
-    | structs.TSFastLastDataQueryForOnePrefixPathReq
-    | structs.TSAggregationQueryReq
-)
-
-
-def _aggregations(request: structs.TSAggregationQueryReq) -> _SeriesQuery:
-    if len(request.paths) != len(request.aggregations):
-        raise MalformedInput(f"{len(request.paths)} paths and {len(request.aggregations)} aggregations")
-    functions = [_function(number) for number in request.aggregations]
-    start, end, interval = request.startTime, request.endTime, request.interval
-    if interval and start is not None and end is not None:
-        unit, step = CalendarDuration(0, interval), CalendarDuration(0, request.slidingStep or interval)
-        return _SeriesQuery(request.paths, None, functions, TimeGroups(start, end, unit, step))
-    return _SeriesQuery(request.paths, _between(start, end), functions)
 
 
 def _between(start: int | None, end: int | None) -> Expression | None:

@@ -4,7 +4,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.readers import OpenReader
 from iotdb_cluster.errors import RequestError, UnknownGroup
@@ -153,6 +152,3 @@ class DataService(RaftService):
                 f"this node is not a member of the data group of header {group}; its members are {addresses}"
             )
         return member
-
-    def _read_deadline(self) -> Deadline:
-        return Deadline.after(self._node.context.clock, self._node.context.settings.connection_time_out_ms)

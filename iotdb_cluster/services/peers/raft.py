@@ -114,12 +114,16 @@ class RaftService:
         async def ask(member: Node, timeout_ms: int) -> Any:
             return await self._parts.peers.transport.call(member, Port.DATA, method, arguments, timeout_ms)
 
-        settings = self._node.context.settings
-        deadline = Deadline.after(self._node.context.clock, settings.connection_time_out_ms)
-        return await self._node.reach.any_member(group, ask, deadline)
+        return await self._node.reach.any_member(group, ask, self._read_deadline())
 
-    def _write_deadline(self) -> Deadline:
-        return Deadline.after(self._node.context.clock, self._node.context.settings.write_deadline_ms)
+    def _write_deadline(self, within_ms: int | None = None) -> Deadline:
+        most_ms = self._node.context.settings.write_deadline_ms
+        return Deadline.after(
+            self._node.context.clock, most_ms if within_ms is None else min(max(0, within_ms), most_ms)
+        )
+
+    def _read_deadline(self) -> Deadline:
+        return Deadline.after(self._node.context.clock, self._node.context.settings.connection_time_out_ms)
 
     # -- Raft --------------------------------------------------------------------------------------------------------
 
@@ -204,10 +208,8 @@ class RaftService:
         member = self._node.cluster.member if group == META_GROUP else self._node.groups.get(group)
         if member is None:
             return structs.ProposeAnswer(statuses=[], not_leader=True)
-        left_ms = min(max(0, request.deadline_ms), self._node.context.settings.write_deadline_ms)
-        deadline = Deadline.after(self._node.context.clock, left_ms)
         try:
-            outcomes = await member.execute(request.plans, deadline)
+            outcomes = await member.execute(request.plans, self._write_deadline(request.deadline_ms))
         except NotLeader as refusal:
             return structs.ProposeAnswer(statuses=[], not_leader=True, leader=self._leader_struct(refusal.leader))
         except RequestError as error:
@@ -241,9 +243,8 @@ class RaftService:
         member = self._raft_member(header)
         if member is None:
             return structs.ReadIndexAnswer(index=0, not_leader=True)
-        left_ms = min(max(0, deadline_ms), self._node.context.settings.write_deadline_ms)
         try:
-            index = await member.local_read_index(Deadline.after(self._node.context.clock, left_ms))
+            index = await member.local_read_index(self._write_deadline(deadline_ms))
         except NotLeader as refusal:
             return structs.ReadIndexAnswer(index=0, not_leader=True, leader=self._leader_struct(refusal.leader))
         return structs.ReadIndexAnswer(index=index, not_leader=False)
