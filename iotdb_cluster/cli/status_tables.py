@@ -135,6 +135,6 @@ def _applied(group: GroupStatus) -> str:
 
 
 def _some(names: tuple[str, ...]) -> str:
-    shown = ", ".join(names[:DATABASES_SHOWN])
+    shown = escape(", ".join(names[:DATABASES_SHOWN]))
     left = len(names) - DATABASES_SHOWN
     return f"{shown} and {left} more" if left > 0 else shown

@@ -20,7 +20,9 @@ from iotdb_cluster.client.dbapi_errors import (
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.literals import with_parameters
 from iotdb_cluster.client.result import TIME, Result
+from iotdb_cluster.client.row_calls import Refused, check_all_written
 from iotdb_cluster.client.session import Session, first_words
+from iotdb_cluster.errors import RowsRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tokens import pieces
 from iotdb_cluster.tls import File
@@ -135,8 +137,13 @@ class Cursor:
         self._reset()
         with translated():
             statements = [with_parameters(operation, each, RULES[self._session.dialect]) for each in seq_of_parameters]
+            failed: Refused = {}
             for first in range(0, len(statements), BATCH_STATEMENTS):
-                self._session.execute_batch(statements[first : first + BATCH_STATEMENTS])
+                try:
+                    self._session.execute_batch(statements[first : first + BATCH_STATEMENTS])
+                except RowsRefused as refused:
+                    failed |= {first + number: error for number, error in refused.errors.items()}
+            check_all_written(failed, len(statements))
         self.rowcount = max(-1, len(statements) * self._rows_of(operation))
         return self
 

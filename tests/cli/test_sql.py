@@ -352,3 +352,11 @@ def test_an_import_that_ended_early_goes_on_where_it_was(
     assert not state.exists()
     state.write_text(json.dumps({"size": 1, "modified_ns": 1, "options": ""}))
     assert "has changed" in str(run("import", str(file), "--resume").exception)
+
+
+@pytest.mark.parametrize(("name", "line"), [("out.csv", "count(root.s.d.n)"), ("out.txt", "──")])
+def test_a_result_goes_to_the_output_without_a_format(run, tmp_path, name, line):
+    done = run("sql", "-o", str(tmp_path / name), "-e", "SELECT count(n) FROM root.s.d")
+    assert (0, "") == (done.exit_code, done.stdout)
+    written = (tmp_path / name).read_text(encoding="utf-8")
+    assert (True, True, name == "out.txt") == (line in written, "24" in written, "──" in written)

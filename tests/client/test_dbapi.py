@@ -65,6 +65,16 @@ def test_rows_that_were_written_are_counted(connection: iotdb_cluster.Connection
     connection.commit()
 
 
+def test_a_failed_statement_does_not_stop_later_batches(connection: iotdb_cluster.Connection, monkeypatch) -> None:
+    monkeypatch.setattr("iotdb_cluster.client.dbapi.BATCH_STATEMENTS", 2)
+    cursor = connection.cursor()
+    rows = enumerate([0, 1, 2, "three", 4, "five", 6])
+    with pytest.raises(iotdb_cluster.Error, match="2 of 7 rows, the first is row 3") as caught:
+        cursor.executemany("INSERT INTO root.pep.some(timestamp, s) VALUES(?, ?)", list(rows))
+    assert [3, 5] == list(caught.value.__cause__.errors)
+    assert [0, 1, 2, 4, 6] == [value for _, value in cursor.execute("SELECT s FROM root.pep.some")]
+
+
 @pytest.mark.parametrize(
     ("statement", "kind", "code"),
     [

@@ -10,7 +10,7 @@ import typer
 from rich.console import Console
 
 from iotdb_cluster.cli.options import DialectOption, NodeOption, PasswordOption, UserOption, ZoneOption, zone_named
-from iotdb_cluster.cli.shell.statements import FORMATS, Quit, Statements
+from iotdb_cluster.cli.shell.statements import FORMATS, TABLE, Quit, Statements
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.errors import CommandRefused
 
@@ -24,7 +24,9 @@ def sql(
         list[str] | None,
         typer.Option("-e", "--execute", metavar="SQL", help="Execute the statement and exit; repeatable."),
     ] = None,
-    shape: Annotated[str, typer.Option("--format", metavar="|".join(FORMATS), help="How results are shown.")] = "table",
+    shape: Annotated[
+        str, typer.Option("--format", metavar="|".join(FORMATS), help="Default: the ending of --output, or table.")
+    ] = "",
     output: Annotated[Path | None, typer.Option("-o", "--output", help="File for the result of one query.")] = None,
     guard: Annotated[bool, typer.Option("--guard", help="In CSV, write =1+1 as '=1+1, for spreadsheets.")] = False,
     time_zone: ZoneOption = None,
@@ -36,6 +38,8 @@ def sql(
 
     A statement that fails ends the command with exit status 1, except at the prompt.
     """
+    ending = output.suffix.removeprefix(".").lower() if output else ""
+    shape = shape or (ending if ending in FORMATS else TABLE)
     if shape not in FORMATS:
         raise CommandRefused(f"--format {shape}: one of {', '.join(FORMATS)} is needed")
     if ask_password:

@@ -9,7 +9,7 @@ from pathlib import Path
 from rich.console import Console
 
 from iotdb_cluster.cli.shell.script import COMMAND, first_of
-from iotdb_cluster.cli.shell.table import TABLE_ROWS, show_table
+from iotdb_cluster.cli.shell.table import show_table
 from iotdb_cluster.client.advice import confirmation_for, hints_for
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
@@ -127,8 +127,11 @@ class Statements:
 
     def _show(self, result: Result) -> int:
         if self._shape == TABLE:
+            if self._output is not None:
+                with self._output.open("w", encoding="utf-8") as text_file:
+                    return show_table(result, Console(file=text_file))
             if self._go_on is None:
-                return show_table(result, self._console, TABLE_ROWS, lambda: True)
+                return show_table(result, self._console)
             return show_table(result, self._console, max(5, self._console.height - 6), self._pause)
         write, rows = WRITERS[self._shape], (result.schema, result.tables())
         rows = guarded_tables(*rows) if self._guard else rows

@@ -23,7 +23,9 @@ LABEL_WIDTH = 22
 BESIDE_CELL = 2
 
 
-def show_table(result: Result, console: Console, rows_max: int, go_on: Callable[[], bool]) -> int:
+def show_table(
+    result: Result, console: Console, rows_max: int = TABLE_ROWS, go_on: Callable[[], bool] = lambda: True
+) -> int:
     """Print tables of at most `rows_max` rows while `go_on` agrees; returns how many rows were shown.
 
     The path that all columns have in common is printed once, above the first table.
