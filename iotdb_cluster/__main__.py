@@ -1,4 +1,4 @@
-"""Starts a node, or removes one, with the options of the original's entry: `python -m iotdb_cluster -s [-c CONF_DIR]`.
+"""Starts a node, or removes one, with the options of IoTDB 0.10's entry: `python -m iotdb_cluster -s [-c CONF_DIR]`.
 
 Nothing here imports the commands for people, so that a node's process stays small.
 """
@@ -43,14 +43,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         help="remove a node, by asking the seed nodes in turn; exit status 0 when it is gone",
     )
     mode.add_argument("--folder", action="store_true", help="only print the data directory")
-    parser.add_argument(
-        "-c",
-        "--conf",
-        type=Path,
-        default=Path("conf"),
-        metavar="CONF_DIR",
-        help="default: conf",
-    )
+    parser.add_argument("-c", "--conf", type=Path, default=Path("conf"), metavar="CONF_DIR", help="default: conf")
     parser.add_argument(
         "--show-address", action="store_true", help="with -s: print the configuration in use, and the console's address"
     )

@@ -44,7 +44,7 @@ class Cluster(System):
     def start(self, *, with_gateways: bool = False, **settings: object) -> None:
         settings["query_timeout_ms"] = TIMEOUT_MS
         self.local = LocalCluster.open(
-            self.directory, node_count=self._nodes, ask=ask_report, settings=settings, with_gateways=with_gateways
+            self.directory, node_count=self._nodes, settings=settings, with_gateways=with_gateways
         )
         self._running.callback(self.local.stop)
         self._start_nodes()

@@ -10,7 +10,7 @@ from rich.console import Console
 from iotdb_cluster.cli.options import MetaOption, TimeoutOption, complain, say
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
-from iotdb_cluster.client.admin.calls import ask_quorum, ask_report, refusal_at
+from iotdb_cluster.client.admin.calls import ask_quorum, refusal_at
 from iotdb_cluster.client.admin.node_changes import Removal, ReplicaChange
 from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.errors import CommandRefused
@@ -26,7 +26,7 @@ def status(
     The exit status is 0 only if a majority responds and every group has a leader.
     """
     asked = meta_node(meta)
-    cluster = dataclasses.replace(ask_cluster(ask_report, asked), quorum_ms=ask_quorum(asked))
+    cluster = dataclasses.replace(ask_cluster(asked), quorum_ms=ask_quorum(asked))
     if as_json:
         print(json.dumps(cluster.as_json(), indent=2))
     else:
@@ -57,7 +57,7 @@ def remove(
       iotdb-cluster remove 10.0.0.4:9003
     """
     target = None if identifier is None else NodeId(identifier)
-    cluster = ask_cluster(ask_report, meta_node(meta))
+    cluster = ask_cluster(meta_node(meta))
     warn_without_quorum(meta_node(meta))
     removal = Removal(address_of(node), cluster.live_addresses, say, target)
     raise typer.Exit(removal.run(timeout_s, wait=wait))
@@ -72,7 +72,7 @@ def replicas(
 
     Clients can go on writing. The command returns when every data group has the new number.
     """
-    cluster = ask_cluster(ask_report, meta_node(meta))
+    cluster = ask_cluster(meta_node(meta))
     if cluster.replica_num is None:
         raise CommandRefused("the cluster is not bootstrapped yet: start all of its seed nodes")
     if count is None:

@@ -11,7 +11,6 @@ from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster
-from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.demo.disaster import disaster
 from iotdb_cluster.demo.grow_and_shrink import grow_and_shrink
 from iotdb_cluster.demo.load_and_lose import NODE_COUNT, load_and_lose
@@ -48,9 +47,7 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
     begun = datetime.now().astimezone()
     folder = (parent / f"demo-{begun:%Y%m%d-%H%M%S}").resolve()
     try:
-        cluster = LocalCluster.open(
-            folder / "cluster", node_count=NODE_COUNT, ask=ask_report, detached=keep, with_gateways=keep
-        )
+        cluster = LocalCluster.open(folder / "cluster", node_count=NODE_COUNT, detached=keep, with_gateways=keep)
     except ClusterError as error:
         console.print(f"[bold red]{error}[/]")
         return 1

@@ -29,7 +29,7 @@ def held() -> Iterator[ExitStack]:
 
 def cluster_in(folder: Path, held: ExitStack, *, alive: int) -> LocalCluster:
     """A cluster of three nodes whose last ones run."""
-    cluster = LocalCluster.open(folder, node_count=3, ask=lambda address, timeout_ms: None)
+    cluster = LocalCluster.open(folder, node_count=3)
     cluster.stop()
     for node in cluster.nodes[3 - alive :]:
         lock = held.enter_context((node.folder / "lock").open("w"))
@@ -91,6 +91,6 @@ def test_nodes_that_came_and_went_keep_their_folders(
     assert "node4" == added.name
     fcntl.flock(held.enter_context((added.folder / "lock").open("w")), fcntl.LOCK_EX)
     assert [(added.ip, added.client_port)] == client_nodes(None)
-    again = LocalCluster.open(tmp_path / "c", node_count=3, ask=lambda address, timeout_ms: None)
+    again = LocalCluster.open(tmp_path / "c", node_count=3)
     again.stop()
     assert ["node2", "node3", "node4"] == [node.name for node in again.nodes]

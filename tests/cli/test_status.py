@@ -80,15 +80,17 @@ def test_the_newest_table_decides_who_is_a_member():
     assert 3 == len(merge_reports([behind, report(2)]).nodes)
 
 
-def test_all_members_are_asked_whichever_is_named():
+def test_all_members_are_asked_whichever_is_named(monkeypatch):
     reports = {9001: report(1, group(None, 1, 1)), 9003: report(3, group(None, 1, 3))}
-    status = ask_cluster(lambda address, timeout_ms: reports.get(address[1]), ("127.0.0.1", 9003))
+    monkeypatch.setattr("iotdb_cluster.client.admin.status.ask_report", lambda at, timeout_ms: reports.get(at[1]))
+    status = ask_cluster(("127.0.0.1", 9003))
     assert [True, False, True] == [node.alive for node in status.nodes]
 
 
-def test_a_cluster_that_does_not_answer_is_said_so():
+def test_a_cluster_that_does_not_answer_is_said_so(monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.client.admin.status.ask_report", lambda at, timeout_ms: None)
     with pytest.raises(CommandRefused, match="somewhere:9003 does not answer"):
-        ask_cluster(lambda address, timeout_ms: None, ("somewhere", 9003))
+        ask_cluster(("somewhere", 9003))
 
 
 def test_the_status_is_shown_and_is_json():

@@ -7,7 +7,6 @@ import time
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from iotdb_cluster.client.admin.calls import ask_report
 from tests.certificates import as_settings, issued
 from tests.interop.current_clients import CLIENTS, CLIENTS_OF_ONE_NODE, go, java
 from tests.nodes.rig import one_node
@@ -28,7 +27,7 @@ def each_of(clients):
 @pytest.fixture
 def cluster(tmp_path):
     """Three node processes without databases."""
-    made = LocalCluster.open(tmp_path / "cluster", node_count=3, ask=ask_report)
+    made = LocalCluster.open(tmp_path / "cluster", node_count=3)
     try:
         made.start()
         made.wait_until_ready()

@@ -13,7 +13,6 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.cli.local.single_node import FOLDER, SETTINGS
-from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.node.config_text import as_yaml
 from tests.process.clusters import GROUPS, Watcher, Writer, has_settled
 
@@ -27,9 +26,7 @@ def cluster_of(tmp_path) -> Iterator[Callable[..., LocalCluster]]:
     opened: list[LocalCluster] = []
 
     def start(node_count: int = 3, folder: Path | None = None, **settings: object) -> LocalCluster:
-        cluster = LocalCluster.open(
-            folder or tmp_path / "cluster", node_count=node_count, ask=ask_report, settings=settings
-        )
+        cluster = LocalCluster.open(folder or tmp_path / "cluster", node_count=node_count, settings=settings)
         opened.append(cluster)
         cluster.start()
         cluster.wait_until_ready()

@@ -72,7 +72,7 @@ def test_a_node_that_dies_stays_dead_and_the_others_go_on(local):
 
 def test_a_port_that_another_program_took_first_is_not_named(tmp_path):
     """Two clusters that start at the same time can choose the same port for current clients."""
-    cluster = LocalCluster.open(tmp_path, node_count=1, ask=ask_report)
+    cluster = LocalCluster.open(tmp_path, node_count=1)
     try:
         with socket.create_server(("127.0.0.1", cluster.nodes[0].rpc_port)):
             cluster.start()

@@ -7,7 +7,6 @@ import pytest
 import yaml
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from iotdb_cluster.client.admin.calls import ask_report
 from tests.process.clusters import (
     GROUPS,
     all_written,
@@ -131,7 +130,7 @@ def leave(cluster, node, run_command):
 
 
 def test_nodes_with_different_seed_lists_say_so_and_found_nothing(tmp_path):
-    cluster = LocalCluster.open(tmp_path / "c", node_count=2, ask=ask_report)
+    cluster = LocalCluster.open(tmp_path / "c", node_count=2)
     first, second = cluster.nodes
     path = second.folder / "conf" / "iotdb-cluster.yaml"
     values = yaml.safe_load(path.read_text())

@@ -9,7 +9,6 @@ from typing import Any, Self
 from thriftpy2.thrift import TApplicationException, TException
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.slots import slot_of
@@ -50,7 +49,7 @@ class Cluster:
     """Three node processes in a folder, more after `grow`; a context manager."""
 
     def __init__(self, folder: Path) -> None:
-        self._local = LocalCluster.open(folder, node_count=NODES, ask=ask_report, settings=SETTINGS)
+        self._local = LocalCluster.open(folder, node_count=NODES, settings=SETTINGS)
         self._connections: dict[int, tuple[ExitStack, LoggedIn]] = {}
         self._sessions: dict[tuple[int, str], Session] = {}
 

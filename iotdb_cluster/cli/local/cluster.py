@@ -22,7 +22,7 @@ from typing import Any
 import yaml
 
 from iotdb_cluster.cli.local.background_node import spawn_node
-from iotdb_cluster.client.admin.status import Ask
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.node.config import load
@@ -94,7 +94,6 @@ class LocalCluster:
     folder: Path
     nodes: list[LocalNode]
     settings: dict[str, object]
-    ask: Ask
     secret: str
     detached: bool = False
     """True if the nodes survive this process, and Ctrl-C at its terminal."""
@@ -106,7 +105,6 @@ class LocalCluster:
         folder: Path,
         *,
         node_count: int,
-        ask: Ask,
         client_port: int | None = None,
         settings: dict[str, object] | None = None,
         detached: bool = False,
@@ -138,7 +136,7 @@ class LocalCluster:
             free = _free_among(range(FIRST_HTTP_PORT, PORTS.stop), {port for node in nodes for port in node.ports})
             for node in nodes:
                 node.http_port, node.scheme = next(free), "https" if with_tls else "http"
-        cluster = cls(folder, nodes, {"replica_num": min(3, node_count), **settings}, ask, secret, detached, held)
+        cluster = cls(folder, nodes, {"replica_num": min(3, node_count), **settings}, secret, detached, held)
         for node in nodes:
             node.rpc_port = _next_rpc_port(nodes)
             cluster._write_configuration(node)
@@ -190,7 +188,7 @@ class LocalCluster:
             for node in self.nodes:
                 if not node.is_running:
                     raise StartRefused(f"{node.name} ended: {last_output(node)}")
-            reports = [self.ask((node.ip, node.meta_port), timeout_ms=ANSWER_TIMEOUT_MS) for node in self.nodes]
+            reports = [ask_report((node.ip, node.meta_port), timeout_ms=ANSWER_TIMEOUT_MS) for node in self.nodes]
             missing = why_not_ready(reports)
             if not missing:
                 for node, report in zip(self.nodes, reports, strict=True):

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster
-from iotdb_cluster.client.admin.calls import ask_report
 
 LOOK_S = 0.5
 
@@ -24,7 +23,7 @@ def run_local(node_count: int, folder: Path, client_port: int | None, *, with_tl
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda received, _frame: told.append(received))
     cluster = LocalCluster.open(
-        folder, node_count=node_count, ask=ask_report, client_port=client_port, with_gateways=True, with_tls=with_tls
+        folder, node_count=node_count, client_port=client_port, with_gateways=True, with_tls=with_tls
     )
     try:
         cluster.start()

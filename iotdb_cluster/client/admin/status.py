@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
-from typing import Any, Protocol
+from typing import Any
 
-from iotdb_cluster.client.admin.calls import refusal_at
+from iotdb_cluster.client.admin.calls import ask_report, refusal_at
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
 from iotdb_cluster.types.formats import FORMAT_2
@@ -14,13 +14,6 @@ from iotdb_cluster.types.report import CERTIFICATE_DAYS, GroupReport, MoveReport
 
 ANSWER_TIMEOUT_MS = 2_000
 MB = 1_000_000
-
-
-class Ask(Protocol):
-    """Asks the node at a meta address for its report (`client.admin.ask_report`)."""
-
-    def __call__(self, address: Address, *, timeout_ms: int) -> Report | None:
-        """The report; None if the node does not answer in time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,10 +128,10 @@ class ClusterStatus:
         return asdict(self)
 
 
-def ask_cluster(ask: Ask, address: Address) -> ClusterStatus:
+def ask_cluster(address: Address) -> ClusterStatus:
     """The cluster of the node at this address; raises `CommandRefused` if that node does not answer."""
     try:
-        first = ask(address, timeout_ms=ANSWER_TIMEOUT_MS)
+        first = ask_report(address, timeout_ms=ANSWER_TIMEOUT_MS)
     except NotAuthenticated as error:
         raise CommandRefused(f"{error.message}; set IOTDB_CLUSTER_SECRET to the cluster_secret of the nodes") from error
     if first is None:
@@ -150,7 +143,7 @@ def ask_cluster(ask: Ask, address: Address) -> ClusterStatus:
     members = first.members or (first.node,)
     others = [member for member in members if member.identifier != first.node.identifier]
     with ThreadPoolExecutor(max_workers=max(1, len(others))) as pool:
-        answers = list(pool.map(lambda member: ask(member.meta_address, timeout_ms=ANSWER_TIMEOUT_MS), others))
+        answers = list(pool.map(lambda member: ask_report(member.meta_address, timeout_ms=ANSWER_TIMEOUT_MS), others))
     return merge_reports([first, *(answer for answer in answers if answer is not None)])
 
 
