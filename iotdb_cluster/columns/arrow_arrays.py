@@ -31,7 +31,6 @@ ARROW: dict[DataType, Any] = {
 
 
 def time_type(precision: Precision) -> Any:
-    """The type of the column of times."""
     return pa.timestamp(precision.value, "UTC")
 
 
@@ -50,7 +49,6 @@ def column_to_arrow(column: Column, data_type: DataType, *, binary: bool = False
 
 
 def times_to_arrow(times: Times, precision: Precision) -> Any:
-    """Convert times, which count in `precision`."""
     return pa.Array.from_buffers(time_type(precision), len(times), [None, _buffer(times)])
 
 

@@ -61,7 +61,6 @@ class DeviceRows:
 
     @property
     def size_bytes(self) -> int:
-        """The approximate size in memory."""
         own = self.columns
         values = own.size_bytes if isinstance(own, SparseColumns) else sum([each.size_bytes for each in own.values()])
         return _BLOCK_BYTES + 8 * len(self) + values
@@ -161,7 +160,6 @@ def block_of(
 
 
 def block_column(name: str, data_type: DataType, column: Column, props: Properties = ()) -> BlockColumn:
-    """Convert a column to a column of a block."""
     present = None if column.valid is None else np.packbits(column.valid, bitorder="little").tobytes()
     if data_type is DataType.TEXT:
         values = column.values if column.valid is None else np.where(column.valid, column.values, b"")
@@ -282,7 +280,6 @@ class MergedOrder:
 
     @cached_property
     def _part_of(self) -> NDArray[np.int32]:
-        """The part of each row."""
         return np.repeat(np.arange(len(self._parts), dtype=np.int32), np.diff(self._starts))
 
     def rows(self, low: int, high: int, keys: Iterable[ColumnKey] | None = None) -> DeviceRows:

@@ -30,7 +30,6 @@ class Points:
         return Points(self.times[low:high], self.values[low:high])
 
     def where(self, keep: Mask) -> "Points":
-        """The points for which `keep` is true."""
         return self if keep.all() else Points(self.times[keep], self.values[keep])
 
     def between(self, first: int, last: int) -> "Points":
@@ -42,7 +41,6 @@ class Points:
         return self.slice(low, high)
 
     def last(self) -> tuple[int, Value] | None:
-        """Time and value of the last point, if there is one."""
         return (int(self.times[-1]), python_value(self.values, -1)) if len(self) else None
 
 
@@ -58,7 +56,6 @@ class Column:
 
     @property
     def size_bytes(self) -> int:
-        """The approximate size in memory."""
         size = _COLUMN_BYTES + self.values.nbytes + (0 if self.valid is None else len(self.valid))
         if self.values.dtype.hasobject:
             size += sum(map(len, self.values)) + _TEXT_BYTES * len(self.values)

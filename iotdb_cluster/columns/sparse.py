@@ -115,7 +115,6 @@ class SparseColumns(Mapping[tuple[str, DataType], Column]):
 
     @property
     def size_bytes(self) -> int:
-        """The approximate size in memory."""
         return _CELL_BYTES * self.points + sum([Column(each.values).size_bytes for each in self.cells.values()])
 
     def __getitem__(self, key: tuple[str, DataType]) -> Column:
@@ -136,12 +135,10 @@ class SparseColumns(Mapping[tuple[str, DataType], Column]):
         return sum([len(cells.used) for cells in self.cells.values()])
 
     def where(self, keep: Mask) -> "SparseColumns":
-        """The rows for which `keep` is true."""
         targets = np.where(keep, keep.cumsum() - 1, -1)
         return SparseColumns(int(keep.sum()), {of: cells.moved(targets) for of, cells in self.cells.items()})
 
     def slice(self, low: int, high: int) -> "SparseColumns":
-        """Rows `low` to `high`."""
         found = {of: cells.where(slice(*cells.rows.searchsorted((low, high)))) for of, cells in self.cells.items()}
         return SparseColumns(high - low, {of: replace(cells, rows=cells.rows - low) for of, cells in found.items()})
 

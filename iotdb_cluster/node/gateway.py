@@ -23,8 +23,6 @@ LONGEST_PAUSE_S = 30.0
 
 
 class GatewaySupervisor:
-    """Starts the gateway of a node, and restarts it when it ends."""
-
     def __init__(self, settings: Settings, on_address: Callable[[str], None]) -> None:
         """`on_address` is called with the address once the first gateway listens."""
         self._settings = settings

@@ -177,7 +177,6 @@ class Shutdown:
         self._end(0, reason, lambda reason: None)
 
     def removed(self, reason: str) -> None:
-        """End the node because the cluster has removed it."""
         self._end(0, reason, self._show)
 
     def fault(self, error: BaseException) -> None:

@@ -94,5 +94,4 @@ class Clients:
         return None if node is None or port is None else (node.ip, port)
 
     def write_deadline(self) -> Deadline:
-        """The deadline of a write that begins now."""
         return Deadline.after(self.node.context.clock, self.node.context.settings.write_deadline_ms)

@@ -156,7 +156,6 @@ class Sessions:
         self._end(self._last_of_connection.pop(caller, 0))
 
     def statement_id(self) -> int:
-        """A fresh positive number."""
         return next(self._statement_ids)
 
     def _expire(self, now_ms: int) -> None:

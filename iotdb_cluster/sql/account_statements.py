@@ -15,16 +15,12 @@ class Grantee(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CreateUser(Statement):
-    """CREATE USER."""
-
     user: str
     password: str = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
 class DropUser(Statement):
-    """DROP USER."""
-
     user: str
 
 
@@ -38,15 +34,11 @@ class AlterUser(Statement):
 
 @dataclass(frozen=True, slots=True)
 class CreateRole(Statement):
-    """CREATE ROLE."""
-
     role: str
 
 
 @dataclass(frozen=True, slots=True)
 class DropRole(Statement):
-    """DROP ROLE."""
-
     role: str
 
 
@@ -80,16 +72,12 @@ class RevokePrivileges(Statement):
 
 @dataclass(frozen=True, slots=True)
 class GrantRole(Statement):
-    """GRANT role TO user."""
-
     role: str
     user: str
 
 
 @dataclass(frozen=True, slots=True)
 class RevokeRole(Statement):
-    """REVOKE role FROM user."""
-
     role: str
     user: str
 
@@ -115,15 +103,11 @@ class ListPrivileges(QueryStatement):
 
 @dataclass(frozen=True, slots=True)
 class ListRolesOfUser(QueryStatement):
-    """LIST ALL ROLE OF USER."""
-
     user: str
 
 
 @dataclass(frozen=True, slots=True)
 class ListUsersOfRole(QueryStatement):
-    """LIST ALL USER OF ROLE."""
-
     role: str
 
 
@@ -138,7 +122,5 @@ AccountChange = (
     | GrantRole
     | RevokeRole
 )
-"""Statements that change users and roles."""
 
 AccountQuery = ListUsers | ListRoles | ListPrivileges | ListRolesOfUser | ListUsersOfRole
-"""Queries about users and roles."""

@@ -19,7 +19,6 @@ MAX_PATHS = 2_000
 """Paths in one list of a SELECT, FROM or DELETE, in a strict session."""
 
 MAX_CACHED_STATEMENTS = 1_000
-"""Parsed statements in the cache."""
 
 MAX_CACHED_CHARACTERS = 2_000
 """Longer statements are not cached. With the number above, this limits the memory of the cache."""

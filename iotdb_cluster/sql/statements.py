@@ -61,8 +61,6 @@ class DeleteData(Statement):
 
 @dataclass(frozen=True, slots=True)
 class SetStorageGroup(Statement):
-    """SET STORAGE GROUP TO."""
-
     storage_group: str
 
 
@@ -97,8 +95,6 @@ class SetTtl(Statement):
 
 @dataclass(frozen=True, slots=True)
 class UnsetTtl(Statement):
-    """UNSET TTL TO."""
-
     storage_group: str
 
 

@@ -60,7 +60,6 @@ class Token:
         return self.text[1:-1].replace(quote * 2, quote)
 
     def error(self, problem: str, *, is_semantic: bool = False) -> ParseError:
-        """An error about this token."""
         return ParseError(problem, self.start_pos, self.end_pos, is_semantic=is_semantic)
 
 

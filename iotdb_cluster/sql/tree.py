@@ -80,16 +80,12 @@ class SortBy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SortKey:
-    """One key of ORDER BY."""
-
     by: SortBy | Expression
     descending: bool = False
     nulls_first: bool = False
 
 
 class FillMethod(StrEnum):
-    """How FILL computes a missing value."""
-
     PREVIOUS = "previous"
     LINEAR = "linear"
     CONSTANT = "constant"

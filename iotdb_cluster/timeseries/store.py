@@ -116,7 +116,6 @@ class GroupStore(StoreReads):
 
     @property
     def is_busy(self) -> bool:
-        """True while a job runs."""
         return self._job is not None
 
     def wants_seal(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
@@ -356,7 +355,6 @@ class GroupStore(StoreReads):
         return snapshot_of(manifest, self._place.folder, indexed)
 
     def release(self, snapshot: StoreSnapshot) -> None:
-        """Release the files of a snapshot."""
         self._unpin([file.folder_path for file in snapshot.files])
 
     def stage_folder(self, name: str) -> str:
@@ -368,7 +366,6 @@ class GroupStore(StoreReads):
         return self._place.disk.list_folder(f"{self._place.folder}/{STAGED_FOLDER}")
 
     def discard_staged(self, name: str) -> None:
-        """Remove a stage folder with its files."""
         self._place.disk.remove_folder(self.stage_folder(name))
 
     def begin_install(self, received: Manifest, staged: Mapping[str, str]) -> InstallJob:
@@ -467,7 +464,6 @@ class GroupStore(StoreReads):
         self._place.disk.remove_folder(self._place.folder)
 
     def _load(self, manifest: Manifest) -> None:
-        """Load the content of a manifest."""
         disk, folder = self._place.disk, self._place.folder
         indexed: dict[str, Indexed] = {}
         for file in manifest.files:

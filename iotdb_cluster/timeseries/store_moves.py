@@ -51,7 +51,6 @@ class StoreMoves:
         return tuple(sorted(self._ended))
 
     def staging(self, move: int) -> MoveStaging:
-        """The staged files of a move."""
         return MoveStaging(self._disk, self._folder, move)
 
     def staged(self) -> list[int]:

@@ -92,17 +92,14 @@ class StoreReads:
         return listed(self._content.schema, self._content.lock, database, listing)
 
     def find(self, path: str) -> TimeseriesSchema | None:
-        """The series with this full path."""
         with self._content.lock:
             found = self._content.schema.find(path)
         return None if found is None else found.schema
 
     def known_series(self, devices: tuple[str, ...]) -> DeviceKinds:
-        """See `SchemaTree.kinds_of`."""
         return self._content.schema.kinds_of(devices)
 
     def has_series(self, plan: InsertPlan | BlockPlan) -> bool:
-        """See `Content.has_series`."""
         return self._content.has_series(plan)
 
     def open_series(self, path: str, condition: Filter | None = None) -> SeriesReader:
@@ -167,6 +164,5 @@ class StoreReads:
             self._unpin(view.pinned)
 
     def _unpin(self, paths: list[str]) -> None:
-        """Release the files of a view."""
         with self._content.lock:
             self._content.unpin(paths)

@@ -143,7 +143,6 @@ class LocalCluster:
         return cluster
 
     def start(self) -> None:
-        """Start all nodes that do not run."""
         for node in self.nodes:
             if not node.is_running:
                 self.start_node(node)

@@ -12,7 +12,6 @@ SETTINGS = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1, "data_dir": 
 
 
 def single_conf() -> Path:
-    """The configuration directory of the user's own node."""
     return Path.home() / FOLDER / "conf"
 
 

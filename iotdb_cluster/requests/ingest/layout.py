@@ -115,7 +115,6 @@ class RowLayout:
 
     @property
     def size_bytes(self) -> int:
-        """About as much memory as it takes."""
         parts = [each for block in self.blocks for each in block.columns]
         return sum([1_000 + 200 * len(each.columns) + each.values.nbytes for each in parts])
 
@@ -151,7 +150,6 @@ class RowNames:
 
     @cached_property
     def counts(self) -> Positions:
-        """The number of measurements of each row."""
         return np.array(list(map(len, self.lists)), np.int64)[self.list_of]
 
 
@@ -390,7 +388,6 @@ def blocks_of_rows(
 
 
 def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
-    """The rows of some plans."""
     return blocks_of_rows(
         [str(row.device) for row in rows],
         [row.time for row in rows],

@@ -82,7 +82,6 @@ def _packed(values: list[Any], data_type: DataType) -> list[bytes]:
 
 
 def blocks_of_literals(rows: Sequence[LiteralRow]) -> RowBlocks:
-    """The rows as blocks."""
     counts = np.fromiter([len(row.columns) for row in rows], np.int64, len(rows))
     kinds: dict[tuple[RowColumn, ...], int] = {}
     kind_of = [kinds.setdefault(row.columns, len(kinds)) for row in rows]

@@ -40,8 +40,6 @@ class NoSuchAccount(RequestError):
 
 
 class AccountStatements:
-    """Executes statements about accounts."""
-
     def __init__(self, node: NodeParts) -> None:
         self._node = node
 

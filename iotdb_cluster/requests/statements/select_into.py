@@ -99,7 +99,6 @@ class SelectInto:
         return copies
 
     async def write(self, pieces: Sequence[Piece], columns: Sequence[OutputColumn]) -> None:
-        """Write the pieces of one page."""
         blocks: dict[tuple[str, str | None], list[Piece]] = {}
         for piece in pieces:
             if piece.points:

@@ -21,7 +21,6 @@ def user(reader: Reader) -> str:
 
 
 def alter_user(reader: Reader) -> Statement:
-    """ALTER USER."""
     name = user(reader)
     reader.expect("SET", "PASSWORD")
     return sql.AlterUser(name, reader.string())
@@ -90,7 +89,6 @@ def _privileges_on(pattern: str, names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def list_accounts(reader: Reader) -> Statement:
-    """LIST."""
     if reader.accept_new("PRIVILEGES", "OF"):
         return sql.ListPrivileges(*_grantee(reader))
     if reader.accept("PRIVILEGES"):

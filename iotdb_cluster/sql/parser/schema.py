@@ -55,13 +55,11 @@ def create_database(reader: Reader) -> sql.Statement:
 
 
 def create_series(reader: Reader) -> sql.Statement:
-    """CREATE TIMESERIES."""
     path = reader.path()
     return sql.CreateTimeseries(_series_2020(reader, path) if reader.is_strict else _series(reader, path, {}))
 
 
 def create_aligned(reader: Reader) -> sql.Statement:
-    """CREATE ALIGNED TIMESERIES."""
     device = reader.path()
     reader.expect("(")
     series = reader.list_of(lambda _: _series(reader, series_path(device, node_of(reader.name())), {ALIGNED: "true"}))
@@ -164,12 +162,10 @@ def _storage(kind: str, options: dict[str, str], default_compression: str) -> tu
 
 
 def delete_databases(reader: Reader) -> sql.Statement:
-    """DELETE DATABASE."""
     return sql.DeleteStorageGroups(reader.patterns())
 
 
 def delete_series(reader: Reader) -> sql.Statement:
-    """DELETE TIMESERIES."""
     return sql.DeleteTimeseries(reader.patterns())
 
 
@@ -211,5 +207,4 @@ def set_ttl(reader: Reader) -> sql.Statement:
 
 
 def unset_ttl(reader: Reader) -> sql.Statement:
-    """UNSET TTL TO path."""
     return sql.UnsetTtl(reader.pattern())

@@ -48,7 +48,6 @@ def show(reader: Reader) -> Statement | None:
 
 
 def count(reader: Reader) -> Statement:
-    """COUNT."""
     if reader.accept_new("DATABASES") or reader.accept_new("STORAGE", "GROUP"):
         return Show(ShowTarget.DATABASES, _pattern(reader), counts=True)
     target = ShowTarget["DEVICES" if reader.accept_new("DEVICES") else reader.expect_one_of("TIMESERIES", "NODES")]

@@ -93,7 +93,6 @@ def value(reader: Reader) -> Constant | None:
 
 
 def required_value(reader: Reader) -> Constant:
-    """Parse a value."""
     return value(reader) or reader.refuse("a number", "a string in quotes", "a time", "a name")
 
 

@@ -43,7 +43,6 @@ class MoveContent:
 
     @property
     def size_bytes(self) -> int:
-        """The number of bytes to copy."""
         return sum(file.size for file in self.files)
 
     def encode(self) -> bytes:
@@ -86,7 +85,6 @@ def staged_name(move: int, file: SealedFile) -> str:
 
 
 def move_prefix(move: int) -> str:
-    """The prefix of the names of a move's files."""
     return f"move-{move}-"
 
 

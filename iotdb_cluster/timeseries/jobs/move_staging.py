@@ -45,7 +45,6 @@ class MoveStaging:
         return f"{self.folder}/{file.storage_group}/{staged_name(self.move, file)}"
 
     def missing(self, content: MoveContent) -> tuple[SealedFile, ...]:
-        """The files that are not complete yet."""
         return tuple(file for file in content.files if not self.disk.exists(self.path_of(file)))
 
     def is_complete(self, content: MoveContent) -> bool:

@@ -114,7 +114,6 @@ def snapshot_of(manifest: Manifest, folder: str, indexed: Mapping[str, Indexed])
 
 
 def restricted(manifest: Manifest, storage_groups: set[str]) -> Manifest:
-    """Restrict a manifest to some of its storage groups."""
     groups = tuple(group for group in manifest.storage_groups if group.path in storage_groups)
     deletions = tuple(d for d in manifest.deletions if any(concerns(d, group.path) for group in groups))
     return replace(manifest, storage_groups=groups, deletions=deletions)

@@ -67,7 +67,6 @@ class DeletionList:
         return len(self._patterns) + sum(map(len, self._exact.values()))
 
     def for_series(self, path: str) -> tuple[Deletion, ...]:
-        """The deletions that affect one series."""
         found = [deletion for pattern, deletion in self._patterns if pattern.matches(path)]
         if self._exact:
             nodes = nodes_of(path)

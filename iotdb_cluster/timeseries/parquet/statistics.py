@@ -35,7 +35,6 @@ class StatisticsWriter:
         self._tables: list[Table] = []
 
     def add(self, rows: DeviceRows) -> None:
-        """Add the next row group."""
         is_large: Mask = rows.counts >= self.least_rows
         if not is_large.any():
             return

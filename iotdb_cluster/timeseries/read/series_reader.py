@@ -174,7 +174,6 @@ def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> tupl
 
 
 def _last_in_file(reader: FileReader, parts: list[Part], view: SeriesView, span: Span) -> Point | None:
-    """The last point of a file within a span of times."""
     low, high = span
     for part in reversed(parts):
         if part.max_time < low:

@@ -202,7 +202,6 @@ NO_BRANCH = Branch()
 
 
 def schema_of(device: str, measurement: Measurement) -> TimeseriesSchema:
-    """The schema of a device's series."""
     return TimeseriesSchema(
         series_path(device, measurement.name),
         measurement.data_type,
@@ -419,7 +418,6 @@ class SchemaTree:
         self._end_change()
 
     def find(self, path: str) -> Series | None:
-        """A series by its full path."""
         device, measurement = split_series(path)
         found = self.devices.get(device)
         return found.series(measurement) if found and measurement in found.template.measurements else None
