@@ -8,7 +8,7 @@ from iotdb_cluster.payloads.reader import PayloadReader
 from iotdb_cluster.types.filters import Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 
-_CLASSES = {
+VALUE_CLASSES = {
     DataType.BOOLEAN: ValueClass.BOOLEAN,
     DataType.INT32: ValueClass.INTEGER,
     DataType.INT64: ValueClass.LONG,
@@ -33,7 +33,7 @@ def encode_scalar(scalar: Scalar) -> bytes:
 
 
 def encode_value(data_type: DataType, value: float | bool | bytes) -> bytes:
-    return encode_scalar(Scalar(_CLASSES[data_type], value))
+    return encode_scalar(Scalar(VALUE_CLASSES[data_type], value))
 
 
 def read_scalar(reader: PayloadReader) -> Scalar:

@@ -13,6 +13,7 @@ import numpy as np
 from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME, fulfilled, time_bounds
 from iotdb_cluster.columns.frames import Mask, Points
 from iotdb_cluster.columns.values import Value
+from iotdb_cluster.payloads.scalars import VALUE_CLASSES
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.types import filters
 from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
@@ -21,16 +22,6 @@ from iotdb_cluster.types.values import value
 
 MAX_PUSHED_DEPTH = 60
 """Deeper filters are not pushed down, because other nodes accept a depth of 64."""
-
-VALUE_CLASSES = {
-    DataType.BOOLEAN: ValueClass.BOOLEAN,
-    DataType.INT32: ValueClass.INTEGER,
-    DataType.INT64: ValueClass.LONG,
-    DataType.FLOAT: ValueClass.FLOAT,
-    DataType.DOUBLE: ValueClass.DOUBLE,
-    DataType.TEXT: ValueClass.BINARY,
-}
-"""The class of constants for each type of values."""
 
 
 @value

@@ -4,6 +4,7 @@ import re
 from calendar import monthrange
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from functools import lru_cache
 
 from iotdb_cluster.types.datetimes import from_datetime, to_datetime
 from iotdb_cluster.types.precision import Precision
@@ -49,6 +50,7 @@ class CalendarDuration:
     days: int = 0
 
 
+@lru_cache(256)
 def duration_of(text: str, precision: Precision = Precision.MS) -> int:
     """The length of a duration such as `1d2h`, with the units y, mo, w, d, h, m, s, ms, us and ns.
 
@@ -69,6 +71,7 @@ def duration_of(text: str, precision: Precision = Precision.MS) -> int:
     return total
 
 
+@lru_cache(256)
 def window_length(text: str, precision: Precision, *, calendar_months: bool) -> CalendarDuration:
     """The length or step of the windows of GROUP BY. Raises as `duration_of` does.
 

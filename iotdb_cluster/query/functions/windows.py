@@ -1,7 +1,6 @@
 """Windows of equal length, groups of any length, and the points that lie in each."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 import numpy as np
 
@@ -9,6 +8,7 @@ from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.frames import ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import TIME, Times
+from iotdb_cluster.types.values import value
 
 BLOCK_WINDOWS = 65_536
 BLOCK_CELLS = 1_048_576
@@ -18,7 +18,7 @@ POINTS_PER_WINDOW = 4
 """With more points per window than this, a binary search for its bounds is faster than looking at every point."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Windows:
     """Window k begins at `start + k * step` and has the length `unit`. None goes beyond `end`, which is included."""
 
@@ -28,7 +28,7 @@ class Windows:
     step: int
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Grid:
     """Consecutive windows of equal length. Without GROUP BY there is one window for all points.
 
@@ -184,7 +184,7 @@ def _runs_point_by_point(windows: Windows, times: Times, starts: Positions) -> t
     return of_each[begins].astype(np.int64), begins, begins + lengths
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class Groups:
     """The first and the last time of each group, both included. Both ascend. Groups may overlap."""
 

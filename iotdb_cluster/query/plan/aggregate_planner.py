@@ -65,6 +65,9 @@ class AggregatePlanner:
         """The groups of each scope. With windows, `offset` and `limit` choose among those of all scopes."""
         count = 1 if self.calendar is None else self.calendar.count
         end = count * len(scopes) if limit is None else offset + limit
+        if len(scopes) == 1 and offset < min(count, end):
+            yield scopes[0], self._groups(scopes[0], range(offset, min(count, end)))
+            return
         chosen = (
             (scope, range(max(0, offset - at * count), min(count, end - at * count))) for at, scope in enumerate(scopes)
         )

@@ -11,6 +11,7 @@ from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.values import value
 
 Read = tuple[str, int, int]
 """A series, and the first and last time to read, both included."""
@@ -35,7 +36,7 @@ class SeriesRequest(ReadRequest):
     """With it, the patterns are databases in which this is listed (`query/remote/listing_bytes.py`)."""
 
 
-@dataclass(frozen=True, slots=True)
+@value
 class WindowsOfSeries:
     """Functions over the points of one series that fulfil a filter."""
 

@@ -10,7 +10,8 @@ from enum import IntEnum
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.payloads.reader import PayloadReader, blob, i32
-from iotdb_cluster.query.predicates import VALUE_CLASSES, AllOf, AnyOf, Never, Predicate, TimeTest, ValueTest
+from iotdb_cluster.payloads.scalars import VALUE_CLASSES
+from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, Predicate, TimeTest, ValueTest
 from iotdb_cluster.types.filters import Compare, FilterKind, ValueClass
 from iotdb_cluster.types.schema import DataType
 
