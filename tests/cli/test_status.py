@@ -204,7 +204,8 @@ def test_it_says_whether_writes_are_possible_now(quorum_ms, text):
 )
 def test_its_exit_status_is_0_only_if_the_cluster_can_write(monkeypatch, asked, quorum_ms, exit_status):
     monkeypatch.setattr(
-        cluster_commands, "ask_report", lambda address, timeout_ms: asked if address[1] == 9001 else None
+        "iotdb_cluster.client.admin.status.ask_report",
+        lambda address, timeout_ms: asked if address[1] == 9001 else None,
     )
     monkeypatch.setattr(cluster_commands, "ask_quorum", lambda address: quorum_ms)
     for options in ([], ["--json"]):
