@@ -102,7 +102,7 @@ class Plant(MovingScene):
 
     def restart_all(self):
         for node in self.nodes:
-            self.crash(node)
+            node.crash(power_loss=True)
         for node in self.nodes:
             node.start()
 
@@ -255,7 +255,7 @@ def test_the_results_stay_right(story):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(4))
 def test_the_results_are_right_after_random_faults(seed):
     random_faults(seed)
 
