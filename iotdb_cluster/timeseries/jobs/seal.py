@@ -18,6 +18,7 @@ from iotdb_cluster.timeseries.parquet.file_layout import (
     columns_by_device,
     devices_by_file,
     fits_one_file,
+    joined_by_kind,
     select_devices,
 )
 from iotdb_cluster.timeseries.parquet.format import Signature
@@ -171,7 +172,8 @@ class SealJob(Job):
 
     def _write(self, group: GroupToSeal) -> Iterator[Indexed]:
         blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in group.memory.parts()]
-        for parts in _by_partition([rows for rows in blocks if len(rows)], group.files, self._place.settings):
+        by_kind = joined_by_kind([rows for rows in blocks if len(rows)])
+        for parts in _by_partition(by_kind, group.files, self._place.settings):
             keys = sorted({key for part in parts for key in part.columns})
             if fits_one_file(keys):
                 yield from self._write_file(group.path, tuple(keys), parts)

@@ -1,10 +1,10 @@
 """Decides which devices share a sealed file. Usually all devices of a storage group do."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, MergedOrder, joined
 from iotdb_cluster.columns.sparse import COLUMNS_MAX, SparseColumns
 from iotdb_cluster.timeseries.parquet.format import Signature
 
@@ -33,6 +33,23 @@ def devices_by_file(devices: DeviceColumns) -> list[tuple[Signature, frozenset[s
         else:
             files.append((set(columns), list(members)))
     return [(tuple(sorted(columns)), frozenset(members)) for columns, members in files]
+
+
+def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
+    """The same points in few parts, if many parts have few different sets of columns.
+
+    A collector sends a small block for each kind of device. Each column of each row group would visit all of them.
+    """
+    kinds: dict[frozenset[ColumnKey], list[DeviceRows]] = {}
+    for part in parts:
+        if isinstance(part.columns, SparseColumns):
+            return parts
+        kinds.setdefault(frozenset(part.columns), []).append(part)
+    if not 1 < len(kinds) <= len(parts) // 2:
+        return parts
+    found = [joined(own) for own in kinds.values()]
+    # If two kinds have a row of the same device and time, only the original order says which one counts.
+    return found if len(MergedOrder(found)) == sum(map(len, found)) else parts
 
 
 def columns_by_device(parts: Iterable[DeviceRows]) -> DeviceColumns:
