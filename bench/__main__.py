@@ -32,7 +32,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
             result = _measure(name, options, Path(directory))
         print(as_table(result))
         if options.page:
-            record(name, result)
+            record(name, result, is_partial=bool(options.only))
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -11,10 +11,12 @@ PAGE = Path(__file__).parents[1] / "docs" / "performance.md"
 MARKED = re.compile(r"(?P<mark><!-- bench (?P<workload>\w+) -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 
-def record(workload: str, result: Result) -> None:
-    """Replace the recorded result of a workload, and its table."""
-    RESULTS.mkdir(exist_ok=True)
-    (RESULTS / f"{workload}.json").write_text(json.dumps(result, indent=2) + "\n", encoding="utf-8")
+def record(workload: str, result: Result, *, is_partial: bool) -> None:
+    """Replace the recorded result of a workload, and its table. A partial result replaces only its rows."""
+    file = RESULTS / f"{workload}.json"
+    if is_partial and file.exists():
+        result = result | {"figures": json.loads(file.read_text(encoding="utf-8"))["figures"] | result["figures"]}
+    file.write_text(json.dumps(result, indent=2) + "\n", encoding="utf-8")
     PAGE.write_text(as_page(), encoding="utf-8")
 
 

@@ -17,7 +17,7 @@ from bench.systems.system import Protocol
 
 ROUNDS = 3
 IDLE_PERCENT = 15
-REST_MAX_S = 5
+REST_MAX_S = 10
 
 Writers = Mapping[Protocol, Callable[[int, str], Iterator[None]]]
 
@@ -32,8 +32,6 @@ def records(run: Run) -> None:
 
 def lines(run: Run) -> None:
     """Line protocol for 1,000 devices that change with each request."""
-    for cluster in run.clusters:
-        cluster.restart(with_gateways=True)
     for name, count in (("1 measurement", 1), ("50 measurements", 50)):
         _rates(run, name, {Protocol.LINES: partial(writers.lines, measurements=count)})
     if run.only in (case := "meta log entries for 1,000 known measurements"):
@@ -43,9 +41,9 @@ def lines(run: Run) -> None:
 
 def _meta_entries(cluster: Cluster) -> int:
     """The entries that a batch causes when it comes again, to a gateway whose caches are empty."""
-    for _ in range(2):
-        cluster.restart(with_gateways=True)
-        cluster.flush()  # Meanwhile the start adds its own entries.
+    for is_first in (True, False):
+        cluster.restart(empty=is_first, with_gateways=True)
+        time.sleep(2)  # Meanwhile the start adds its own entries.
         before = cluster.report().groups[0].last_index
         next(writers.lines(cluster.port(Protocol.LINES, "known"), "known", measurements=1_000, changing=False))
     return cluster.report().groups[0].last_index - before
@@ -70,6 +68,9 @@ def _rates(run: Run, name: str, by_protocol: Writers, clients: int = 1, rows: in
     case = f"{name}, {clients} clients" if clients > 1 else name
     if run.only not in case:
         return
+    for cluster in run.clusters:
+        # It must not still merge the files of the case before.
+        cluster.restart(empty=True, with_gateways=Protocol.LINES in by_protocol)
     # An Apache IoTDB may still have the databases of an earlier run.
     databases = [f"w{time.time_ns()}_{number}" for number in range(clients)]
     with ExitStack() as running:
@@ -86,7 +87,7 @@ def _rates(run: Run, name: str, by_protocol: Writers, clients: int = 1, rows: in
 
 def _burst(load: Load, seconds: float) -> Burst:
     """Wait until the system before has finished its background work, then write."""
-    ends_at_s = time.monotonic() + min(seconds, REST_MAX_S)
+    ends_at_s = time.monotonic() + min(2 * seconds, REST_MAX_S)
     while psutil.cpu_percent(0.2) > IDLE_PERCENT and time.monotonic() < ends_at_s:
         pass
     return load.run(seconds)
