@@ -20,6 +20,9 @@ from iotdb_cluster.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_seal
 from iotdb_cluster.timeseries.read.storage_group import Indexed
 from iotdb_cluster.types.paths import Pattern, series_path
 
+_MAPPED_BYTES, _FOOTERS_BYTES = 2 << 20, 64 << 20
+"""What was read of an open file counts as memory, so it is closed now and then. Each opening parses its footer."""
+
 
 @dataclass(slots=True)
 class CompactionTask:
@@ -101,7 +104,7 @@ class CompactionJob(Job):
             return rows if devices is None else select_devices(rows, devices).with_values()
 
         def rows() -> Iterator[DeviceRows]:
-            opened = OpenedFiles(self._place.disk, self._place.folder, 0, self._place.health)
+            opened = OpenedFiles(self._place.disk, self._place.folder, _FOOTERS_BYTES, self._place.health)
             sources = [pieces_of(opened, each, task.base.deletions, span, select) for each in files]
             row_target = self._place.settings.rows_per_row_group_with(len(signature))
             return regrouped(merged(sources, row_target), row_target)
@@ -141,11 +144,12 @@ def pieces_of(
     file, index = source
     # Each column is read once, so there is no cache.
     reader = FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), file, index)
+    per_opening = max(1, _MAPPED_BYTES * len(index.row_groups) // file.size)
 
     def read(row_group: int) -> DeviceRows:
         rows = reader.rows(row_group)
-        # An open file is mapped to memory. What was read of it counts as memory of this process.
-        opened.forget(file.folder_path)
+        if (len(index.row_groups) - 1 - row_group) % per_opening == 0:
+            opened.forget(file.folder_path)
         return without_deleted(select(rows_within(rows, span)), file.clean, deletions)
 
     for row_group in range(len(index.row_groups)):
