@@ -64,13 +64,13 @@ READY = (
 )
 
 
-class Monitoring:
+class Monitoring(Collector):
     """The health checks and metrics over HTTP."""
 
     def __init__(self, nodes: tuple[Address, ...], registry: CollectorRegistry) -> None:
         self._nodes = nodes
         self._registry = registry
-        registry.register(NodeCollector(nodes[0]))
+        registry.register(self)
 
     def live(self, call: Call) -> Response:
         """GET `/livez`."""
@@ -99,6 +99,14 @@ class Monitoring:
         """GET `/metrics`."""
         encode, content_type = choose_encoder(call.request.headers.get("accept", ""))
         return Response(encode(self._registry), headers={"Content-Type": content_type})
+
+    def collect(self) -> Iterable[Metric]:
+        """All metrics of the node, or only `iotdb_up` if it does not answer. The registry calls it for each scrape."""
+        try:
+            report = ask_health(self._nodes[0], confirm=True)
+        except RequestError:
+            return _families([Sample("up", {}, 0)])
+        return _families([Sample("up", {}, 1), *_gauges(report), *report.samples])
 
     def _checked(self, call: Call, checks: tuple[Check, ...]) -> Response:
         wanted = call.request.path_params.get("check")
@@ -156,25 +164,6 @@ MEANINGS = {
     "process_open_fds": "Open files and connections of the node.",
     "process_threads": "Threads of the node.",
 }
-
-
-class NodeCollector(Collector):
-    """Fetches the node's report for each scrape."""
-
-    def __init__(self, node: Address) -> None:
-        self._node = node
-
-    def describe(self) -> list[Metric]:
-        """Return nothing, because only the node's report has the names of its metrics."""
-        return []
-
-    def collect(self) -> Iterable[Metric]:
-        """All metrics of the node, or only `iotdb_up` if it does not answer."""
-        try:
-            report = ask_health(self._node, confirm=True)
-        except RequestError:
-            return _families([Sample("up", {}, 0)])
-        return _families([Sample("up", {}, 1), *_gauges(report), *report.samples])
 
 
 def _gauges(report: Report) -> Iterator[Sample]:

@@ -1,7 +1,7 @@
-"""Converts messages of the Raft core and outcomes to structs, and back. `wire` has checked the fields."""
+"""Converts messages of the Raft core, outcomes and enums to structs, and back. `wire` has checked the fields."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 from iotdb_cluster.errors import MalformedInput, RequestError, StatusCode
 from iotdb_cluster.payloads.blocks import encode_positions
@@ -23,7 +23,10 @@ from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.rpc.transport import Invocation
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.links import Links
+from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from iotdb_cluster.wire import structs
+
+E = TypeVar("E", DataType, Encoding, Compression)
 
 TERM_MAX = 2**62
 """No group reaches this term. A greater one would leave no term for the next election."""
@@ -36,6 +39,15 @@ def group_of(header: structs.Node | None) -> GroupId:
     return META_GROUP if header is None else GroupId(header.nodeIdentifier)
 
 
+def ordinal(kind: type[E], number: int, what: str) -> E:
+    """The member with this number; raises `MalformedInput`."""
+    try:
+        return kind(number)
+    except ValueError:
+        known = ", ".join(f"{each.value} {each.name}" for each in kind)
+        raise MalformedInput(f"unknown {what} {number}; there are {known}") from None
+
+
 def status(code: int = StatusCode.SUCCESS_STATUS, message: str = "") -> structs.TSStatus:
     """A `TSStatus` without its optional fields, which the original never sets."""
     return structs.TSStatus(statusType=structs.TSStatusType(code=int(code), message=message))
@@ -44,10 +56,6 @@ def status(code: int = StatusCode.SUCCESS_STATUS, message: str = "") -> structs.
 def status_of(outcome: Outcome) -> structs.TSStatus:
     """The status of an outcome; 200 if the call was carried out."""
     return status() if outcome is None else status(outcome.code, outcome.message)
-
-
-def status_of_error(error: RequestError) -> structs.TSStatus:
-    return status(error.code, error.message)
 
 
 # -- out: message to call, result to answer --------------------------------------------------------------------------

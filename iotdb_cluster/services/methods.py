@@ -11,7 +11,7 @@ from iotdb_cluster.requests.sessions import Sessions
 from iotdb_cluster.rpc.dispatch import Access, Method, Service
 from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1
 from iotdb_cluster.services.backups import BackupService
-from iotdb_cluster.services.convert import status, status_of_error
+from iotdb_cluster.services.convert import status, status_of
 from iotdb_cluster.services.current.client import PROTOCOL_V3, CurrentClientService
 from iotdb_cluster.services.current.writes import CurrentWriteService
 from iotdb_cluster.services.peers.data import DataService
@@ -36,7 +36,7 @@ def _raft_methods(service: RaftService) -> dict[str, Method]:
         "appendEntries": Method(service.append_entries, NODE),
         "appendEntry": Method(service.append_entry, NODE),
         "sendSnapshot": Method(service.send_snapshot, NODE),
-        "executeNonQueryPlan": Method(service.execute_non_query_plan, MIRRORED, status_of_error),
+        "executeNonQueryPlan": Method(service.execute_non_query_plan, MIRRORED, status_of),
         "requestCommitIndex": Method(service.request_commit_index, MIRRORED),
         "pullTimeSeriesSchema": Method(service.pull_time_series_schema, MIRRORED),
         "readFile": Method(service.read_file, MIRRORED),
@@ -97,19 +97,19 @@ def client_service(service: ClientService, backups: BackupService) -> Service:
     not_fetched = _in_answer(structs.TSFetchResultsResp, hasResultSet=False, isAlign=False)
     methods = {
         "openSession": Method(service.open_session, ANYONE, not_opened),
-        "closeSession": Method(service.close_session, SESSION, status_of_error),
+        "closeSession": Method(service.close_session, SESSION, status_of),
         "getProperties": Method(service.get_properties, ANYONE),
         "getTimeZone": Method(service.get_time_zone, SESSION, _no_time_zone),
-        "setTimeZone": Method(service.set_time_zone, SESSION, status_of_error),
+        "setTimeZone": Method(service.set_time_zone, SESSION, status_of),
         "requestStatementId": Method(service.request_statement_id, ANYONE),
-        "setStorageGroup": Method(service.set_storage_group, SESSION, status_of_error),
-        "createTimeseries": Method(service.create_timeseries, SESSION, status_of_error),
-        "deleteTimeseries": Method(service.delete_timeseries, SESSION, status_of_error),
-        "deleteStorageGroups": Method(service.delete_storage_groups, SESSION, status_of_error),
-        "insert": Method(service.insert, SESSION, status_of_error),
+        "setStorageGroup": Method(service.set_storage_group, SESSION, status_of),
+        "createTimeseries": Method(service.create_timeseries, SESSION, status_of),
+        "deleteTimeseries": Method(service.delete_timeseries, SESSION, status_of),
+        "deleteStorageGroups": Method(service.delete_storage_groups, SESSION, status_of),
+        "insert": Method(service.insert, SESSION, status_of),
         "insertBatch": Method(service.insert_batch, SESSION, batch_executed),
         "insertRowInBatch": Method(service.insert_row_in_batch, SESSION, _no_rows),
-        "deleteData": Method(service.delete_data, SESSION, status_of_error),
+        "deleteData": Method(service.delete_data, SESSION, status_of),
         "testInsertRow": Method(service.test_insert_row, ANYONE),
         "testInsertBatch": Method(service.test_insert_batch, ANYONE),
         "testInsertRowInBatch": Method(service.test_insert_row_in_batch, ANYONE),
@@ -118,8 +118,8 @@ def client_service(service: ClientService, backups: BackupService) -> Service:
         "executeUpdateStatement": Method(service.execute_update_statement, SESSION, executed),
         "executeBatchStatement": Method(service.execute_batch_statement, SESSION, batch_executed),
         "fetchResults": Method(service.fetch_results, SESSION, not_fetched),
-        "closeOperation": Method(service.close_operation, SESSION, status_of_error),
-        "cancelOperation": Method(service.cancel_operation, SESSION, status_of_error),
+        "closeOperation": Method(service.close_operation, SESSION, status_of),
+        "cancelOperation": Method(service.cancel_operation, SESSION, status_of),
         "fetchMetadata": Method(service.fetch_metadata, SESSION, _in_answer(structs.TSFetchMetadataResp)),
         # the extension
         "query": Method(service.query, SESSION, _no_query),
@@ -238,7 +238,7 @@ def _admit_client(sessions: Sessions, access: Access, call: Call, connection: An
 
 
 def _in_answer(
-    answer: Callable[..., Any], to_status: Callable[[RequestError], Any] = status_of_error, **fields: object
+    answer: Callable[..., Any], to_status: Callable[[RequestError], Any] = status_of, **fields: object
 ) -> Callable[[RequestError], Any]:
     """Answer an error by a struct that has its status and these other fields."""
     return lambda error: answer(status=to_status(error), **fields)
@@ -249,8 +249,8 @@ def _no_time_zone(error: RequestError) -> structs.TSGetTimeZoneResp:
 
 
 def _no_rows(error: RequestError) -> structs.TSExecuteInsertRowInBatchResp:
-    return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=[status_of_error(error)])
+    return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=[status_of(error)])
 
 
 def _no_query(error: RequestError) -> structs.QueryAnswer:
-    return structs.QueryAnswer(answer=structs.TSExecuteStatementResp(status=status_of_error(error)), isAll=False)
+    return structs.QueryAnswer(answer=structs.TSExecuteStatementResp(status=status_of(error)), isAll=False)

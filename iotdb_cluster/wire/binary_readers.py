@@ -1,8 +1,8 @@
 """Fast readers of the strict binary protocol.
 
 They read structs as all generated clients write them: fields in the order of their ids, required ones present, none
-unknown. For anything else they raise one of `GAVE_UP`. Then `BinaryWalk` reads the message again, and either accepts it
-or reports the mistake.
+unknown. For anything else, and for maps, they raise one of `GAVE_UP`. Then `BinaryWalk` reads the message again, and
+either accepts it or reports the mistake.
 """
 
 import struct
@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
-from iotdb_cluster.wire.binary_walk import FIXED, FIXED_BYTES, LENGTH, LIST_HEAD, MAP_HEAD, STOP, VERSION, field_head
+from iotdb_cluster.wire.binary_walk import FIXED, FIXED_BYTES, LENGTH, LIST_HEAD, STOP, VERSION, field_head
 from iotdb_cluster.wire.idl import FieldType, Kind, Struct
 from iotdb_cluster.wire.walk import Budget
 
@@ -82,7 +82,7 @@ def _reader(type: FieldType, string_bytes: int) -> Reader:
         case Kind.LIST:
             return _list_reader(type.inner[0], string_bytes)
         case Kind.MAP:
-            return _map_reader(type, string_bytes)
+            return _give_up  # Only logins, tags and snapshots have maps.
         case Kind.BOOL:
             return lambda data, at, budget: (data[at] == 1, at + 1)
     unpack, width, allowed = struct.Struct(f">{FIXED[type.kind]}").unpack_from, FIXED_BYTES[type.kind], type.enum_values
@@ -131,18 +131,5 @@ def _list_reader(element: FieldType, string_bytes: int) -> Reader:
     return read
 
 
-def _map_reader(type: FieldType, string_bytes: int) -> Reader:
-    read_key, read_value = [_reader(each, string_bytes) for each in type.inner]
-
-    def read(data: bytes, at: int, budget: Budget) -> tuple[dict[Any, Any], int]:
-        *kinds, count = MAP_HEAD.unpack_from(data, at)
-        budget.spend(count)
-        if count and kinds != [each.kind for each in type.inner]:
-            raise NotCanonical
-        pairs, at = {}, at + MAP_HEAD.size
-        for _ in range(count):
-            key, at = read_key(data, at, budget)
-            pairs[key], at = read_value(data, at, budget)
-        return pairs, at
-
-    return read
+def _give_up(data: bytes, at: int, budget: Budget) -> tuple[Any, int]:
+    raise NotCanonical

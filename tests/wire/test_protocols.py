@@ -37,6 +37,12 @@ def written(protocol: Protocol, struct: Struct, value: Any) -> bytes:
     return bytes(written)
 
 
+def has_map(type: FieldType) -> bool:
+    """The fast readers leave maps to the walk."""
+    inner = [field.type for field in type.struct.fields] if type.struct else type.inner
+    return type.kind is Kind.MAP or any(map(has_map, inner))
+
+
 def walked(protocol: Protocol, struct: Struct, data: bytes) -> Any:
     walk = WALKS[protocol](data, 0, LIMITS)
     value = walk.struct(struct)
@@ -74,7 +80,7 @@ def test_what_thriftpy2_writes_is_written_here_byte_for_byte_and_read(protocol: 
         THRIFTPY[protocol](buffer).write_struct(value)
         assert buffer.getvalue() == written(protocol, struct, value)
         assert value == walked(protocol, struct, buffer.getvalue())
-        if protocol is Protocol.BINARY:
+        if protocol is Protocol.BINARY and not has_map(FieldType(Kind.STRUCT, struct=struct)):
             assert value == read_fast(struct, buffer.getvalue())
 
     read_here()

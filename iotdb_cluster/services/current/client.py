@@ -17,10 +17,10 @@ from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Per
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.client_calls import ClientCalls, stored
+from iotdb_cluster.services.convert import ordinal
 from iotdb_cluster.services.current.encoded_tablets import GORILLA
 from iotdb_cluster.services.current.status import SqlDialectRefused, Statuses
 from iotdb_cluster.services.current.values import first_reply, next_reply, nothing_found
-from iotdb_cluster.services.ordinals import ordinal
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
 from iotdb_cluster.sql.times import CalendarDuration

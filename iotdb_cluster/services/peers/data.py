@@ -16,7 +16,7 @@ from iotdb_cluster.query.scan.slot_checks import series_of_group
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
-from iotdb_cluster.services.ordinals import ordinal
+from iotdb_cluster.services.convert import ordinal
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader

@@ -25,7 +25,7 @@ from iotdb_cluster.query.remote.condition_bytes import decode_condition, encode_
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
-from iotdb_cluster.services.ordinals import ordinal
+from iotdb_cluster.services.convert import ordinal
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.services.peers.raft import Caller
 from iotdb_cluster.types.identity import GroupId, Node, NodeId

@@ -34,7 +34,7 @@ from iotdb_cluster.rpc import nodes
 from iotdb_cluster.rpc.handshake import OTHER_SECRET, Handshake, Side, new_nonce
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
-from iotdb_cluster.services.convert import refused_rows, status, status_of, status_of_error
+from iotdb_cluster.services.convert import refused_rows, status, status_of
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.tls import is_issued_for
 from iotdb_cluster.transfer.offers import OfferedFiles
@@ -213,7 +213,7 @@ class RaftService:
         except NotLeader as refusal:
             return structs.ProposeAnswer(statuses=[], not_leader=True, leader=self._leader_struct(refusal.leader))
         except RequestError as error:
-            return structs.ProposeAnswer(statuses=[status_of_error(error)] * len(request.plans), not_leader=False)
+            return structs.ProposeAnswer(statuses=[status_of(error)] * len(request.plans), not_leader=False)
         refused = [
             each
             for plan, outcome in enumerate(outcomes)

@@ -27,8 +27,7 @@ from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.client_calls import ClientCalls, stored
-from iotdb_cluster.services.convert import refused_rows, status, status_of_error
-from iotdb_cluster.services.ordinals import ordinal
+from iotdb_cluster.services.convert import ordinal, refused_rows, status, status_of
 from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
 from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
@@ -233,7 +232,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         rows = RowBlocks(count, blocks, [])
         refused = await self._clients.insert_rows(rows, session)
         if refused:
-            first = status_of_error(refused[min(refused)])
+            first = status_of(refused[min(refused)])
             raise PartsRefused(
                 refused.values(), structs.InsertBlocksAnswer(status=first, refused=refused_rows(0, refused))
             )
@@ -330,7 +329,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
             await change.carry_out(statement)
         except RequestError as error:
             answer = structs.TSExecuteStatementResp(
-                status=status_of_error(error), queryId=query_id if change.has_begun else None
+                status=status_of(error), queryId=query_id if change.has_begun else None
             )
             raise PartsRefused([error], answer) from error
         return structs.TSExecuteStatementResp(status=self._done, queryId=query_id)

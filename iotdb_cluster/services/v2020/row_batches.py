@@ -10,7 +10,7 @@ import numpy as np
 from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_rows, check_lengths, layout_of_texts
-from iotdb_cluster.services.convert import status, status_of_error
+from iotdb_cluster.services.convert import status, status_of
 from iotdb_cluster.services.row_names import LIST_HEAD, RowNamesReader
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.binary_readers import NotCanonical
@@ -113,5 +113,5 @@ def answer_to_rows(
     if not refused:
         return EncodedResult(_ANSWER + LIST_HEAD.pack(Kind.LIST, 2, Kind.STRUCT, count) + _WRITTEN * count + _END)
     done = status()
-    statuses = [status_of_error(refused[row]) if row in refused else done for row in range(count)]
+    statuses = [status_of(refused[row]) if row in refused else done for row in range(count)]
     return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=statuses)

@@ -7,15 +7,11 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.result_bytes import packed_column, packed_rows
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.services.convert import status
-from iotdb_cluster.services.ordinals import ordinal
+from iotdb_cluster.services.convert import ordinal, status
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
-
-_TYPE_NAMES = {data_type: data_type.name for data_type in DataType}
-"""Five times as fast as `name`, which counts if an answer has many columns."""
 
 
 def tablet_plan(tablet: Tablet) -> TabletPlan:
@@ -38,7 +34,7 @@ def first_reply(query_id: int, answer: Answer, pages: Sequence[Rows]) -> structs
         operationType=answer.operation,
         # None means that the times are valid.
         ignoreTimeStamp=None if answer.has_time else True,
-        dataTypeList=[_TYPE_NAMES[column.data_type] for column in answer.columns],
+        dataTypeList=[column.data_type.name for column in answer.columns],
         queryDataSet=aligned,
         nonAlignQueryDataSet=apart,
     )
