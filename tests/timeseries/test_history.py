@@ -20,7 +20,7 @@ from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.predicates import AllOf, AnyOf, value_test
 from iotdb_cluster.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.query.scan.row_scan import skip_unmatched
-from iotdb_cluster.timeseries.jobs.check import damage_in
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.timeseries.settings import StoreSettings
@@ -33,6 +33,7 @@ from iotdb_cluster.types.schema import DataType
 from tests.query.test_local_aggregator import GUARD, path_of, within
 from tests.sim.bugs.cluster.bugs import BUGS
 from tests.timeseries.conftest import FOLDER, Bench
+from tests.timeseries.test_sparse import TurningWorld
 from tests.timeseries.test_timeseries_against_model import World
 from tests.timeseries.timeseries_disk import MemoryDisk
 from tests.timeseries.timeseries_model import _ordered, comparable, create, fulfils, read_all, tablet
@@ -228,8 +229,8 @@ def played(seed, steps=70):
     plant.fold()
     plant.ask()
     plant.check()
-    assert [] == list(damage_in(plant.disk, FOLDER))
     assert all(file.index.statistics_rows for file in plant.store.snapshot().files)
+    TurningWorld.check_files_alone(plant)
     return plant.happened
 
 
@@ -283,8 +284,8 @@ def loaded(number=FORMAT_4):
     bench = Bench(MemoryDisk(), replace(SMALL, rows_per_row_group=128, partition_cells=1000, format=number))
     for device in "def":
         bench.device(f"root.sg.{device}", s=I, t=I)
-    for first in range(0, 1000, 100):
-        bench.write(*[rows(device, range(first, first + 100)) for device in "def"])
+    for first in range(0, 1000, 128):
+        bench.write(*[rows(device, range(first, min(1000, first + 128))) for device in "def"])
         bench.seal()
     fold(bench)
     return bench
@@ -362,3 +363,16 @@ def test_files_get_statistics_only_once_the_format_allows_it():
     fold(bench)
     assert all(b"statistics" in bench.disk.files[name] for name in bench.files if name.endswith(".parquet"))
     assert expected == aggregated(bench.store, SERIES, set(PLAIN))
+
+
+def test_files_with_equal_rows_can_be_moved():
+    """A move names files by their digest. These two are written again at the same entry of the log."""
+    bench = Bench(MemoryDisk(), replace(SMALL, compacted_max_cells=1, format=FORMAT_3))
+    bench.device("root.sg.d", s=I, t=I)
+    for _ in range(2):
+        bench.write(rows("d", range(5)))
+        bench.seal()
+    bench.store.use_format(FORMAT_4)
+    fold(bench)
+    content = bench.store.offer_move(["root.sg"]).content
+    assert 2 == len(MoveContent.decode(content.encode()).files)

@@ -16,7 +16,7 @@ from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import FORMAT_4
 
 _EDGE = 64
-"""In the partition that is being filled, an overlap with the last 64th of its time is left to the next merge."""
+"""Devices are never quite in step. So while a partition is filled, an overlap with its last 64th may wait."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,8 @@ class _Seal:
     """The files of one version that have times of one partition."""
 
     files: list[Indexed] = field(default_factory=list)
-    crosses_border: bool = False
+    borders: int = 0
+    """The most borders that one of the files crosses."""
     size: int = 0
     cells: int = 0
     rows: int = 0
@@ -73,15 +74,15 @@ class _Candidates:
             for number in numbers:
                 seal = found.setdefault(number, {}).setdefault(file.version, _Seal())
                 seal.add((file, index))
-                seal.crosses_border |= len(numbers) > 1
+                seal.borders = max(seal.borders, len(numbers) - 1)
         self._seals = [list(found[number].values()) for number in sorted(found, reverse=True)]
         """The seals of each partition. The latest partition and the newest seal come first."""
 
     def merges(self) -> Iterator[Choice]:
         """Runs of seals with a similar size."""
         for seals in self._seals:
-            for crosses_border, adjacent in groupby(seals, lambda seal: seal.crosses_border):
-                if not crosses_border:
+            for borders, adjacent in groupby(seals, lambda seal: seal.borders):
+                if not borders:
                     yield from map(self._choice, _runs(list(adjacent), self._settings))
 
     def rewrites(self, most_bytes: float) -> Iterator[Choice]:
@@ -99,19 +100,17 @@ class _Candidates:
         settings = self._settings
         filling = max(self._seals, key=lambda seals: seals[0].files[0][0].version, default=None)
         for seals in self._seals:
-            fits = sum([seal.size for seal in seals]) <= settings.compacted_max_bytes
-            fits = fits and sum([seal.cells for seal in seals]) <= settings.compacted_max_cells
-            is_due = len(seals) > 1 and (seals is not filling or _reach_back(seals))
-            if (
-                is_due
-                and fits
-                and not any(seal.crosses_border for seal in seals)
-                and not _are_in_order(seals, settings)
-            ):
+            size, cells = sum([seal.size for seal in seals]), sum([seal.cells for seal in seals])
+            fits = size <= settings.compacted_max_bytes and cells <= settings.compacted_max_cells
+            is_due = _reach_back(seals, is_filling=seals is filling)
+            is_due |= seals is not filling and len(seals) > settings.compact_at_tiers
+            is_due = is_due and not _are_in_order(seals, settings)
+            if is_due and fits and not any(seal.borders for seal in seals):
                 yield self._choice(seals)
-            for seal in seals:
-                is_due = seal.crosses_border or any(_is_outdated(each, deletions, settings) for each in seal.files)
-                if is_due and seal.left_bytes <= most_bytes:
+            for seal in (seal for seal in seals if seal.left_bytes <= most_bytes):
+                # One border does no harm, unless it prevents a merge.
+                is_split = seal.borders > (0 if is_due else 1)
+                if is_split or any(_is_outdated(each, deletions, settings) for each in seal.files):
                     yield self._choice([seal])
 
     def _choice(self, seals: Sequence[_Seal]) -> Choice:
@@ -175,10 +174,10 @@ def _span_of(files: Sequence[Indexed]) -> Span:
     return min(file.min_time for file, _ in files), max(file.max_time for file, _ in files)
 
 
-def _reach_back(seals: Sequence[_Seal]) -> bool:
-    """True if a seal begins well before the end of an older one. Devices are never quite in step."""
+def _reach_back(seals: Sequence[_Seal], *, is_filling: bool) -> bool:
+    """True if a seal begins before the end of an older one."""
     spans = [_span_of(seal.files) for seal in reversed(seals)]
-    edge = (max(last for _, last in spans) - min(spans)[0]) // _EDGE
+    edge = (max(last for _, last in spans) - min(spans)[0]) // _EDGE if is_filling else 0
     ends = accumulate((last for _, last in spans), max)
     return any(first <= end - edge for (first, _), end in zip(spans[1:], ends, strict=False))
 

@@ -1,6 +1,6 @@
 """Compaction: merges or splits files of a storage group, and drops deleted and replaced points."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import product
@@ -88,7 +88,8 @@ class CompactionJob(Job):
             for device, names in index.measurements_by_device():
                 for name in names:
                     # A series that was deleted may exist again with another type.
-                    if not late or spans_left(_for_series(late, device, name), file.clean):
+                    own = [each for each in late if Pattern.parse(each.path).matches(series_path(device, name))]
+                    if not own or spans_left(own, file.clean):
                         found.setdefault(device, set()).add((name, index.columns[name][1]))
         return list(devices_by_file(found))
 
@@ -156,8 +157,3 @@ def pieces_of(
         _, first, last = index.extent_of(row_group)
         if first <= span[1] and span[0] <= last:
             yield Piece(index.first_key_of(row_group), partial(read, row_group))
-
-
-def _for_series(deletions: Iterable[Deletion], device: str, name: str) -> list[Deletion]:
-    path = series_path(device, name)
-    return [deletion for deletion in deletions if Pattern.parse(deletion.path).matches(path)]

@@ -30,7 +30,7 @@ class Partitions:
         self._shortest = max(1, settings.precision.per_day // settings.partitions_per_day)
         half = self._shortest << 63
         starts = self._divided(-half, 2 * half, list(loads))
-        self._borders = [start for start in starts if LEAST_TIME < start <= GREATEST_TIME]
+        self._starts = [LEAST_TIME, *[at for at in starts if LEAST_TIME < at <= GREATEST_TIME], GREATEST_TIME + 1]
 
     def _divided(self, start: int, length: int, loads: list[Load]) -> Iterator[int]:
         """Where the partitions of a span begin.
@@ -49,10 +49,8 @@ class Partitions:
 
     def numbers(self, first: int, last: int) -> range:
         """The partitions with times from `first` to `last`."""
-        return range(bisect_right(self._borders, first), bisect_right(self._borders, last) + 1)
+        return range(bisect_right(self._starts, first) - 1, bisect_right(self._starts, last))
 
     def span(self, number: int) -> Span:
         """The first and last time of a partition."""
-        borders = self._borders
-        first = borders[number - 1] if number else LEAST_TIME
-        return first, borders[number] - 1 if number < len(borders) else GREATEST_TIME
+        return self._starts[number], self._starts[number + 1] - 1
