@@ -353,7 +353,7 @@ def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, c
 
     If `counting` has the ends of runs of equal times, the last value of each run.
     """
-    values, valid = _joined_column(pieces, key)
+    values, valid = joined_column(pieces, key)
     if taken is not None:
         values, valid = values[taken], None if valid is None else valid[taken]
     if counting is None:
@@ -365,7 +365,7 @@ def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, c
     return Column(values[np.where(valid, latest, 0)], None if valid.all() else valid)
 
 
-def _joined_column(pieces: Sequence[_Piece], key: ColumnKey) -> tuple[Values, Mask | None]:
+def joined_column(pieces: Sequence[_Piece], key: ColumnKey) -> tuple[Values, Mask | None]:
     """The values of one column in all pieces, and the rows with a value; None if all rows have one."""
     found = [(columns.get(key), low, high) for columns, low, high in pieces]
     values = [blank(high - low, key[1]) if column is None else column.values[low:high] for column, low, high in found]

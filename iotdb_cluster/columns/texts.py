@@ -44,18 +44,15 @@ class Texts:
         start = int(self.ends[row - 1]) if row else 0
         return self.data[start : int(self.ends[row])].decode("utf-8", "surrogateescape")
 
-    def common_type(self) -> DataType | None:
-        """The type that each text would give to a new series. None if they differ, or if only a loop can find it."""
+    def are_alike(self) -> bool:
+        """True if all texts are whole numbers, or all are decimal ones. False also if only a loop can tell."""
         if self.present is not None or self.data.translate(None, _DECIMAL_CHARACTERS):
-            return None
-        if not self.data.translate(None, _INTEGER_CHARACTERS):
-            data_type = DataType.INT64
-        elif self.data.count(b".") == len(self.ends):
-            # A number has at most one point, so each of these has one.
-            data_type = DataType.DOUBLE
-        else:
-            return None
-        return None if numbers_of([self], data_type) is None else data_type
+            return False
+        is_whole = not self.data.translate(None, _INTEGER_CHARACTERS)
+        # A number has at most one point, so each of these has one.
+        if not is_whole and self.data.count(b".") != len(self.ends):
+            return False
+        return numbers_of([self], DataType.INT64 if is_whole else DataType.DOUBLE) is not None
 
     def converted(self, data_type: DataType, wanted: Mask | None = None) -> tuple[Column, Mapping[int, ValueRefused]]:
         """Convert the texts to one type. Also return the errors by row. `wanted` restricts both to some rows."""

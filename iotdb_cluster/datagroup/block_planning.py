@@ -7,6 +7,7 @@ and all replicas contain values of the right types only.
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from itertools import product
+from typing import cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -229,22 +230,19 @@ class BlockPlanner:
 
     def _new_types(self, texts: Texts, members: Mask, ends: Ends) -> dict[DataType, Mask]:
         """Group devices by the type of their new series. The first text that shows a type decides."""
-        common = texts.common_type()
-        if common is not None:
-            return {common: members}
+        if texts.are_alike():
+            return {_type_shown_by(texts, 0): members}
         found: dict[DataType, Mask] = {}
         for place in np.flatnonzero(members).tolist():
             for row in range(int(ends[place - 1]) if place else 0, int(ends[place])):
                 if texts.present is not None and not texts.present[row]:
                     continue
                 try:
-                    shown = V2020_WRITES.value_shown_by(texts.at(row), texts.name)
+                    data_type = _type_shown_by(texts, row)
                 except RequestError as refusal:
                     first = self._refusal_of(self._block.devices[place], texts.name) or refusal
                     self._refusals.append((first, np.array([row])))
                     continue
-                data_type = V2020_WRITES.type_of_new([shown])
-                assert isinstance(data_type, DataType)
                 found.setdefault(data_type, np.zeros(len(ends), np.bool_))[place] = True
                 break
         return found
@@ -298,6 +296,10 @@ class BlockPlanner:
         except RequestError as refusal:
             return refusal
         return None
+
+
+def _type_shown_by(texts: Texts, row: int) -> DataType:
+    return cast(DataType, V2020_WRITES.type_of_new([V2020_WRITES.value_shown_by(texts.at(row), texts.name)]))
 
 
 def mistyped_rows(prepared: PreparedBlock, applied: RequestError | None) -> list[int]:

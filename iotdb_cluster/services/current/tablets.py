@@ -5,10 +5,9 @@ from functools import lru_cache
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, block_of, chosen_rows, rows_of
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of, chosen_rows, joined_column, rows_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.tablets import Tablet, block_values, split_columns
-from iotdb_cluster.columns.values import blank
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest.layout import (
     PlacedBlock,
@@ -116,23 +115,11 @@ def _stacked(tablets: Sequence[PlacedBlock]) -> PlacedBlock:
         for column in each.block.columns
         if column.data_type is not None
     }
+    pieces = [(part.columns, 0, len(part)) for part in parts]
     keys = dict.fromkeys(key for part in parts for key in part.columns)
-    columns = {key: _joined_column(parts, key) for key in keys}
+    columns = {key: Column(*joined_column(pieces, key)) for key in keys}
     last = [at for at, part in enumerate(parts) if at + 1 == len(parts) or parts[at + 1].devices != part.devices]
     ends = np.cumsum([len(part) for part in parts], dtype=ENDS)[last]
     times = np.concatenate([part.times for part in parts])
     rows = DeviceRows(tuple(parts[at].devices[0] for at in last), ends, times, columns)
     return PlacedBlock(block_of(rows, props, CURRENT_WRITES), np.concatenate([each.rows for each in tablets]))
-
-
-def _joined_column(parts: Sequence[DeviceRows], key: ColumnKey) -> Column:
-    """Join a column of all tablets. Tablets without it have no values there."""
-    found = [
-        part.columns.get(key) or Column(blank(len(part.times), key[1]), np.zeros(len(part.times), np.bool_))
-        for part in parts
-    ]
-    values = np.concatenate([column.values for column in found])
-    if all(column.valid is None for column in found):
-        return Column(values)
-    masks = [np.ones(len(column.values), np.bool_) if column.valid is None else column.valid for column in found]
-    return Column(values, np.concatenate(masks))
