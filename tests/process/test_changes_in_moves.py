@@ -142,17 +142,19 @@ def check_every_replica(cluster, points, deleted):
             with SeriesReader((node.ip, node.meta_port)) as reader:
                 if path in points:
                     series = reader.read(path)
-                    assert wanted[path] == digest(series.times, series.values), difference(node, points[path], series)
+                    assert wanted[path] == digest(series.times, series.values), difference(
+                        node, path, points[path], series
+                    )
                 else:
                     assert 0 == len(reader.read(path, data_type=DataType.DOUBLE)), f"{path} on {node.name}"
                     with pytest.raises(PathNotFound):
                         reader.data_type(path)
 
 
-def difference(node, points, series):
+def difference(node, path, points, series):
     found = dict(zip(series.times.tolist(), series.values.tolist(), strict=True))
     missing, more = sorted(points.keys() - found.keys()), sorted(found.keys() - points.keys())
-    return f"{series.path} on {node.name}: {len(missing)} points miss {missing[:5]}, {len(more)} too many {more[:5]}"
+    return f"{path} on {node.name}: {len(missing)} points miss {missing[:5]}, {len(more)} too many {more[:5]}"
 
 
 def test_what_is_deleted_while_its_slot_moves_is_gone_on_every_replica_and_nothing_else(cluster_of):
