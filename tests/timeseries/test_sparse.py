@@ -144,6 +144,16 @@ def test_ten_times_the_measurements_take_about_the_same_space(bench_over: Any) -
     assert all(wide < 2 * narrow for narrow, wide in zip(*sizes, strict=True))
 
 
+def test_a_read_of_many_series_joins_the_blocks_also_if_the_newest_is_small(bench: Any) -> None:
+    names = wide_device(bench, 400)
+    for first, rows in [*((100 * number, 40) for number in range(10)), (1_000, 2)]:
+        times = range(first, first + rows)
+        bench.write(block("root.sg", [("root.sg.d", time, {(names[time % 400], D): 0.5}) for time in times]))
+    (reader,) = bench.store.open_devices(["root.sg.d"], len(names))
+    reader.close()
+    assert 1 == len(bench.store._content.groups["root.sg"].active.blocks)
+
+
 def test_a_file_is_dense_if_only_its_first_rows_are_sparse(bench: Any) -> None:
     names = wide_device(bench, 50)
     write_sparse(bench, names, range(200))

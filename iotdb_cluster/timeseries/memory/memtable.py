@@ -228,15 +228,15 @@ class MemoryTable:
     def begin_join(self, series: int) -> list[MemoryBlock]:
         """Count a read of so many series. If a join saves time, return the blocks that the caller must join."""
         self._visits += len(self.blocks) * series
-        if len(self.blocks) < 2 or self._visits * POINTS_PER_VISIT < self._points_since_join:
+        paid = self._visits * POINTS_PER_VISIT
+        if len(self.blocks) < 2 or paid < self._points_since_join:
             return []
         self._visits = self._points_since_join = 0
         newest = self.blocks[-1]
         total, points, keys = len(newest.rows), newest.points, set(newest.rows.columns)
         first = len(self.blocks) - 1
-        # An older block waits until the newer ones have half its size. So each row is joined only a few times.
-        while first and len(self.blocks[first - 1].rows) <= 2 * total:
-            older = self.blocks[first - 1]
+        # An older block waits until the newer ones have half its size, or reads have cost more than joining it would.
+        while first and (len((older := self.blocks[first - 1]).rows) <= 2 * total or points + older.points <= paid):
             total += len(older.rows)
             points += older.points
             keys.update(older.rows.columns)

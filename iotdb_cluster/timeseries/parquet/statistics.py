@@ -43,7 +43,7 @@ class StatisticsWriter:
         tables = np.zeros((len(self._signature), _ROWS, len(ends)), _NUMBER)
         for key, table in zip(self._signature, tables, strict=True):
             column = rows.columns.get(key)
-            if column is not None:
+            if column is not None and (column.valid is None or column.valid.any()):
                 found = runs.statistics(rows.times, column, () if key[1] is DataType.TEXT else PARTIALS)
                 numbers = [found.counts, found.first, found.last, *map(_as_numbers, found.partials.values())]
                 table[: len(numbers), found.runs] = numbers
