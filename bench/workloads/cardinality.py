@@ -67,6 +67,7 @@ def series(run: Run) -> None:
                 run.add(f"{' '.join(sql.split()[:2])}, {size}, CPU ms", cluster, cluster.query_ms(sql, expected))
             run.add(f"peak memory, {size}, MB", cluster, cluster.peak_mb())
             cluster.restart(empty=True)
+        _create_ms(cluster, 1)  # The first statements of a process import modules.
         for width in (10, run.scaled(8_000, least=20)):
             run.add(f"CREATE TIMESERIES beside {width:,} series, CPU ms", cluster, _create_ms(cluster, width))
 
