@@ -17,7 +17,7 @@ from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.metagroup.backups import AccountsRestored, RestoreBegun, RestoreDone, encode_step
-from iotdb_cluster.metagroup.rollups import RulesAdded
+from iotdb_cluster.metagroup.rollups import RulesAdded, latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.payloads.plans import encode_plan
@@ -25,9 +25,9 @@ from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.schema.tree import measurement_of
 from iotdb_cluster.types.backlog import ALL_TIMES
-from iotdb_cluster.types.node_patterns import BELOW
+from iotdb_cluster.types.node_patterns import BELOW, rule_for
 from iotdb_cluster.types.paths import ROOT, check_storage_group, is_prefix, split_series
-from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
+from iotdb_cluster.types.plans import FOR_EVER, BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
 
 CALL_BYTES = 768 * 1024
@@ -82,8 +82,11 @@ class Restorer:
         return True
 
     def would_expire(self, path: str, now_ms: int) -> bool:
-        """True if a time to live in a database may delete some of its points at once."""
-        until = max(expiry_in(path, expiry_of(self.generation.state, now_ms * 1_000_000)).values())
+        """True if a time to live of the backup or of the cluster may delete points of a database at once."""
+        saved, now_ns = self.generation.state, now_ms * 1_000_000
+        until = max(expiry_in(path, expiry_of(saved, now_ns)).values())
+        if path not in dict(saved.ttls):
+            until = max(until, *expiry_in(self.targets[path], expiry_of(state_of(self.calls), now_ns)).values())
         return until != LEAST_TIME and any(True for _ in self._rows(self.generation.databases[path], until))
 
     def restore(self, path: str, *, with_ttl: bool) -> int:
@@ -113,10 +116,12 @@ class Restorer:
         expired = dict(saved.rollups.expired)
         for group in content.storage_groups:
             last = group.marks.expired or {ROOT + BELOW: max(group.expired, LEAST_TIME)}
-            expired = dict(saved.rollups.after(RulesAdded(expired=tuple(last.items()))).expired)
+            expired = latest_expiry(expired, last)
         times = tuple((renamed(rule), time) for rule, time in expiry_in(path, expired).items())
         ttls = {renamed(rule): ttl_ms for rule, ttl_ms in saved.ttls if with_ttl and is_prefix(path, rule)}
         ttl_ms = ttls.pop(target, None)
+        if not with_ttl and rule_for(target + BELOW, state_of(self.calls).ttl_rules):
+            ttl_ms = FOR_EVER
         if ttls or any(time != LEAST_TIME for _, time in times):
             self.calls.call("backupStep", RulesAdded((), times, tuple(ttls.items()), is_restore=True).encode())
         self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)))

@@ -12,6 +12,9 @@ from iotdb_cluster.types.paths import is_prefix
 
 PathTimes = tuple[tuple[str, int], ...]
 
+RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b"\x13"
+"""The first byte of a ROLLUP entry. It differs from that of a BACKUP entry, since a restore sends both."""
+
 
 class Rollup(NamedTuple):
     """A continuous query. `reads` and `writes` are patterns that match at least its sources and its targets.
@@ -53,9 +56,11 @@ class Rollup(NamedTuple):
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "Rollup":
-        head = reader.text(), reader.text(), reader.text(), reader.blob(), reader.text()
-        rest = reader.i64(), reader.i64(), reader.each(reader.text, 4), reader.each(reader.text, 4)
-        return cls(*head, *rest, Backlog(reader.i64(), _read_spans(reader), _read_spans(reader)), reader.text())
+        name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
+        time_zone, created, reach = reader.text(), reader.i64(), reader.i64()
+        reads, writes = reader.each(reader.text, 4), reader.each(reader.text, 4)
+        backlog = Backlog(reader.i64(), _read_spans(reader), _read_spans(reader))
+        return cls(name, statement, user, identity, time_zone, created, reach, reads, writes, backlog, reader.text())
 
 
 class RulesAdded(NamedTuple):
@@ -68,14 +73,14 @@ class RulesAdded(NamedTuple):
 
     def encode(self) -> bytes:
         rules = encode_path_times(self.expired) + encode_path_times(self.ttls)
-        return b"\20" + each(self.queries, Rollup.encode) + rules + bytes((self.is_restore,))
+        return RULES_ADDED + each(self.queries, Rollup.encode) + rules + bytes((self.is_restore,))
 
 
 class RollupDropped(NamedTuple):
     name: str
 
     def encode(self) -> bytes:
-        return b"\21" + text(self.name)
+        return _DROPPED + text(self.name)
 
 
 class PointsChanged(NamedTuple):
@@ -83,7 +88,7 @@ class PointsChanged(NamedTuple):
     spans: tuple[Span, ...]
 
     def encode(self) -> bytes:
-        return b"\22" + text(self.database) + _spans(self.spans)
+        return _POINTS_CHANGED + text(self.database) + _spans(self.spans)
 
 
 class RollupAdvanced(NamedTuple):
@@ -98,27 +103,24 @@ class RollupAdvanced(NamedTuple):
 
     def encode(self) -> bytes:
         numbers = i64(self.created) + i64(self.round) + i64(self.until)
-        return b"\23" + text(self.name) + numbers + bytes((self.takes,)) + text(self.error)
+        return _ADVANCED + text(self.name) + numbers + bytes((self.takes,)) + text(self.error)
 
 
 RollupStep = RulesAdded | RollupDropped | PointsChanged | RollupAdvanced
 
 
 def read_rollup_step(reader: PayloadReader) -> RollupStep:
-    """The body of a ROLLUP entry. Its numbers differ from those of a BACKUP entry, since a restore sends both."""
-    match reader.u8():
-        case 16:
-            queries = reader.each(lambda: Rollup.read(reader), 1)
-            return RulesAdded(queries, read_path_times(reader), read_path_times(reader), reader.boolean())
-        case 17:
-            return RollupDropped(reader.text())
-        case 18:
-            return PointsChanged(reader.text(), _read_spans(reader))
-        case 19:
-            name, numbers = reader.text(), (reader.i64(), reader.i64(), reader.i64())
-            return RollupAdvanced(name, *numbers, reader.boolean(), reader.text())
-        case number:
-            raise MalformedInput(f"{number} is not a step of continuous queries")
+    kind = bytes((reader.u8(),))
+    if kind == RULES_ADDED:
+        queries = reader.each(lambda: Rollup.read(reader), 1)
+        return RulesAdded(queries, read_path_times(reader), read_path_times(reader), reader.boolean())
+    if kind == _DROPPED:
+        return RollupDropped(reader.text())
+    if kind == _POINTS_CHANGED:
+        return PointsChanged(reader.text(), _read_spans(reader))
+    if kind == _ADVANCED:
+        return RollupAdvanced(reader.text(), reader.i64(), reader.i64(), reader.i64(), reader.boolean(), reader.text())
+    raise MalformedInput(f"{kind[0]} is not a step of continuous queries")
 
 
 class Rollups(NamedTuple):
@@ -135,8 +137,7 @@ class Rollups(NamedTuple):
                     if not (step.is_restore and query.name in queries):
                         _check_new(query, queries)
                         queries[query.name] = query
-                both = expired, dict(step.expired)
-                expired = {rule: max(expired_for(rule, one) for one in both) for rule in both[0] | both[1]}
+                expired = latest_expiry(expired, dict(step.expired))
             case RollupDropped(name):
                 if queries.pop(name, None) is None:
                     raise NoSuchRollup(f"CQ {name} doesn't exist: SHOW CONTINUOUS QUERIES lists the names")
@@ -157,6 +158,11 @@ class Rollups(NamedTuple):
         return Rollups(self.queries, tuple(pair for pair in self.expired if not is_prefix(database, pair[0])))
 
 
+def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
+    """Rules that give each device the later of its two expired times."""
+    return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
+
+
 def _check_new(new: Rollup, known: Mapping[str, Rollup]) -> None:
     if new.name in known:
         raise RollupExists(f"CQ {new.name} has already been created: drop it first, or choose another name")
@@ -164,7 +170,7 @@ def _check_new(new: Rollup, known: Mapping[str, Rollup]) -> None:
         if overlap(new.writes, other.writes):
             raise MetadataRefused(f"{new.name} could write to the same series as {other.name}: choose other targets")
     chains = [[new]]
-    for chain in chains:
+    for chain in chains:  # A breadth-first search through the queries that read the results: the list grows.
         if overlap(chain[-1].writes, new.reads):
             names = " -> ".join(query.name for query in (*chain, new))
             raise MetadataRefused(f"{new.name} could read its own results (the cycle {names}): choose other targets")

@@ -354,9 +354,12 @@ class MetaState:
 
     @cached_property
     def ttl_rules(self) -> dict[str, int]:
-        """The times to live by device or pattern. A storage group stands for both."""
-        below = {path + BELOW: ttl_ms for path, ttl_ms in self.ttls if self.storage_group_of(path) == path}
-        return below | dict(self.ttls)
+        """The times to live by device or pattern. That of a storage group, or else of its pattern, stands for both."""
+        rules = dict(self.ttls)
+        for path in self.storage_groups:
+            if (ttl_ms := rules.get(path, rules.get(path + BELOW))) is not None:
+                rules[path] = rules[path + BELOW] = ttl_ms
+        return rules
 
     def require_format_4(self, feature: str) -> None:
         if self.format < FORMAT_4:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from iotdb_cluster.clock import Clock
+from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.replication.peers import Peers
 from iotdb_cluster.replication.runtime import Runtime
@@ -50,3 +50,6 @@ class Context:
     """Returns a random number between two bounds, both included."""
     submit: Submit
     metrics: Metrics
+
+    def write_deadline(self) -> Deadline:
+        return Deadline.after(self.clock, self.settings.write_deadline_ms)

@@ -152,6 +152,8 @@ class Writes:
                 # A restore that still runs must not finish without the points that are deleted next.
                 stop = Payload(EntryKind.BACKUP, encode_step(RestoreBegun(path, restore.origin)))
                 await self._reach.one(META_GROUP, plan_of(stop), deadline)
+            if any(query.watches(path) for query in self._cluster.ready_state().rollups.queries):
+                await self._record_expiry(deadline)
             if self._cluster.ready_state().claimed_group_of(path) == path:
                 await self._delete_content(path, plan, deadline)
                 has_begun = True
@@ -242,11 +244,10 @@ class Writes:
         elif path != above or before.storage_group_of(path):
             before.require_format_4("times to live of devices and patterns")
         after = before.with_ttl(path, ttl_ms)
-        time_ns = await agreed_time_ns(self._context, self._cluster) if before.ttls or after.ttls else 0
-        if before.ttls and before.format >= FORMAT_4:
-            # Continuous queries must not compute windows from what is left of them.
-            expired = RulesAdded(expired=tuple(expiry_of(before, time_ns).items()))
-            await self._reach.one(META_GROUP, rollup_plan(expired), deadline)
+        if ttl_ms is None and path not in before.storage_groups and after.ttls == before.ttls:
+            raise MetadataRefused(f"{path} has no TTL of its own: SHOW ALL TTL lists the rules, and INF overrides one")
+        time_ns = await agreed_time_ns(self._context, self._cluster) if after.ttls else 0
+        await self._record_expiry(deadline)
         await self.execute(PlanKind.SET_TTL, path, encode_plan(SetTtlPlan(path, ttl_ms)), deadline)
         for each in filter(None, (after.storage_group_of(above), *after.storage_groups_below(above))):
             expire = encode_plan(expire_plan(each, expiry_of(after, time_ns)))
@@ -257,6 +258,13 @@ class Writes:
                 if ttl_ms is not None:
                     await self._to_owner(each, encode_plan(CreateSeriesPlan(each, (each,), ())), deadline)
                     await self.execute(PlanKind.EXPIRE, each, expire, deadline)
+
+    async def _record_expiry(self, deadline: Deadline) -> None:
+        """Before a time to live ends. Continuous queries must not compute windows from what it has left of them."""
+        state = self._cluster.ready_state()
+        if state.ttls and state.format >= FORMAT_4:
+            expired = expiry_of(state, await agreed_time_ns(self._context, self._cluster))
+            await self._reach.one(META_GROUP, rollup_plan(RulesAdded(expired=tuple(expired.items()))), deadline)
 
 
 def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequence[str]) -> InsertPlan:

@@ -26,6 +26,8 @@ class Schedule:
         return add_duration(self.boundary, self.step, window, self.zone, self.precision)
 
     def end_of(self, window: int) -> int:
+        if self.unit == self.step:  # A start that the clocks skip is later, but the end is not.
+            return self.start_of(window + 1)
         return add_duration(self.start_of(window), self.unit, 1, self.zone, self.precision)
 
     def window_at(self, time: int) -> int:

@@ -1,10 +1,10 @@
 """The times of changed points that continuous queries still have to look at."""
 
 from collections.abc import Iterable
-from itertools import pairwise, takewhile
+from itertools import pairwise
 from typing import NamedTuple
 
-from iotdb_cluster.types.paths import nodes_of
+from iotdb_cluster.types.paths import WILDCARD, nodes_of
 
 SPANS_MAX = 64
 """More spans are joined with their neighbours. So a backlog may cover too much, but never too little."""
@@ -49,16 +49,18 @@ def _joined(spans: Iterable[Span]) -> tuple[Span, ...]:
             span = _hull(found.pop(), span)
         found.append(span)
     while len(found) > SPANS_MAX:
-        # A write never becomes a DELETE, which may remove results.
-        _, at = min(
-            ((bool(one.deleted) != bool(other.deleted), one.deleted != other.deleted, abs(other.first - one.last)), at)
-            for at, (one, other) in enumerate(pairwise(found))
-        )
+        distances = [_distance(one, other) for one, other in pairwise(found)]
+        at = distances.index(min(distances))
         found[at : at + 2] = [_hull(found[at], found[at + 1])]
     return tuple(found)
 
 
+def _distance(one: Span, other: Span) -> tuple[bool, bool, int]:
+    """A write and a DELETE are farthest apart, so they are never joined: only a DELETE may remove results."""
+    return bool(one.deleted) != bool(other.deleted), one.deleted != other.deleted, abs(other.first - one.last)
+
+
 def _hull(one: Span, other: Span) -> Span:
     pairs = zip(nodes_of(one.deleted), nodes_of(other.deleted), strict=False)
-    deleted = ".".join(node for node, _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
+    deleted = ".".join(a if a == b else WILDCARD for a, b in pairs)
     return Span(min(one.first, other.first), max(one.last, other.last), deleted)

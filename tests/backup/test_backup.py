@@ -260,6 +260,18 @@ def test_continuous_queries_and_all_times_to_live_are_restored(server, other, de
     assert [*results, (start + hour, 4)] == other.sql(sums)
 
 
+def test_a_time_to_live_of_the_cluster_deletes_no_restored_points_unasked(server, other, dest):
+    server.sql("INSERT INTO root.raw.d(time, s) VALUES (1, 8)")
+    server.run("backup", dest)
+    other.sql("SET TTL TO root.** 30d")
+    assert "would delete restored points" in other.refusal(
+        "restore", dest, "--database", "root.raw", "--as", "root.old"
+    )
+    other.run("restore", dest, "--without-ttl")
+    other.sql("SET TTL TO root.** 29d")
+    assert [(1, 8)] == other.sql("SELECT s FROM root.raw.d")
+
+
 def test_only_the_administrator_may_copy_or_restore(server, dest, tmp_path):
     server.sql("CREATE USER anna 'first-word'", "GRANT READ, WRITE ON root.** TO USER anna")
     server.run("backup", dest)

@@ -9,14 +9,15 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, Span
 from iotdb_cluster.types.node_patterns import NodePattern, overlap
-from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.paths import Pattern
 
 TIMES = st.integers(ALL_TIMES.first, ALL_TIMES.last)
 QUERY = Rollup("c", "text", "anna", b"id", "Z", 5, 10, ("root.a.**.s",), ("root.b.d.s",))
 
 
 def covers(spans, time, deleted=""):
-    return any(a <= time <= b and (is_prefix(path, deleted) if path else not deleted) for a, b, path in spans)
+    paths = [path for first, last, path in spans if first <= time <= last]
+    return any(Pattern.parse(path).matches(deleted) for path in paths if path) if deleted else "" in paths
 
 
 @given(st.lists(st.lists(TIMES, min_size=1, max_size=40), max_size=8))
@@ -33,6 +34,11 @@ def test_many_deletes_and_writes_stay_covered_and_apart():
     found = Backlog().with_changes(spans).waiting
     assert SPANS_MAX == len(found)
     assert all(covers(found, time, deleted) for time, _, deleted in spans)
+
+
+def test_deletes_of_one_measurement_in_many_devices_spare_the_others():
+    found = Backlog().with_changes(Span(1, 2, f"root.a.d{at}.s") for at in range(100)).waiting
+    assert all(covers(found, 1, f"root.a.d{at}.s") and not covers(found, 1, f"root.a.d{at}.t") for at in range(100))
 
 
 def test_one_late_row_does_not_mark_the_time_since():

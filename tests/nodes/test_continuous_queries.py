@@ -295,3 +295,35 @@ def test_a_query_is_refused(db, rest, reason):
     with pytest.raises(RequestError, match=reason):
         db.execute(f"CREATE CQ c {rest}")
     assert ["ab", "bc"] == [row[0] for row in rows(db, "SHOW CQS")]
+
+
+@pytest.mark.parametrize(
+    ("zone", "length", "times", "starts"),
+    [
+        # The offset was +07:30 in 1970.
+        ("Asia/Singapore", "1h", ["2024-03-05 08:10", "2024-03-05 09:10"], ["2024-03-05 08:00", "2024-03-05 09:00"]),
+        # The clocks skip the midnight of the first day.
+        ("America/Santiago", "1d", ["2024-09-08 12:00", "2024-09-09 00:30"], ["2024-09-08 01:00", "2024-09-09"]),
+    ],
+)
+def test_windows_begin_as_the_local_clock_says(db, zone, length, times, starts):
+    run(
+        db,
+        f"SET TIME_ZONE = '{zone}'",
+        f"INSERT INTO root.raw.d(time, s) VALUES ({times[0]}, 1), ({times[1]}, 2)",
+        f"INSERT INTO root.expected.d(time, s) VALUES ({starts[0]}, 1), ({starts[1]}, 2)",
+        f"CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY({length}) END",
+    )
+    becomes(db, "SELECT s FROM root.out.d", rows(db, "SELECT s FROM root.expected.d"))
+
+
+def test_results_of_expired_points_outlive_their_database(db):
+    start = (time.time_ns() // 1_000_000 // HOUR - 10) * HOUR
+    insert = f"INSERT INTO root.raw.d(time, s) VALUES ({start}, 1)"
+    run(db, insert, "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1h) END")
+    becomes(db, "SELECT s FROM root.out.d", [(start, 1)])
+    run(db, "SET TTL TO root.raw 5h", "DROP DATABASE root.raw")
+    run(db, f"INSERT INTO root.raw.d(time, s) VALUES ({start + 8 * HOUR}, 2)")
+    becomes(db, "SELECT s FROM root.out.d", [(start, 1), (start + 8 * HOUR, 2)])
+    run(db, "DELETE FROM root.raw.d.s", f"INSERT INTO root.raw.d(time, s) VALUES ({start + 9 * HOUR}, 3)")
+    becomes(db, "SELECT s FROM root.out.d", [(start, 1), (start + 9 * HOUR, 3)])

@@ -132,3 +132,27 @@ def test_the_points_of_a_pattern_expire_as_time_passes(tmp_path):
         wait_for(
             lambda: [(0, 1)] == list(session.query("SELECT count(s) FROM root.a.short.d, root.a.long.d")), "expiry"
         )
+
+
+def test_a_time_to_live_that_would_have_no_effect_is_refused(tmp_path):
+    with one_node(tmp_path) as node, Session([node.client_address], dialect="current") as session:
+        session.insert_row("root.a.hall.press", time.time_ns() // 1_000_000, ["s"], [1])
+        session.execute("SET TTL TO root.a.hall.** 1d")
+        session.execute("SET TTL TO root.a.later 1d")
+        for text, reason in (
+            ("SET TTL TO root.a.hall INF", r"not a device.*root\.a\.hall\.\*\*"),
+            ("SET TTL TO root.a.hall.press.s INF", "not a device"),
+            ("UNSET TTL TO root.a.hall", "no TTL of its own"),
+            ("UNSET TTL TO root.a.hall.press", "no TTL of its own"),
+        ):
+            with pytest.raises(StatusError, match=reason):
+                session.execute(text)
+        assert ["root.a.hall.**", "root.a.later"] == [row[0] for row in session.query("SHOW ALL TTL")]
+
+
+def test_a_pattern_means_the_same_before_its_database_exists(tmp_path):
+    with one_node(tmp_path) as node, Session([node.client_address], dialect="current") as session:
+        session.execute("SET TTL TO root.a.** INF")
+        session.insert_row("root.a", 1, ["s"], [1])
+        session.execute("SET TTL TO root.** 1d")
+        assert [(1, 1)] == list(session.query("SELECT s FROM root.a"))

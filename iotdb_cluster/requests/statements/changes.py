@@ -5,7 +5,6 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import TypeVar
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.values import is_large_integer
 from iotdb_cluster.errors import (
     AliasExists,
@@ -43,7 +42,7 @@ from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQu
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern, check_rule
+from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern, check_rule
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
     CreateTimeseriesPlan,
@@ -84,7 +83,7 @@ class Change:
         self._running = running
         self._permissions = Permissions(node, session)
         self._finder = CatalogReader(node, context)
-        self._deadline = Deadline.after(node.context.clock, node.context.settings.write_deadline_ms)
+        self._deadline = node.context.write_deadline()
         self.has_begun = False
         """False while the statement is checked. Clients of 2020 get no id with such a refusal."""
 
@@ -284,11 +283,16 @@ class Change:
             raise StorageGroupsBelow(f"some children of {path} have already been created as database")
 
     async def _set_ttl(self, path: str, ttl_ms: int | None) -> None:
+        state = await self._finder.level_with_meta()
         if self._session.is_strict:
             paths.check_storage_group(path)
-            if path not in (await self._finder.level_with_meta()).storage_groups:
+            if path not in state.storage_groups:
                 raise MetadataRefused(f"{path} is not a storage group")
         check_rule(path)
+        if ttl_ms is not None and not path.endswith(BELOW) and state.storage_group_of(path) not in (None, path):
+            devices = {paths.split_series(each.path)[0] for each in (await self._finder.find([path]))[path]}
+            if devices and path not in devices:
+                raise MetadataRefused(f"{path} is not a device. A TTL needs one, or a pattern such as {path}{BELOW}")
         await self._writes.set_ttl(path, ttl_ms, self._deadline)
 
     async def _flush(self, storage_groups: Sequence[str]) -> None:

@@ -1,6 +1,7 @@
 """Parses CREATE CONTINUOUS QUERY."""
 
 from contextlib import suppress
+from datetime import timedelta, timezone
 
 from iotdb_cluster.sql import tree
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
@@ -14,10 +15,10 @@ from iotdb_cluster.types.datetimes import to_datetime
 def create(reader: Reader) -> CreateContinuousQuery:
     """Parse the part after CREATE CQ. No window is ever skipped, so the start of RANGE and the policy do not matter."""
     source, name = reader.source, reader.name()
-    every, boundary, delay = None, timestamp_of("1970-01-01", source.zone, source.precision), 0
+    every, boundary, delay = None, None, 0
     if reader.accept("RESAMPLE"):
         every = reader.calendar_duration() if reader.accept("EVERY") else None
-        boundary = reader.timestamp() if reader.accept("BOUNDARY") else boundary
+        boundary = reader.timestamp() if reader.accept("BOUNDARY") else None
         if reader.accept("RANGE"):
             start = reader.duration()
             if reader.accept(",") and start <= (delay := reader.duration()):
@@ -29,11 +30,16 @@ def create(reader: Reader) -> CreateContinuousQuery:
     query = select.query(reader)
     reader.expect("END")
     _check(query)
-    unit, step = (
-        (query.grouping.unit, query.grouping.step) if isinstance(query.grouping, tree.TimeGroups) else (every,) * 2
-    )
+    grouping = query.grouping
+    unit, step = (grouping.unit, grouping.step) if isinstance(grouping, tree.TimeGroups) else (every, every)
     if unit is None or step is None:
         raise_semantic_error("CQ: At least one of RESAMPLE EVERY and GROUP BY(interval) needs to be specified.")
+    if boundary is None:
+        # Hours follow today's standard time, since some zones have moved by half an hour since 1970.
+        now = to_datetime(source.now, source.zone, source.precision)[0]
+        is_fixed = not (step.months or step.days or unit.months or (every and every.months))
+        standard = timezone((now.utcoffset() or timedelta()) - (now.dst() or timedelta()))
+        boundary = timestamp_of("1970-01-01", standard if is_fixed else source.zone, source.precision)
     schedule = Schedule(boundary, unit, step, every or step, delay, source.zone, source.precision)
     months = max(unit.months, step.months, schedule.every.months)
     with suppress(OverflowError):
