@@ -38,6 +38,9 @@ def content(call, number):
         found["tag keys"] = [[each.path, each.keys] for each in call("tagKeys", root, "root", []).found]
         current = _logged_in(call, "root", "root", {"sql": "today"})
         found["tags"] = _listed(call, current, "SHOW TIMESERIES root.db7.**")
+    if number >= 4:
+        found["queries"] = [row[:2] for row in _listed(call, current, "SHOW CONTINUOUS QUERIES")]
+        found["rules"] = _listed(call, current, "SHOW ALL TTL")
     return json.loads(json.dumps(found))
 
 

@@ -90,8 +90,8 @@ def from_format_4(session, turn):
     session.insert_rows([("root.wide.d", 100 * turn + at, [f"s{at}"], [values[at % 4]]) for at in range(40)])
     session.insert_rows([(f"root.db{database}.a", 100 * turn + 50, ["n"], [database]) for database in range(8)])
     if turn == 1:
-        session.insert_row("root.expiring.kept", YEAR_2100, ["v"], [1])
         session.execute("SET TTL TO root.expiring.kept INF")
+        session.insert_row("root.expiring.kept", 5, ["v"], [1])
         # No window is due before 2100, so the points of a fixture do not depend on when it is opened.
         session.execute(
             f"CREATE CQ sums RESAMPLE BOUNDARY {YEAR_2100} "
