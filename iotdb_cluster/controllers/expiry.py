@@ -64,9 +64,9 @@ async def _time_of(context: Context, node: Node) -> int | None:
     return None if peer.time_ms is None else peer.time_ms * 1_000_000
 
 
-def expired_until(wall_ns: int, ttl_ms: int | None, precision: Precision) -> int:
+def expired_until(wall_ns: int, ttl_ms: int, precision: Precision) -> int:
     """The last expired time. The minimum time if points never expire."""
-    if ttl_ms is None or ttl_ms == FOR_EVER:
+    if ttl_ms == FOR_EVER:
         return LEAST_TIME
     return max(LEAST_TIME, precision.from_ns(wall_ns) - ttl_ms * precision.per_ms - 1)
 

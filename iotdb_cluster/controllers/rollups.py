@@ -82,24 +82,21 @@ class RollupController:
             # A long backlog leaves half of the time to clients.
             await pause(Deadline.after(clock, clock.now_ms() - begun_ms if has_worked else CHECK_MS), end)
 
-    def _deadline(self) -> Deadline:
-        return Deadline.after(self._context.clock, self._context.settings.write_deadline_ms)
-
     async def _report(self, member: DataGroupMember, path: str) -> None:
         """Report the changes of a storage group once they affect a due window. So most writes need no entry."""
-        state = self._cluster.state
+        state, deadline = self._cluster.state, self._context.write_deadline
         now = state.precision.from_ns(self._context.clock.wall_ns())
         watching = [statement_of(one, state.precision).schedule for one in state.rollups.queries if one.watches(path)]
-        if state.storage_group_of(path) != path:
-            return  # It is being restored, and queries do not find its series yet.
-        ends = [schedule.end_of(schedule.due(now) - 1) for schedule in watching]
-        for _ in range(2 if ends else 0):  # The first step takes the changes, and the second one reports them.
+        if not watching or state.storage_group_of(path) != path:
+            return  # While it is being restored, queries do not find its series.
+        due_end = max(schedule.end_of(schedule.due(now) - 1) for schedule in watching)
+        for _ in range(2):  # The first step takes the changes, and the second one reports them.
             number, taken, waiting = member.store.marks_of(path).changes
-            if number and all(span.first >= max(ends) for span in (*taken, *waiting)):
+            if number and all(span.first >= due_end for span in (*taken, *waiting)):
                 return
             if taken:
-                await self._reach.one(META_GROUP, rollup_plan(PointsChanged(path, taken)), self._deadline())
-            if await member.execute([encode_plan(TakeChangesPlan(path, number))], self._deadline()) != [None]:
+                await self._reach.one(META_GROUP, rollup_plan(PointsChanged(path, taken)), deadline())
+            if await member.execute([encode_plan(TakeChangesPlan(path, number))], deadline()) != [None]:
                 return  # The storage group moves, or was dropped.
 
     async def _advance(self, rollup: Rollup, compute: Compute) -> bool:
@@ -110,16 +107,17 @@ class RollupController:
             raise
         except Exception as failure:
             is_expected = isinstance(failure, RequestError)
-            until, takes, error = ALL_TIMES.first, False, (str if is_expected else repr)(failure)
+            until, takes, error = ALL_TIMES.first, False, str(failure) if is_expected else repr(failure)
             if error != rollup.error:
                 log.warning("continuous_query_failed", name=rollup.name, reason=error, exc_info=not is_expected)
         has_progress = rollup.backlog.after_step(until, takes=takes).taken != rollup.backlog.taken
         if has_progress or error != rollup.error or (takes and rollup.backlog.waiting):
             step = RollupAdvanced(*rollup.step, until, takes, error)
-            await self._reach.one(META_GROUP, rollup_plan(step), self._deadline())
+            await self._reach.one(META_GROUP, rollup_plan(step), self._context.write_deadline())
         return has_progress
 
     async def _compute_oldest(self, rollup: Rollup, compute: Compute) -> tuple[int, bool, str]:
+        """Returns `until`, `takes` and `error` of the step."""
         precision, taken = self._cluster.state.precision, rollup.backlog.taken
         schedule, grace_ns = statement_of(rollup, precision).schedule, GRACE_MS * 1_000_000
         first, last, _ = min(taken, key=lambda span: (span.first, -span.last))

@@ -4,7 +4,6 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotReady, RequestError
@@ -60,7 +59,7 @@ class Clients:
                 waits_for = " and ".join(self._own.waits_for)
                 raise NotReady(f"this node has no cluster yet: it waits for {waits_for}")
             cluster.ready_state()
-            await cluster.catch_up(self.write_deadline())
+            await cluster.catch_up(self.node.context.write_deadline())
             self._knows_accounts = True
         address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
         return self.sessions.open(caller, await self._logins.check(address, username or "", password or ""), dialect)
@@ -69,7 +68,7 @@ class Clients:
         """Write the rows that the user may write. Returns the errors of the others, and of values that did not fit."""
         rows = with_exact_texts(rows, session.rules, self.node.cluster.state.format)
         permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
-        return await self.writes.insert_rows(permitted, self.write_deadline())
+        return await self.writes.insert_rows(permitted, self.node.context.write_deadline())
 
     def other_leaders(self, rows: RowBlocks) -> list[Address | None]:
         """The node where the next write to a device is faster, for each written part of a request. None: this node."""
@@ -92,6 +91,3 @@ class Clients:
             return None
         node, port = context.directory.find(leader), context.directory.client_port_of(leader)
         return None if node is None or port is None else (node.ip, port)
-
-    def write_deadline(self) -> Deadline:
-        return Deadline.after(self.node.context.clock, self.node.context.settings.write_deadline_ms)

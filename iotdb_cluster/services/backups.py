@@ -18,7 +18,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.metagroup.backups import BackupMade, BackupStep, Restore, RestoreBegun, decode_step, encode_step
 from iotdb_cluster.metagroup.member import plan_of, rollup_plan
-from iotdb_cluster.metagroup.rollups import RulesAdded, read_rollup_step
+from iotdb_cluster.metagroup.rollups import RULES_ADDED, RulesAdded, read_rollup_step
 from iotdb_cluster.payloads.plans import target_of
 from iotdb_cluster.payloads.reader import read_all
 from iotdb_cluster.requests.audit import audited
@@ -113,7 +113,7 @@ class BackupService:
 
     async def log_step(self, session_id: int, body: bytes, session: Session) -> None:
         """Enter a step into the meta log. Each one may be repeated."""
-        is_rules = body[:1] == RulesAdded().encode()[:1]
+        is_rules = body.startswith(RULES_ADDED)
         step = cast(RulesAdded, read_all(read_rollup_step, "ROLLUP", body)) if is_rules else decode_step(body)
         with audited(type(step).__name__, getattr(step, "path", ""), session.user, session.login.address):
             await self._enter(step, self._admitted(session))

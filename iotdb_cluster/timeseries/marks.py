@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
-from iotdb_cluster.types.node_patterns import BELOW, expired_for, rule_for
+from iotdb_cluster.types.node_patterns import BELOW, rule_for
 from iotdb_cluster.types.paths import is_prefix, series_path
 
 _NEAR = 1_000
@@ -47,9 +47,6 @@ class Marks:
         times = np.unique(times)
         cuts = np.sort(np.argsort(np.diff(times).view(np.uint64), kind="stable")[-_GAPS_MAX:])
         return self.after_change(*map(Span, [first, *times[cuts + 1].tolist()], [*times[cuts].tolist(), last]))
-
-    def expired_for(self, device: str) -> int:
-        return expired_for(device, self.expired)
 
     def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> list[str]:
         """The patterns of deletions for the devices of a rule. `devices` are those at and below its path."""

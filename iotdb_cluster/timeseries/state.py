@@ -43,7 +43,7 @@ from iotdb_cluster.timeseries.schema.shapes import (
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block, must_be_divided, storage_group_runs
-from iotdb_cluster.types.node_patterns import BELOW
+from iotdb_cluster.types.node_patterns import BELOW, expired_for
 from iotdb_cluster.types.paths import (
     ROOT,
     Pattern,
@@ -327,7 +327,7 @@ class Content:
         except ValueError as error:
             raise first_refused(shape, values) from error
         group = self.groups[device.storage_group]
-        if plan.time <= (group.marks.expired_for(device.path) if group.marks.expired else group.expired):
+        if plan.time <= (expired_for(device.path, group.marks.expired) if group.marks.expired else group.expired):
             raise _out_of_ttl(group)
         if group.marks.changes.round:
             group.marks = group.marks.after_row(plan.time)
@@ -445,10 +445,10 @@ class Content:
 
 
 def _expired_rows(group: StorageGroup, rows: DeviceRows) -> list[Refusal]:
-    marks = group.marks
-    if not marks.expired and group.expired == NOTHING_DELETED:
+    rules = group.marks.expired
+    if not rules and group.expired == NOTHING_DELETED:
         return []
-    until = np.repeat([*map(marks.expired_for, rows.devices)], rows.counts) if marks.expired else group.expired
+    until = np.repeat([expired_for(device, rules) for device in rows.devices], rows.counts) if rules else group.expired
     expired = np.flatnonzero(rows.times <= until)
     return [(_out_of_ttl(group), expired)] if len(expired) else []
 

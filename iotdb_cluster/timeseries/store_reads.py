@@ -42,11 +42,6 @@ class StoreReads:
         self._forgotten: deque[list[str]] = deque()
         """The files of readers that were garbage-collected without being closed."""
 
-    def expired_until(self, storage_group: str) -> int | None:
-        """The time up to which points have expired; None if none have."""
-        expired = self._content.groups[storage_group].expired
-        return None if expired == NOTHING_DELETED else expired
-
     def marks_of(self, storage_group: str) -> Marks:
         group = self._content.groups.get(storage_group)
         return Marks() if group is None else group.marks

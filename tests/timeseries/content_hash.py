@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
+from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.schema import TimeseriesSchema
@@ -12,11 +13,16 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 _READ_TOGETHER = 100_000
 
 
+def expired_until(store: GroupStore, storage_group: str) -> int | None:
+    expired = store._content.groups[storage_group].expired
+    return None if expired == NOTHING_DELETED else expired
+
+
 def content_hash(store: GroupStore, storage_groups: Iterable[str] | None = None) -> str:
     """A hash of series and points without deleted ones. It does not depend on how the points are spread over files."""
     total = hashlib.sha256()
     for group in store.storage_groups() if storage_groups is None else sorted(storage_groups):
-        total.update(f"group {group} {store.expired_until(group)}\n".encode())
+        total.update(f"group {group} {expired_until(store, group)}\n".encode())
         for schema in store.series(group):
             total.update(_described(schema) + _points_digest(store.open_series(schema.path)))
     return total.hexdigest()

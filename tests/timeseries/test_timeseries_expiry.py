@@ -9,6 +9,7 @@ from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
+from tests.timeseries.content_hash import expired_until
 from tests.timeseries.timeseries_model import create, read_all, tablet
 
 I = DataType.INT32  # noqa: E741
@@ -25,7 +26,7 @@ def test_what_has_expired_is_not_read_wherever_it_lies(bench: Any) -> None:
     bench.write(rows(4, 5), ExpirePlan("root.sg", 4))
     for _ in range(2):
         assert [(5, 5)] == read_all(bench.store, "root.sg.d.s")
-        assert 4 == bench.store.expired_until("root.sg")
+        assert 4 == expired_until(bench.store, "root.sg")
         bench.seal()
         bench.reopen()
 
@@ -33,10 +34,10 @@ def test_what_has_expired_is_not_read_wherever_it_lies(bench: Any) -> None:
 def test_what_has_expired_stays_gone_when_points_of_its_age_are_taken_again(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(rows(1, 3, 9), ExpirePlan("root.sg", 4), ExpirePlan("root.sg", 2))
-    assert 2 == bench.store.expired_until("root.sg")
+    assert 2 == expired_until(bench.store, "root.sg")
     assert (True, False) == (bench.store.expires("root.sg", 1), bench.store.expires("root.sg", 2))
     bench.write(InsertPlan(4, "root.sg.d", ("s",), ("44",)), ExpirePlan("root.sg", LEAST_TIME))
-    assert bench.store.expired_until("root.sg") is None
+    assert expired_until(bench.store, "root.sg") is None
     bench.write(rows(1))
     assert [(1, 1), (4, 44), (9, 9)] == read_all(bench.store, "root.sg.d.s")
 

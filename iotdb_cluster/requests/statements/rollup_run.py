@@ -10,7 +10,7 @@ from iotdb_cluster.columns.values import NUMBERS, TIME, Times
 from iotdb_cluster.controllers.expiry import agreed_time_ns, expiry_of
 from iotdb_cluster.controllers.rollups import statement_of
 from iotdb_cluster.errors import NoLeader
-from iotdb_cluster.metagroup.rollups import Rollup
+from iotdb_cluster.metagroup.rollups import Rollup, latest_expiry
 from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
@@ -96,9 +96,8 @@ class RollupRun:
                 if copy.is_count and self._query.fill is None:
                     valid = valid & (column.values != 0)
                 results[copy].append(times[valid])
-                changed = await self._changed(
-                    Piece(copy, times, Column(column.values, valid)), stored, expired, windows
-                )
+                result = Piece(copy, times, Column(column.values, valid))
+                changed = await self._changed(result, stored, expired, windows)
                 page[at] = Piece(copy, times, Column(column.values, changed))
         for copy in copies:
             times = stored.get(copy.path, _NO_POINTS).times
@@ -135,10 +134,9 @@ class RollupRun:
 
     async def _stored(self, windows: range) -> Mapping[str, Points]:
         """The results that the targets have now."""
-        devices, names = (
-            tuple(dict.fromkeys(each)) for each in zip(*map(split_series, self._rollup.writes), strict=True)
-        )
-        items = tuple(Item(Path(name)) for name in names)
+        targets = [split_series(pattern) for pattern in self._rollup.writes]
+        devices = tuple(dict.fromkeys(device for device, _ in targets))
+        items = tuple(dict.fromkeys(Item(Path(name)) for _, name in targets))
         bound = await self._in_windows(Query(items, devices, by_device=self._query.by_device), windows)
         series = [
             Copy((), scope.labels[0] if scope.labels else None, place, *split_series(output.path))
@@ -163,15 +161,16 @@ class RollupRun:
         if not any(self._rollup.step == known.step for known in state.rollups.queries):
             raise NoLeader("the query was dropped, or another leader has continued it")
         time_ns = await agreed_time_ns(node.context, node.cluster) if state.ttls else 0
-        rules = dict(state.rollups.expired), expiry_of(state, time_ns)
+        rules = latest_expiry(dict(state.rollups.expired), expiry_of(state, time_ns))
         devices = {copy: {copy.device, *(split_series(path)[0] for path in copy.reads)} for copy in copies}
-        return {copy: max(expired_for(one, each) for one in devices[copy] for each in rules) for copy in copies}
+        return {copy: max(expired_for(device, rules) for device in devices[copy]) for copy in copies}
 
     async def _changed(
         self, new: Piece, stored: Mapping[str, Points], expired: Mapping[Copy, int], windows: range
     ) -> Mask:
         """True for the values to write. Equal results are not written again, since a write causes another run."""
-        (copy, times, column), is_whole = new, new.times > expired[new.copy]
+        copy, times, column = new
+        is_whole = times > expired[copy]
         is_known = is_same = np.zeros(len(times), np.bool_)
         if old := stored.get(copy.path):
             at = np.minimum(np.searchsorted(old.times, times), len(old) - 1)
@@ -202,14 +201,15 @@ class RollupRun:
         if (query.where or query.having or self._fills(copy)) and not allowed.all():
             sources = Query(_items(copy.reads, "count" if query.grouping else None), (ROOT,), grouping=query.grouping)
             for rows in await self._pages(await self._in_windows(sources, windows)):
-                has_points = np.any([column.values != 0 for column in rows.columns], 0) if query.grouping else ...
-                allowed |= np.isin(times, rows.times[has_points])
+                counted = [column.values != 0 for column in rows.columns] if query.grouping else None
+                allowed |= np.isin(times, rows.times if counted is None else rows.times[np.any(counted, axis=0)])
         return allowed
 
     async def _delete(self, copy: Copy, times: Times, lost: Mask) -> None:
+        """One DELETE for each run of lost results."""
         for low, high in np.flatnonzero(np.diff(lost, prepend=False, append=False)).reshape(-1, 2):
             first, last = int(times[low]), int(times[high - 1])
-            await self._writes.delete_points([copy.path], last, self._into.write_deadline(), first=first)
+            await self._writes.delete_points([copy.path], last, self._node.context.write_deadline(), first=first)
 
 
 def _items(patterns: Sequence[str], function: str | None) -> tuple[Item, ...]:

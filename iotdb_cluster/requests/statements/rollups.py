@@ -1,6 +1,5 @@
 """Executes CREATE, DROP and SHOW of continuous queries."""
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import PathNotFound
 from iotdb_cluster.metagroup.member import rollup_plan
 from iotdb_cluster.metagroup.rollups import Rollup, RollupDropped, RulesAdded
@@ -30,7 +29,7 @@ USE_CQ = "USE_CQ"
 async def change_rollups(
     statement: CreateContinuousQuery | DropContinuousQuery, node: NodeParts, writes: Writes, session: Session
 ) -> None:
-    deadline = Deadline.after(node.context.clock, node.context.settings.write_deadline_ms)
+    deadline = node.context.write_deadline()
     await node.cluster.catch_up(deadline)
     Permissions(node, session).require(USE_CQ, [ROOT])
     state = node.cluster.ready_state()
@@ -70,6 +69,5 @@ def show_rollups(state: MetaState, node: NodeParts, session: Session) -> Answer:
         if each.computed_until != ALL_TIMES.first:
             until = to_datetime(each.computed_until, zone_of(session.time_zone), node.precision)[0].isoformat()
         rows.append((each.name, each.statement, "ACTIVE", until, each.error or None))
-    return table_answer(
-        [(name, DataType.TEXT) for name in ("CQId", "Query", "State", "ComputedUntil", "LastError")], rows
-    )
+    names = "CQId", "Query", "State", "ComputedUntil", "LastError"
+    return table_answer([(name, DataType.TEXT) for name in names], rows)

@@ -5,7 +5,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import WIDER, Times
@@ -105,12 +104,9 @@ class SelectInto:
                 blocks.setdefault((piece.copy.device, piece.copy.row_label), []).append(piece)
         placed = [_block(device, members, columns) for (device, _), members in blocks.items()]
         rows = RowBlocks(max((len(each.rows) for each in placed), default=0), placed, [])
-        for refusal in (await self._writes.insert_rows(rows, self.write_deadline())).values():
+        for refusal in (await self._writes.insert_rows(rows, self._node.context.write_deadline())).values():
             raise refusal
         self._context.begin_call()
-
-    def write_deadline(self) -> Deadline:
-        return Deadline.after(self._node.context.clock, self._node.context.settings.write_deadline_ms)
 
 
 def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[Piece]:

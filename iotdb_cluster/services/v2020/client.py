@@ -57,7 +57,7 @@ class WrongStatementKind(RequestError):
 class ClientService(ClientCalls[structs.TSStatus]):
     def __init__(self, clients: Clients, own: OwnNode) -> None:
         super().__init__(clients, status(), status(message="Execute successfully"))
-        self._writes, self._deadline, self._own = clients.writes, clients.write_deadline, own
+        self._writes, self._deadline, self._own = clients.writes, clients.node.context.write_deadline, own
 
     # -- sessions ----------------------------------------------------------------------------------------------------
 
