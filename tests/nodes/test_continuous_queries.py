@@ -236,6 +236,7 @@ def test_a_query_has_the_privileges_of_its_creator(db, node):
 
 def test_show_and_the_codes_of_iotdb(db, node):
     create = "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1y) END"
+    run(db, "INSERT INTO root.raw.d(time, s) VALUES (1, 1)")
     with current_session(node, zoneId="UTC") as session:
         assert ["ok"] == answer_of(session, create)
         becomes(
@@ -327,3 +328,10 @@ def test_results_of_expired_points_outlive_their_database(db):
     becomes(db, "SELECT s FROM root.out.d", [(start, 1), (start + 8 * HOUR, 2)])
     run(db, "DELETE FROM root.raw.d.s", f"INSERT INTO root.raw.d(time, s) VALUES ({start + 9 * HOUR}, 3)")
     becomes(db, "SELECT s FROM root.out.d", [(start, 1), (start + 9 * HOUR, 3)])
+
+
+def test_a_query_without_series_says_so_until_they_come(db):
+    run(db, "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1h) END")
+    wait_for(lambda: "no series" in str(rows(db, "SHOW CQS")[0][-1]), "the warning", 20)
+    run(db, "INSERT INTO root.raw.d(time, s) VALUES (1, 1)")
+    wait_for(lambda: rows(db, "SHOW CQS")[0][-1] is None, "no warning", 20)

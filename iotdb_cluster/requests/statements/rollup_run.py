@@ -82,10 +82,10 @@ class RollupRun:
     async def compute(self, windows: range) -> tuple[int, str]:
         """Compute the first of these windows. Returns the number of the next one, and a warning or nothing."""
         windows = await self._first_part(windows) if len(windows) > 1 else windows
-        if not windows:
-            return windows.stop, ""
+        bound, copies = await self.bound(windows or range(1))
+        if not (windows and copies):
+            return windows.stop, "" if copies else "the last run found no series: check the paths in SELECT and FROM"
         end = self._schedule.start_of(windows.stop)
-        bound, copies = await self.bound(windows)
         pages = [pieces_of(rows.where(rows.times < end), copies) for rows in await self._pages(bound)]
         stored = await self._stored(windows)
         expired = await self._expired(copies)
