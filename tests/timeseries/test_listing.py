@@ -6,7 +6,7 @@ from dataclasses import replace
 from itertools import islice
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from iotdb_cluster.query.remote.listing_bytes import decode_listing, decode_rows, encode_listing, encode_rows
@@ -56,6 +56,7 @@ def totals(found, level):
 
 
 @given(st.lists(st.tuples(st.integers(0, 4), PATHS), max_size=40), PATTERNS, st.booleans(), st.integers(0, 4))
+@example([(1, "root.a.b"), (1, "root.a.ab.a")], "root.a.b", False, 2).via("a series beside a device")
 def test_a_listing_has_what_the_pattern_matches(steps, pattern, below, level):
     tree, series = tree_after(steps)
     matches = replace(CURRENT, matches_below=below).matcher(pattern)

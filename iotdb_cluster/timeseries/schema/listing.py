@@ -94,7 +94,7 @@ class _Walk:
             if own or wanted is not Kind.INTERNAL:
                 own, names = [Listed(first, path, wanted, matches)] if matches else [], ()
         if children and (only := places.only_names) is not None:
-            children = [series_path(path, name) for name in only]
+            children = [child for name in only if (child := series_path(path, name)) in branch.children]
 
         def series(name: str) -> Listed:
             schema = schema_of(path, template.measurements[name])
