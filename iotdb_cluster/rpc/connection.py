@@ -162,7 +162,8 @@ class Connection:
     def _refuse_first_call(self, first_bytes: bytes, why: str) -> None:
         """Read just enough to identify the call, and refuse it."""
         limits = replace(self._limits, frame_max_bytes=HEAD_BYTES, frame_timeout_ms=self._limits.refusal_timeout_ms)
-        messages = open_messages(self._stream, first_bytes, limits, self._plain)
+        plain = self._plain and replace(self._plain, frame_bytes=HEAD_BYTES)
+        messages = open_messages(self._stream, first_bytes, limits, plain)
         try:
             head = messages.read() or b""
         except MessageRefused as refusal:

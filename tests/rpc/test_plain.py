@@ -101,6 +101,14 @@ def test_a_call_that_arrives_byte_by_byte_is_answered(server):
         assert 9 == caller.answer()
 
 
+@pytest.mark.parametrize("server", [{"connection_max_count": 0, "refusal_timeout_ms": 60_000}], indirect=True)
+def test_a_connection_above_the_cap_is_refused_before_its_large_call_is_read(server):
+    with PlainCaller(server) as caller:
+        caller.send(metadata_call("x" * 3_000_000)[:1_000])
+        with pytest.raises(RemoteError, match="max_concurrent_client_num"):
+            caller.answer(method="fetchMetadata")
+
+
 def test_large_calls_and_answers_pass_whole(server):
     text = "x" * 3_000_000
     with PlainCaller(server) as caller:
