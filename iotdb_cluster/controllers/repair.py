@@ -195,6 +195,7 @@ class RepairController:
         # Members have different files, so what was pulled from another one stays until the repair is over.
         folder = f"{PULLED_FOLDER}/{group}/{source.identifier}"
         staged = await pull_snapshot(context, group, image, manifest, folder)
+        await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(manifest.format))
         await self._close_replica(group, image.last_index)
         store = self._store_without_damage(group)
         with discarding_damage(context, manifest, staged):

@@ -290,6 +290,7 @@ class DataGroupMember(RaftMember):
         if self.sealing.is_busy:
             installed.fail(Busy("the store is being sealed or compacted: send the snapshot again"))
             return
+        self._hooks.require_format(manifest.format)
         job = self.store.begin_install(manifest, staged)
         self.suspend()
         self.sealing.run(job, lambda: self._finish_install(job, manifest, installed))

@@ -173,7 +173,11 @@ class GroupStore(StoreReads):
     # -- jobs
 
     def use_format(self, number: int) -> bool:
-        """Write the next files in this format. True if it is another one than before."""
+        """Write the next files in this format. True if it is another one than before.
+
+        After a start, the meta log may not be applied yet. Sparse files must not become dense meanwhile.
+        """
+        number = max(number, self._manifest.format)
         if is_new := number != self._place.settings.format:
             self._place = replace(self._place, settings=replace(self._place.settings, format=number))
         return is_new
@@ -214,6 +218,7 @@ class GroupStore(StoreReads):
                 next_deletion=content.next_deletion,
                 next_created=content.schema.next_created,
                 ended_moves=self._moves.ended,
+                format=self._place.settings.format,
             ),
             groups=groups,
             schema_changes=content.journal.take(),

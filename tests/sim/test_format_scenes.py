@@ -5,16 +5,18 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.client.admin.status import merge_reports
+from iotdb_cluster.controllers import loop
 from iotdb_cluster.metagroup.entries import FormatChange
 from iotdb_cluster.rpc.nodes import introduction_struct
+from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, NEWEST_FORMAT
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scene import Scene
 
 
-def old_cluster(old=FORMAT_2):
-    scene = Scene()
+def old_cluster(old=FORMAT_2, **knobs):
+    scene = Scene(**knobs)
     for node in scene.nodes:
         node.old_starts, node.old_format = 1, old
     scene.boot()
@@ -96,6 +98,34 @@ def test_a_new_node_learns_the_format_from_a_snapshot():
     scene.balanced()
     assert scene.member(added).raft.log.snapshot.index > 0
     assert (NEWEST_FORMAT, NEWEST_FORMAT) == (added.node.cluster.state.format, added.node.identity.format)
+
+
+def test_a_snapshot_of_a_data_group_raises_the_format_of_a_directory_that_missed_the_entry(monkeypatch):
+    scene = old_cluster(FORMAT_3, log_keep_entries=2, storage_groups=1)
+    with monkeypatch.context() as patch:
+        patch.setattr(loop, "raise_format", lambda *_: None)
+        for node in scene.nodes:
+            node.crash(power_loss=False)
+            node.start()
+        scene.run_ms(10_000)
+    leader = scene.leader()
+    late = next(node for node in scene.nodes if node is not leader)
+    # The leader still counts it as caught up.
+    late.crash(power_loss=True)
+    scene.write(40)
+    seen, begin_install = [], GroupStore.begin_install
+
+    def watched(store, manifest, staged):
+        if manifest.files:
+            seen.append(late.node.identity.format)
+        return begin_install(store, manifest, staged)
+
+    monkeypatch.setattr(GroupStore, "begin_install", watched)
+    late.start()
+    scene.member(late).suspend()
+    assert FORMAT_3 == late.node.identity.format
+    scene.run_until(lambda: None if seen else "no install", 30_000, "the snapshot")
+    assert NEWEST_FORMAT == seen[0] > late.node.cluster.state.format
 
 
 def test_the_entry_has_no_effect_if_a_node_was_not_asked():

@@ -17,7 +17,7 @@ from iotdb_cluster.columns.blocks import block_of
 from iotdb_cluster.timeseries.jobs.check import damage_in
 from iotdb_cluster.timeseries.parquet import writer
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.timeseries.conftest import FOLDER
@@ -186,6 +186,29 @@ def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(b
         pass
     assert {"sparse"} == set(layouts(bench.disk))
     assert [(time, time) for time in range(7, 200, 50)] == read_all(bench.store, "root.sg.d.s7")
+
+
+def test_files_stay_sparse_while_a_started_node_has_not_applied_its_meta_log(bench_over: Any) -> None:
+    bench = bench_over(compact_at_tiers=2)
+    names = wide_device(bench, 50)
+    for first in (0, 100):
+        write_sparse(bench, names, range(first, first + 100))
+        bench.seal()
+    bench.reopen()
+    bench.store.use_format(FORMAT_2)
+    assert bench.compact()
+    assert {"sparse": 1} == layouts(bench.disk)
+
+
+def test_a_sparse_file_takes_bytes_in_a_measurement_that_is_named_like_a_type(bench: Any) -> None:
+    names = wide_device(bench, 50)
+    bench.device("root.sg.d", DOUBLE=DataType.TEXT)
+    columns = {**dict.fromkeys(names, (D, [0.5] * 100)), "DOUBLE": (DataType.TEXT, [b"\xff"] * 100)}
+    bench.write(tablet("root.sg.d", columns, list(range(-100, 0))))
+    write_sparse(bench, names, range(20_000))
+    bench.seal()
+    assert {"sparse": 1} == layouts(bench.disk)
+    assert (b"\xff", 7.0) == (bench.store.value_at("root.sg.d.DOUBLE", -1), bench.store.value_at("root.sg.d.s7", 7))
 
 
 @pytest.mark.parametrize("data_type", DataType)

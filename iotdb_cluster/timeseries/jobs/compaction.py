@@ -124,6 +124,7 @@ class CompactionJob(Job):
             storage_groups=tuple(groups),
             deletions=needed_deletions(base.deletions, groups),
             next_file=self._next_file,
+            format=self._place.settings.format,
         )
 
     def _remove_written(self) -> None:

@@ -20,7 +20,7 @@ from iotdb_cluster.timeseries.schema.tree import Series
 from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1_names import old_split, respelled
-from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, release_too_old
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.paths import check_pattern, check_storage_group, series_path
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
@@ -94,6 +94,8 @@ class Manifest:
     ended_moves: tuple[int, ...] = ()
     schema: SchemaMark | None = None
     version: int = MANIFEST_VERSION
+    format: int = FORMAT_2
+    """A format that the cluster had reached when it was written. It is stored from format 4 on."""
 
     @property
     def files(self) -> tuple[SealedFile, ...]:
@@ -136,7 +138,7 @@ class Manifest:
 
     def _body(self) -> Iterator[str]:
         """JSON in pieces, one for each storage group, so that no piece blocks other threads for long."""
-        fixed = {
+        fixed: dict[str, Any] = {
             "covered": [self.covered.term, self.covered.index],
             "context": base64.b64encode(self.context).decode("ascii"),
             "next": [self.next_file, self.next_version, self.next_deletion, self.next_created],
@@ -146,6 +148,8 @@ class Manifest:
         if self.schema is not None:
             mark = self.schema
             fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
+        if self.format >= FORMAT_4:
+            fixed["format"] = self.format
         yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
         for number, group in enumerate(self.storage_groups):
             yield (",\n" if number else "\n") + json.dumps(_group_json(group, self.version))
@@ -205,6 +209,7 @@ def _manifest(found: dict[str, Any], version: int) -> Manifest:
         ended_moves=tuple(_number(move) for move in found.get("ended_moves", ())),
         schema=_schema(found["schema"]) if "schema" in found else None,
         version=version,
+        format=_number(found.get("format", FORMAT_2)),
     )
 
 

@@ -139,7 +139,8 @@ def write_sealed(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[SealedFi
             return writer.run(_gathered(rows()) if sparse else rows(), only_if_dense=sparse is None)
         except _MayBeSparse:
             points, count = np.sum([(piece.points, len(piece)) for piece in rows()], axis=0).tolist()
-            sparse = is_sparse(points, count, len(plan.signature))
+            # The columns of the two layouts have different names.
+            sparse, binary = is_sparse(points, count, len(plan.signature)), frozenset()
         except _BinaryNeeded as error:
             binary = binary.union(error.args)
 
