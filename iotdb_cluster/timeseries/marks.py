@@ -22,7 +22,7 @@ class Marks:
 
     changes: Backlog = field(default_factory=Backlog)
     """The changes that the meta group may not know yet. None are recorded in round 0."""
-    expired: Mapping[str, int] = field(default_factory=dict)
+    expired: Mapping[str, int] = field(default_factory=dict, hash=False)
     """The last expired time by device or pattern, if the devices of the storage group differ in it."""
 
     def after_take(self, number: int) -> "Marks":
