@@ -4,11 +4,8 @@ import threading
 import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from iotdb_cluster.types.report import SECONDS, Sample
-
-K = TypeVar("K")
 
 
 class Durations:
@@ -20,11 +17,6 @@ class Durations:
         self._guard = threading.Lock()
         self._counts = [0] * (len(SECONDS) + 1)
         self._sum_s = 0.0
-
-    @property
-    def is_empty(self) -> bool:
-        """True until something was added."""
-        return not any(self._counts)
 
     def add(self, seconds: float) -> None:
         """One more."""
@@ -43,12 +35,11 @@ class Durations:
 class Metrics:
     """All counts of one node. May be used from any thread."""
 
-    def __init__(self) -> None:
+    def __init__(self, measure: Callable[[], list[Sample]] = list) -> None:
         self.log_syncs = Durations()
         self.points_applied = 0
         """Changed in turns only."""
-        self.gauges: dict[str, Callable[[], float]] = {}
-        """Values that are measured for each report, by name."""
+        self._measure = measure
         self._started_at_s = time.time()
         self._calls: dict[tuple[str, str], Durations] = {}
         self._round_trips: dict[str, Durations] = {}
@@ -57,11 +48,11 @@ class Metrics:
 
     def calls(self, service: str, method: str) -> Durations:
         """How long a method took, from its decoded call to its answer."""
-        return _durations(self._calls, (service, method))
+        return self._calls.get((service, method)) or self._calls.setdefault((service, method), Durations())
 
     def round_trips(self, peer: str) -> Durations:
         """How long another node took to answer."""
-        return _durations(self._round_trips, peer)
+        return self._round_trips.get(peer) or self._round_trips.setdefault(peer, Durations())
 
     def refused(self, service: str, method: str, code: int) -> None:
         """A call was answered by an error."""
@@ -74,18 +65,12 @@ class Metrics:
         yield Sample("process_start_time_seconds", {}, self._started_at_s)
         yield self.log_syncs.sample("log_sync_seconds")
         yield Sample("points_applied_total", {}, self.points_applied)
-        yield from (Sample(name, {}, measure()) for name, measure in self.gauges.items())
+        yield from self._measure()
         for (service, method), durations in sorted(self._calls.copy().items()):
-            if not durations.is_empty:
-                yield durations.sample("call_seconds", service=service, method=method)
+            sample = durations.sample("call_seconds", service=service, method=method)
+            if any(sample.counts):
+                yield sample
         for peer, durations in sorted(self._round_trips.copy().items()):
             yield durations.sample("peer_round_trip_seconds", peer=peer)
-        with self._guard:
-            refusals = sorted(self._refusals.items())
-        for (service, method, code), count in refusals:
+        for (service, method, code), count in sorted(self._refusals.copy().items()):
             yield Sample("calls_refused_total", {"service": service, "method": method, "code": str(code)}, count)
-
-
-def _durations(durations: dict[K, Durations], key: K) -> Durations:
-    found = durations.get(key)
-    return durations.setdefault(key, Durations()) if found is None else found

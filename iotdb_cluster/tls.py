@@ -5,6 +5,7 @@ import logging
 import os
 import ssl
 import threading
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -22,6 +23,7 @@ VALID_DAYS = 1_825
 File = str | os.PathLike[str]
 
 NOT_YET_VALID, EXPIRED = 9, 10
+_NO_CHECK_TIME = 0x200000
 _WRONG_NAME = "use a name that it has, or issue one for this name"
 _REMEDIES = {
     NOT_YET_VALID: "compare the clocks of the machines",
@@ -85,7 +87,7 @@ class Certificates:
     def __init__(
         self, ca_file: File | None = None, cert_file: File | None = None, key_file: File | None = None
     ) -> None:
-        self._files = (ca_file, cert_file, key_file)
+        self.files = (ca_file, cert_file, key_file)
         self._lock = threading.Lock()
         self._loaded: Contexts | None = None
         self._loaded_version: object = None
@@ -93,7 +95,7 @@ class Certificates:
 
     def contexts(self) -> Contexts:
         """Raises `TlsFailed` if the files were never usable. After a faulty change, the last good ones stay in use."""
-        version = [_version_of(file) for file in self._files if file]
+        version = [_version_of(file) for file in self.files if file]
         with self._lock:
             if self._loaded is None:
                 self._loaded, self._loaded_version = self._load(), version
@@ -107,7 +109,7 @@ class Certificates:
             return self._loaded
 
     def _load(self) -> Contexts:
-        ca_file, cert_file, key_file = self._files
+        ca_file, cert_file, key_file = self.files
         contexts = Contexts(*map(ssl.SSLContext, (ssl.PROTOCOL_TLS_CLIENT, *[ssl.PROTOCOL_TLS_SERVER] * 2)))
         for context in contexts:
             context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -131,12 +133,47 @@ class Certificates:
         return contexts
 
 
+class CheckedCertificates(Certificates):
+    """Takes no files that others would refuse from `host`. It finds that out by a handshake with itself, in memory."""
+
+    def __init__(
+        self, *files: File | None, host: str | None, is_caller: bool = False, keeps_authority: bool = False
+    ) -> None:
+        super().__init__(*files)
+        self._host, self._is_caller, self._keeps_authority = host, is_caller, keeps_authority
+        self._authorities: set[object] = set()
+
+    def expires_at_s(self) -> float:
+        """When the certificate in use expires, in seconds since 1970."""
+        self.contexts()
+        return ssl.cert_time_to_seconds(self._expires)
+
+    def _load(self) -> Contexts:
+        contexts, up, down = super()._load(), ssl.MemoryBIO(), ssl.MemoryBIO()
+        authorities: set[object] = {each["subject"] for each in contexts.caller.get_ca_certs()}
+        if self._keeps_authority and self._authorities and self._authorities.isdisjoint(authorities):
+            raise TlsFailed(f"{self.files[0]} has none of the authorities in use; to replace one, first append the new")
+        if self._host is None:  # only the expiry is wanted
+            contexts.caller.check_hostname = False
+            contexts.caller.verify_flags |= _NO_CHECK_TIME
+        caller = contexts.caller.wrap_bio(down, up, server_hostname=self._host)
+        listener = (contexts.verifying_listener if self._is_caller else contexts.listener).wrap_bio(up, down, True)
+        try:
+            for side in (caller, listener) * 3:
+                with suppress(ssl.SSLWantReadError):
+                    side.do_handshake()
+        except ssl.SSLError as error:
+            raise TlsFailed(f"tls_cert = {self.files[1]}: {cause_of(error)}") from error
+        self._authorities, self._expires = authorities, str((caller.getpeercert() or {})["notAfter"])
+        log.info("certificate_loaded: %s expires %s", self.files[1], self._expires)
+        return contexts
+
+
 def _version_of(file: File) -> tuple[int, int, int] | None:
-    try:
+    with suppress(OSError):
         status = os.stat(file)
-    except OSError:
-        return None
-    return status.st_ino, status.st_size, status.st_ctime_ns
+        return status.st_ino, status.st_size, status.st_ctime_ns
+    return None
 
 
 def _refuse_passphrase() -> str:

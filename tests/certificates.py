@@ -3,6 +3,8 @@
 from pathlib import Path
 
 from iotdb_cluster.cli.local.authority import Authority
+from iotdb_cluster.node.certificates import expiry_meter
+from iotdb_cluster.settings import Settings
 
 
 def issued(folder: Path, name: str, *hosts: str, by: str = "ours", days: float = 100) -> dict[str, str]:
@@ -19,3 +21,7 @@ def issued(folder: Path, name: str, *hosts: str, by: str = "ours", days: float =
 def as_settings(files: dict[str, str], mode: str = "require") -> dict[str, str]:
     names = dict(zip(("tls_ca", "tls_cert", "tls_key"), files.values(), strict=True))
     return {"client_tls": mode, "peer_tls": mode, **names}
+
+
+def days_left(certificates) -> int:
+    return round(expiry_meter(certificates, Settings())()[0].value)

@@ -64,9 +64,7 @@ def cert(
         list[str] | None, typer.Argument(metavar="HOST[,HOST...]", help="A node's local_ip, and its other names.")
     ] = None,
     client: Annotated[list[str] | None, typer.Option(metavar="NAME", help="A client; repeat for others.")] = None,
-    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="The authority's directory.")] = Path(
-        "authority"
-    ),
+    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Holds the authority.")] = Path("authority"),
     days: Annotated[int, typer.Option(metavar="N", min=1, max=36_500, help="How long they are valid.")] = VALID_DAYS,
 ) -> None:
     """Issue or renew certificates for nodes and clients.
@@ -79,13 +77,12 @@ def cert(
       iotdb-cluster cert 10.0.0.1,db1.example.com 10.0.0.2 10.0.0.3 --client grafana
     """
     names = [[host.strip(" []") for host in node.split(",")] for node in nodes or ()]
-    faults = [(host, host_fault(host)) for hosts in names for host in hosts]
-    faults += [
-        (name, "must be letters, digits and ._@-") for name in client or () if not re.fullmatch(r"(?a)[\w.@-]+", name)
-    ]
-    for name, fault in faults:
-        if fault:
-            raise CommandRefused(f"{name!r}: {fault}")
+    for host in (host for hosts in names for host in hosts):
+        if fault := host_fault(host):
+            raise CommandRefused(f"{host!r}: {fault}")
+    for name in client or ():
+        if not re.fullmatch(r"(?a)[\w.@-]+", name):
+            raise CommandRefused(f"{name!r}: must be letters, digits and ._@-")
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
     authority = Authority(folder)

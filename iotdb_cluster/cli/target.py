@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.cli.local.running_clusters import running_nodes
 from iotdb_cluster.cli.local.single_node import single_conf
 from iotdb_cluster.cli.options import complain
@@ -98,11 +99,7 @@ def _confirms(client_port: Address) -> bool:
 
 def client_nodes(node: str | None) -> list[Address]:
     """The given node, or the nodes of the running local cluster, or the configured node."""
-    settings = Settings()
-    # The configuration holds secrets, so users of the data often may not read it.
-    with suppress(StartRefused):
-        settings = configured_node()
-    local = running_nodes()
+    settings, local = _this_machine()
     if node is not None:
         return [address_of(node)]
     if local:
@@ -112,7 +109,7 @@ def client_nodes(node: str | None) -> list[Address]:
 
 def meta_node(meta: str | None) -> Address:
     """The meta port of the same node: without an option or IOTDB_META, IOTDB_NODE names the machine."""
-    local = running_nodes()
+    _, local = _this_machine()
     if meta is not None:
         return address_of(meta)
     if named := os.environ.get("IOTDB_NODE"):
@@ -126,11 +123,19 @@ def meta_node(meta: str | None) -> Address:
     return settings.local_ip, settings.local_meta_port
 
 
-def configured_node() -> Settings:
-    """The settings of this machine's node, or the defaults if it has none. Raises `StartRefused` for a bad file.
+def _this_machine() -> tuple[Settings, list[LocalNode]]:
+    """The configured node and the running local cluster. Connections then use their secrets and certificates."""
+    settings, local = Settings(), []
+    # Users of the data often may not read the configuration, which holds secrets. RuntimeError: they have no home.
+    with suppress(StartRefused, OSError, RuntimeError):
+        settings = configured_node()
+    with suppress(OSError, RuntimeError):
+        local = running_nodes()
+    return settings, local
 
-    Connections to its cluster then use its secret and its certificates.
-    """
+
+def configured_node() -> Settings:
+    """The settings of this machine's node, or the defaults if it has none. Raises `StartRefused` for a bad file."""
     folder = next((each for each in (*CONF_FOLDERS, single_conf()) if files_in(each)), None)
     if folder is None:
         return Settings()

@@ -10,11 +10,13 @@ from typing import Annotated
 import structlog
 import typer
 
+from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess
 from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, MIB, GatewaySettings
+from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from iotdb_cluster.types.dialect import GATEWAY_KEY_VARIABLE
 
 DEFAULT_NODE = "127.0.0.1:55560"
@@ -35,6 +37,7 @@ def gateway(
     port: Annotated[int, typer.Option("--port", metavar="PORT", help="Port to listen on.")] = 18080,
     tls_cert: Annotated[Path | None, typer.Option(metavar="FILE", help="PEM certificate chain, for HTTPS.")] = None,
     tls_key: Annotated[Path | None, typer.Option(metavar="FILE", help="Its private key.")] = None,
+    tls_name: Annotated[str, typer.Option(metavar="HOST", help="Load it only if --ca-file trusts it for HOST.")] = "",
     allow_http: Annotated[bool, typer.Option("--allow-http", help="Serve HTTP beside HTTPS, on one port.")] = False,
     client_ca: Annotated[Path | None, typer.Option(metavar="FILE", help="Require client certificates from it.")] = None,
     body_max_mb: Annotated[int, typer.Option(metavar="MB", help="Largest request, after decompression.")] = 32,
@@ -58,15 +61,20 @@ def gateway(
             raise StartRefused(f"{missing} is missing: HTTPS needs --tls-cert and --tls-key")
         if client_ca and (allow_http or not tls_cert):
             raise StartRefused("--client-ca needs --tls-cert, and cannot be combined with --allow-http")
+        nodes = tuple(map(parse_address, node or [os.environ.get("IOTDB_NODE", DEFAULT_NODE)]))
+        own, to_nodes = Certificates(client_ca, tls_cert, tls_key), tls_for(nodes[0])
+        if tls_cert and tls_name:
+            trusted = client_ca or (to_nodes.certificates.files[0] if to_nodes else None)
+            own = CheckedCertificates(trusted, tls_cert, tls_key, host=tls_name, is_caller=bool(client_ca))
+        tls = Tls(own, not allow_http, bool(client_ca)) if tls_cert else None
+        for each in filter(None, (to_nodes, tls)):
+            each.certificates.contexts()  # a wrong file is told now, not with each request
         settings = GatewaySettings(
-            nodes=tuple(map(parse_address, node or [os.environ.get("IOTDB_NODE", DEFAULT_NODE)])),
+            nodes=nodes,
             key=os.environ.get(GATEWAY_KEY_VARIABLE, ""),
             host=host,
             port=port,
-            tls_cert=tls_cert,
-            tls_key=tls_key,
-            allows_http=allow_http,
-            client_ca=client_ca,
+            tls=tls,
             body_max_bytes=body_max_mb * MIB,
             bodies_max_bytes=max(BODIES_MAX_BYTES, 2 * body_max_mb * MIB),
         )

@@ -65,7 +65,6 @@ def limited_protocol(settings: GatewaySettings) -> type[HttpToolsProtocol]:
         def _stop_timer(self) -> None:
             if self._head_timer is not None:
                 self._head_timer.cancel()
-                self._head_timer = None
 
     return LimitedProtocol
 

@@ -1,6 +1,5 @@
 """Starts and stops the HTTP server of a gateway process."""
 
-import asyncio
 import logging
 import socket
 
@@ -8,14 +7,12 @@ import structlog
 import uvicorn
 from prometheus_client import disable_created_metrics
 
-from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.gateway.app import application
 from iotdb_cluster.gateway.connections import limited_protocol, with_tls
 from iotdb_cluster.gateway.requests import Gateway
 from iotdb_cluster.gateway.settings import GatewaySettings
 from iotdb_cluster.open_files import allow_open_files
-from iotdb_cluster.tls import Certificates, Tls
 from iotdb_cluster.types.identity import address_text
 
 log = structlog.get_logger()
@@ -33,18 +30,10 @@ class GatewayProcess:
         allow_open_files()
         logging.getLogger("uvicorn").setLevel(logging.ERROR)
         self._gateway = Gateway(settings)
-        protocol: type[asyncio.Protocol] = limited_protocol(settings)
-        if to_nodes := tls_for(settings.nodes[0]):
-            to_nodes.certificates.contexts()  # a wrong file is told now, not with each request
-        if settings.tls_cert:
-            certificates = Certificates(settings.client_ca, settings.tls_cert, settings.tls_key)
-            certificates.contexts()
-            protocol = with_tls(
-                protocol, Tls(certificates, not settings.allows_http, bool(settings.client_ca)), settings
-            )
+        protocol = limited_protocol(settings)
         config = uvicorn.Config(
             application(self._gateway),
-            http=protocol,
+            http=with_tls(protocol, settings.tls, settings) if settings.tls else protocol,
             ws="none",
             lifespan="off",
             log_config=None,
@@ -66,7 +55,7 @@ class GatewayProcess:
             raise StartRefused(f"cannot listen on {address}: {str(error.strerror).partition(' (')[0]}") from error
         self._server = uvicorn.Server(config)
         host, port = self._listener.getsockname()[:2]
-        self.address = f"{'https' if settings.tls_cert else 'http'}://{address_text((host, port))}"
+        self.address = f"{'https' if settings.tls else 'http'}://{address_text((host, port))}"
 
     def run(self) -> None:
         """Serve until `stop`, or until a signal if this is the main thread. Running requests may finish."""

@@ -1,9 +1,9 @@
 """The settings of a gateway."""
 
 from dataclasses import dataclass, field
-from pathlib import Path
 
 from iotdb_cluster.client.failover import Address
+from iotdb_cluster.tls import Tls
 
 MIB = 1024 * 1024
 BODIES_MAX_BYTES = 256 * MIB
@@ -19,11 +19,7 @@ class GatewaySettings:
     port: int = 18080
     key: str = field(default="", repr=False)
     """With the key of the node that has started it, the gateway names the addresses of its clients to that node."""
-    tls_cert: Path | None = None
-    tls_key: Path | None = None
-    allows_http: bool = False
-    client_ca: Path | None = None
-    """With it, HTTPS clients need a certificate from this authority."""
+    tls: Tls | None = None
 
     body_max_bytes: int = 32 * MIB
     """Largest body, also after decompression."""

@@ -105,7 +105,7 @@ def command(settings: Settings) -> list[str]:
     if settings.http_tls_cert:
         arguments += ["--tls-cert", settings.http_tls_cert, "--tls-key", settings.http_tls_key]
     elif settings.client_tls != "off":
-        arguments += ["--tls-cert", settings.tls_cert, "--tls-key", settings.tls_key]
+        arguments += ["--tls-cert", settings.tls_cert, "--tls-key", settings.tls_key, "--tls-name", settings.local_ip]
         arguments += ["--allow-http"] if settings.client_tls == "allow" else []
     arguments += ["--tls", settings.client_tls, "--ca-file", settings.tls_ca]
     if settings.tls_client_certificates:

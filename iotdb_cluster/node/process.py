@@ -16,7 +16,7 @@ from iotdb_cluster.controllers.group_maker import store_settings
 from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.metrics import Metrics
-from iotdb_cluster.node.certificates import NodeCertificates
+from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.node.gateway import GatewaySupervisor
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
@@ -41,7 +41,6 @@ from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.storage.settings import JournalSettings
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import Dialect
-from iotdb_cluster.types.report import CERTIFICATE_DAYS
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
 
@@ -78,7 +77,7 @@ class NodeProcess:
         self._is_stopping = threading.Event()
         self._end = Shutdown(show_end)
         self._clock = MonotonicClock()
-        own = NodeCertificates(settings) if settings.has_tls else None
+        own = node_certificates(settings) if settings.has_tls else None
         self._peer_tls = Tls.in_mode(settings.peer_tls, own, verifies_callers=True)
         self._client_tls = Tls.in_mode(settings.client_tls, own, verifies_callers=settings.tls_client_certificates)
         self._disk = RealDisk(Path(settings.data_dir))
@@ -86,9 +85,7 @@ class NodeProcess:
         codec = node_codec(limits)
         draw = random.Random().randint  # seeded by the system, so that nodes draw different numbers
         self._turns = Turns(lambda: self._node.turn(), lambda: self._node.context.runtime.backlog, self._end.fault)
-        self._metrics = Metrics()
-        if own is not None:
-            self._metrics.gauges[CERTIFICATE_DAYS] = own.days_left
+        self._metrics = Metrics(expiry_meter(own, settings))
         self._transport = PeerTransport(
             codec,
             settings.secret,

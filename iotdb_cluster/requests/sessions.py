@@ -96,11 +96,8 @@ class Sessions:
         self._statement_ids = itertools.count(1)
         self._sessions: dict[int, Session] = {}
         self._last_of_connection: dict[Caller, int] = {}
-        self._on_end: Callable[[int], None] = lambda session_id: None
-
-    def on_end(self, action: Callable[[int], None]) -> None:
-        """Call `action` with the id of each session that ends, in whatever thread ends it."""
-        self._on_end = action
+        self.on_end: Callable[[int], None] = lambda session_id: None
+        """Called with the id of each session that ends, in whatever thread ends it."""
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -167,5 +164,5 @@ class Sessions:
         """False if there is no such session."""
         if self._sessions.pop(session_id, None) is None:
             return False
-        self._on_end(session_id)
+        self.on_end(session_id)
         return True

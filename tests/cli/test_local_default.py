@@ -7,9 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from iotdb_cluster.cli import target
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster, running_nodes
 from iotdb_cluster.cli.target import client_nodes, meta_node
+from iotdb_cluster.client import cluster_secrets
 from iotdb_cluster.client.cluster_secrets import secret_for
 from iotdb_cluster.errors import CommandRefused
 
@@ -94,3 +96,24 @@ def test_nodes_that_came_and_went_keep_their_folders(
     again = LocalCluster.open(tmp_path / "c", node_count=3)
     again.stop()
     assert ["node2", "node3", "node4"] == [node.name for node in again.nodes]
+
+
+def test_a_named_node_needs_no_readable_home_directory(tmp_path, monkeypatch):
+    """After `sudo -u`, HOME may be that of another user."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    (tmp_path / "iotdb-cluster" / "local-clusters").mkdir(parents=True)
+    assert [("db2", 55560)] == client_nodes("db2:55560")
+
+
+def test_a_named_meta_port_gets_secret_and_certificates_from_the_configuration(tmp_path, monkeypatch):
+    monkeypatch.setattr(target, "CONF_FOLDERS", (tmp_path,))
+    for name in ("_known", "_known_tls"):
+        monkeypatch.setattr(cluster_secrets, name, {})
+    seeds = "db1:9003:40010,db2:9003:40010,db3:9003:40010"
+    text = f"local_ip: db1\nseed_nodes: {seeds}\ncluster_secret: known to three machines\npeer_tls: require\n"
+    (tmp_path / "iotdb-cluster.yaml").write_text(text)
+    address = meta_node("db2:9003")
+    assert "known to three machines" == secret_for(address)
+    assert str(tmp_path / "tls" / "node.pem") == cluster_secrets.tls_for(address).certificates.files[1]
+    monkeypatch.setenv("IOTDB_CLUSTER_SECRET", "the variable comes first")
+    assert "the variable comes first" == secret_for(meta_node("db2:9003"))

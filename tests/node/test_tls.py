@@ -9,16 +9,19 @@ import pytest
 
 import iotdb_cluster
 from iotdb_cluster import Session
+from iotdb_cluster.cli.local.authority import Authority
 from iotdb_cluster.client import cluster_secrets
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.errors import Fault, RemoteError, StartRefused, TlsFailed
-from iotdb_cluster.node.certificates import NodeCertificates
+from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.handshake import Greeting
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.tls import Certificates, Tls
-from tests.certificates import as_settings, issued
+from tests.certificates import as_settings, days_left, issued
 from tests.nodes.rig import ALONE, IP, new_nodes, running
+
+FILES = ("ca.pem", "node.pem", "node.key")
 
 
 @pytest.fixture(scope="module")
@@ -82,7 +85,7 @@ def test_a_caller_that_knows_the_secret_is_a_node_only_by_its_certificate(node):
 
 def test_a_node_neither_starts_with_a_bad_certificate_nor_changes_to_one(tmp_path):
     settings = Settings(**as_settings(issued(tmp_path, "a", IP)))
-    in_use = NodeCertificates(settings)
+    in_use = node_certificates(settings)
     for host, fault, kind, cause in (
         ("db2", {}, StartRefused, "not valid for '127.0.0.1'"),
         (IP, {"by": "others"}, StartRefused, "not from a trusted authority"),
@@ -90,13 +93,40 @@ def test_a_node_neither_starts_with_a_bad_certificate_nor_changes_to_one(tmp_pat
     ):
         issued(tmp_path, "a", host, **fault)
         with pytest.raises(kind, match=f"tls_cert = .*node.pem: .*{cause}"):
-            NodeCertificates(settings)
-        assert 100 == round(in_use.days_left())
+            node_certificates(settings)
+        assert 100 == days_left(in_use)
     issued(tmp_path, "a", IP, days=300)
-    assert 300 == round(in_use.days_left())
+    assert 300 == days_left(in_use)
     Path(settings.tls_key).write_text("nonsense")
     with pytest.raises(StartRefused, match="node.key: not in pem form"):
-        NodeCertificates(settings)
+        node_certificates(settings)
+
+
+def test_a_running_node_changes_its_authority_only_through_a_file_with_both(tmp_path, caplog):
+    """`cert` in a wrong directory creates a new authority, whose files fit each other but not the cluster."""
+
+    def issue(by, days):
+        Authority(tmp_path / by).issue(tmp_path, hosts=[IP], days=days)
+
+    issue("old", 100)
+    in_use = node_certificates(Settings(**as_settings({name: str(tmp_path / name) for name in FILES})))
+    issue("new", 200)
+    assert 100 == days_left(in_use)
+    assert "has none of the authorities in use" in caplog.text
+    (tmp_path / "ca.pem").write_text("".join((tmp_path / by / "ca.pem").read_text() for by in ("old", "new")))
+    assert 200 == days_left(in_use)
+    issue("new", 300)
+    assert 300 == days_left(in_use)
+
+
+@pytest.mark.parametrize(("mode", "http_days", "days"), [("require", 20, 20), ("allow", 200, 100), ("off", -0.9, -1)])
+def test_the_days_left_are_those_of_the_certificate_that_expires_first(tmp_path, mode, http_days, days):
+    _, cert, key = issued(tmp_path, "http", "db1", days=http_days).values()
+    settings = Settings(**as_settings(issued(tmp_path, "a", IP), mode), http_tls_cert=cert, http_tls_key=key)
+    own = node_certificates(settings) if settings.has_tls else None
+    assert [days] == [round(sample.value) for sample in expiry_meter(own, settings)()]
+    Path(cert).write_text("nonsense")
+    assert [100] * settings.has_tls == [round(sample.value) for sample in expiry_meter(own, settings)()]
 
 
 def test_the_certificates_of_a_company(tmp_path):
@@ -117,9 +147,9 @@ def test_the_certificates_of_a_company(tmp_path):
         openssl(f"req -x509 -newkey rsa:2048 -nodes -days 9 -subj /CN={name} -keyout {name}.key -out {name}.pem {more}")
     (tmp_path / "chain").write_text((tmp_path / "node.pem").read_text() + (tmp_path / "plant.pem").read_text())
     for ca in ("root.pem", "plant.pem"):
-        assert 9 == round(NodeCertificates(settings(ca, client_tls="require")).days_left())
+        assert 9 == days_left(node_certificates(settings(ca, client_tls="require")))
     with pytest.raises(StartRefused, match="clientAuth"):
-        NodeCertificates(settings("root.pem", peer_tls="require"))
+        node_certificates(settings("root.pem", peer_tls="require"))
     openssl("pkey -in node.key -aes256 -passout pass:secret -out locked.key")
     with pytest.raises(StartRefused, match="has a passphrase"):
-        NodeCertificates(settings("root.pem", "locked.key"))
+        node_certificates(settings("root.pem", "locked.key", client_tls="require"))

@@ -10,11 +10,12 @@ import urllib.request
 import pytest
 
 from iotdb_cluster import Session
+from iotdb_cluster.cli.local.authority import Authority
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.errors import RemoteError
-from iotdb_cluster.node.certificates import NodeCertificates
+from iotdb_cluster.node.certificates import node_certificates
 from iotdb_cluster.node.config import load
-from tests.certificates import as_settings, issued
+from tests.certificates import as_settings, days_left, issued
 from tests.process.clusters import all_written, check_on_every_member, log_of
 from tests.process.conftest import COMMAND, wait_for
 
@@ -105,13 +106,19 @@ def test_local_serves_every_door_with_tls_and_takes_a_renewed_certificate(run_co
             )
             assert "requires TLS" in run_command("status", "--tls", "off").stderr
 
-            output("cert", IP, "--dir", folder / "authority", "--days", 20)
-            for name in ("node.pem", "node.key"):
-                (folder / "authority" / IP / name).replace(folder / "tls" / name)
+            for host in ("another-machine", IP):
+                output("cert", host, "--dir", folder / "authority", "--days", 20)
+                for name in ("node.pem", "node.key"):
+                    (folder / "authority" / host / name).replace(folder / "tls" / name)
+                https("/ping")
             assert "expires in 20 days" in output("status")
             assert "iotdb_certificate_expiry_days 20.0" in https("/metrics")
             served = ssl.get_server_certificate((IP, node["http_port"]))
             assert (folder / "tls" / "node.pem").read_text() == served
+
+            # An idle HTTP port does not see the steps between two authorities.
+            Authority(tmp_path / "new").issue(folder / "tls", hosts=[IP])
+            ssl.get_server_certificate((IP, node["http_port"]), ca_certs=str(tmp_path / "new" / "ca.pem"))
         finally:
             local.terminate()
 
@@ -122,7 +129,7 @@ def test_init_writes_what_each_machine_needs_and_keeps_the_authority_apart(run_c
     for host in hosts:
         settings = load(tmp_path / host / "conf").settings
         assert ("require", "require") == (settings.client_tls, settings.peer_tls)
-        assert 1_825 == round(NodeCertificates(settings).days_left())
+        assert 1_825 == days_left(node_certificates(settings))
     assert [tmp_path / "authority" / "ca.key"] == list(tmp_path.rglob("ca.key"))
     assert {0o600} == {stat.S_IMODE(key.stat().st_mode) for key in tmp_path.rglob("*.key")}
     for arguments, cause in (

@@ -45,7 +45,7 @@ class Statements:
             node.context.clock, max_count=settings.query_open_max_count, idle_ms=settings.reader_idle_ms
         )
         self._running = RunningQueries(node, self.queries)
-        sessions.on_end(self.queries.end_session)
+        sessions.on_end = self.queries.end_session
 
     def parsed(self, text: str, session: Session, *, tree_code: StatusCode | None = None) -> sql.Statement:
         """Parse a statement. `tree_code` is the error code for a text that parses but makes no sense."""
