@@ -33,6 +33,7 @@ from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves
 from iotdb_cluster.timeseries.store_reads import StoreReads
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.plans import Plan
@@ -127,6 +128,9 @@ class GroupStore(StoreReads):
         content = self._content
         # Each delete ends a block in memory, and is compared with all blocks before it.
         full = content.active_bytes > self.memtable_limit_bytes or content.deletes >= _DELETES_IN_MEMORY
+        if self._place.settings.format < FORMAT_4:
+            # Without sparse files, a seal pays for each empty cell.
+            full |= 8 * sum([group.active.empty_cells for group in content.groups.values()]) > self.memtable_limit_bytes
         is_worth = worth_bytes is not None and content.removable_bytes > worth_bytes
         is_worth = is_worth or (worth_bytes == 0 and content.deletes > 0)
         return self._job is None and (full or (has_time and (is_worth or self._is_seal_requested)))

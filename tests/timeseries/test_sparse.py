@@ -188,6 +188,15 @@ def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(b
     assert [(time, time) for time in range(7, 200, 50)] == read_all(bench.store, "root.sg.d.s7")
 
 
+@pytest.mark.parametrize("number", [FORMAT_3, FORMAT_4])
+def test_empty_cells_fill_the_memory_as_long_as_files_must_have_them(bench_over: Any, number: int) -> None:
+    bench = bench_over(format=number, memtable_limit_bytes=1 << 20)
+    write_sparse(bench, wide_device(bench, 500), range(512))
+    assert (number == FORMAT_3) is bench.store.wants_seal()
+    bench.seal()
+    assert not bench.store.wants_seal()
+
+
 def test_files_stay_sparse_while_a_started_node_has_not_applied_its_meta_log(bench_over: Any) -> None:
     bench = bench_over(compact_at_tiers=2)
     names = wide_device(bench, 50)

@@ -163,6 +163,7 @@ class MemoryTable:
         self.rows: list[Row] = []
         self.clean = 0
         """The number of the last deletion before `rows`."""
+        self.empty_cells = 0
         self._row_devices: set[str] = set()
         self._row_bytes = 0
         self._visits = 0
@@ -206,6 +207,7 @@ class MemoryTable:
         block = MemoryBlock(rows, clean)
         self.blocks.append(block)
         self._points_since_join += block.points
+        self.empty_cells += len(rows) * len(rows.columns) - block.points
         return block.size_bytes
 
     def view(self, device: str, measurement: str, data_type: DataType, deletions: tuple[Deletion, ...]) -> SeriesMemory:
