@@ -48,8 +48,9 @@ def machines(tmp_path):
     kill_all(found)
 
 
-def test_a_rolling_upgrade_from_format_2_while_clients_write(machines, tmp_path):
-    old = Release.unpacked(2, tmp_path)
+@pytest.mark.parametrize(("number", "version"), [(2, "0.1.0"), (3, "0.2.0")])
+def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version):
+    old = Release.unpacked(number, tmp_path)
     for machine in machines:
         machine.start(old, machines, log_keep_entries=200)
     wait_until_settled(machines)
@@ -66,10 +67,10 @@ def test_a_rolling_upgrade_from_format_2_while_clients_write(machines, tmp_path)
             wait_for(all_written(writers, 100), "writes go on", 120)
             if turn in (2, 5):
                 write(old, machine, 2 if turn == 2 else 3, "files")
-        assert (2, False, ["0.1.0", VERSION, VERSION]) == upgrade_of(first)
+        assert (number, False, [version, VERSION, VERSION]) == upgrade_of(first)
         assert f"the upgrade is not complete; upgrade or start 127.0.0.1:{third.meta_port}" in status(first)
-        before = without_writers(content_at(third, 2))
-        assert before == without_writers(content_at(first, 2))
+        before = without_writers(content_at(third, number))
+        assert before == without_writers(content_at(first, number))
         restart(third, THIS, machines)
         wait_for(lambda: (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first), "the upgrade is complete", 120)
         wait_for(all_written(writers, 100), "writes go on", 120)
@@ -77,7 +78,7 @@ def test_a_rolling_upgrade_from_format_2_while_clients_write(machines, tmp_path)
         for writer in writers:
             writer.stop()
     for machine in machines:
-        assert before == without_writers(content_at(machine, 2))
+        assert before == without_writers(content_at(machine, number))
         with Session(machine.address) as session:
             for writer in writers:
                 found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
