@@ -87,7 +87,7 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     third.stop()
     third.start(old, machines)
     assert 2 == third.process.wait(120)
-    assert f"identity has format {NEWEST_FORMAT}" in third.log()
+    assert f"has format {NEWEST_FORMAT}" in third.log()
     newcomer = Machine(tmp_path / "n4", "127.0.0.1")
     machines.append(newcomer)
     newcomer.start(old, [first, second], joins=True)

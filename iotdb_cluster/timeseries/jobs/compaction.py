@@ -6,7 +6,7 @@ from functools import partial
 from itertools import product
 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.errors import FileDamaged
+from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.timeseries.jobs.choice import Choice
 from iotdb_cluster.timeseries.jobs.seal import Job, StoreFolder, file_name, needed_deletions
 from iotdb_cluster.timeseries.memory.deletions import Deletion, Span, spans_left, without_deleted
@@ -15,7 +15,7 @@ from iotdb_cluster.timeseries.parquet.format import Signature
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, save_manifest
 from iotdb_cluster.timeseries.parquet.merging import Piece, merged, regrouped, rows_within
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
-from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
+from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, verify_file
 from iotdb_cluster.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_sealed
 from iotdb_cluster.timeseries.read.storage_group import Indexed
 from iotdb_cluster.types.paths import Pattern, series_path
@@ -64,6 +64,8 @@ class CompactionJob(Job):
 
     def _work(self) -> None:
         task = self._task
+        if not all(self._is_intact(file) for file, _ in task.choice.files):
+            return
         try:
             for (signature, devices), span in product(self._outputs(), task.choice.spans):
                 found = self._write(signature, devices, span)
@@ -75,6 +77,15 @@ class CompactionJob(Job):
         manifest = self._manifest()
         save_manifest(self._place.disk, self._place.folder, manifest)
         task.manifest = manifest
+
+    def _is_intact(self, file: SealedFile) -> bool:
+        """Parquet's own checksums leave out the footer and the headers of pages. A new file would hide their damage."""
+        try:
+            verify_file(self._place.disk, f"{self._place.folder}/{file.folder_path}", file)
+        except Corruption as damage:
+            self._place.health.damaged[file.folder_path] = damage
+            return False
+        return True
 
     def _outputs(self) -> list[tuple[Signature, frozenset[str] | None]]:
         """The columns and devices of each file to be written. None means all devices."""
