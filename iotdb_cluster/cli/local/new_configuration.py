@@ -1,7 +1,6 @@
 """Writes the configuration of a new node or cluster: `iotdb-cluster init`."""
 
 import ipaddress
-import os
 import secrets
 import shlex
 import sys
@@ -10,6 +9,7 @@ from pathlib import Path
 from string import Template
 from typing import Any
 
+from iotdb_cluster.cli.local.new_files import write_file
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.node.config import YAML_NAME, files_in
@@ -95,14 +95,3 @@ def _own_settings(host: str) -> dict[str, Any]:
         listens_on = host if host == "localhost" else "0.0.0.0"
         return {"local_ip": host, "bind_address": listens_on, "http_bind_address": listens_on}
     return {"local_ip": host, "http_bind_address": host}
-
-
-def write_file(file: Path, content: bytes, mode: int) -> str:
-    """Replace a file in one step, because a node may load it at any time. Returns a line for the user."""
-    file.parent.mkdir(parents=True, exist_ok=True)
-    new = file.with_name(f"{file.name}.new")
-    new.unlink(missing_ok=True)
-    with open(new, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as output:
-        output.write(content)
-    new.replace(file)
-    return f"wrote {file}"
