@@ -83,6 +83,12 @@ def other(tmp_path):
         yield Server(node.client_address, node)
 
 
+@pytest.fixture(autouse=True)
+def no_folds(monkeypatch):
+    """Two seconds after a flush, a fold would replace the files whose copies the tests count or damage."""
+    monkeypatch.setattr("iotdb_cluster.datagroup.sealing.FOLD_DELAY_MS", 10**12)
+
+
 def fill_plant(server, database="root.plant"):
     """Points in files and in the log, with overwrites and deletions across both, and series with all properties."""
     server.sql(
