@@ -14,6 +14,8 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
+from iotdb_cluster.client import cluster_secrets
+
 RANGES = [range(first, first + 500) for first in range(7_000, 15_000, 500)]
 RPC_PORTS = 50
 """The first ports of a range are for `rpc_port` of local clusters, which count upwards."""
@@ -50,6 +52,9 @@ def unused_ports() -> Iterator[int]:
                 probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
+        # The client remembers by address whether a node speaks TLS, and an earlier test may have had this port.
+        for address in [each for each in cluster_secrets._known_tls if each[1] == port]:
+            del cluster_secrets._known_tls[address]
         yield port
 
 
