@@ -18,6 +18,8 @@ from tests.gateway.rig import gateway
 from tests.nodes.current_client import DOUBLE, IDL, connected, current_session, open_session, packed
 from tests.nodes.rig import CLUSTER, RPC, code, logged_in, one_node, refused, stock
 
+pytestmark = pytest.mark.slow
+
 PASSWORD = "a secret"
 HERE, OTHER = "127.0.0.1", "127.0.0.2"
 

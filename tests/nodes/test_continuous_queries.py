@@ -11,6 +11,8 @@ from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of
 from tests.nodes.rig import one_node, wait_for
 
+pytestmark = pytest.mark.slow
+
 HOUR = 3_600_000
 
 

@@ -38,6 +38,8 @@ from tests.timeseries.test_timeseries_against_model import World
 from tests.timeseries.timeseries_disk import MemoryDisk
 from tests.timeseries.timeseries_model import _ordered, comparable, create, fulfils, read_all, tablet
 
+pytestmark = pytest.mark.slow
+
 I, D, T = DataType.INT32, DataType.DOUBLE, DataType.TEXT  # noqa: E741
 TYPES = {"i": I, "d": D, "t": T}
 DEVICES = ("root.a.p", "root.a.q", "root.a.r")
@@ -234,20 +236,17 @@ def played(seed, steps=70):
     return plant.happened
 
 
-@pytest.mark.slow
 @settings(max_examples=settings().max_examples // 10)
 @given(seed=st.integers(0, 2**32))
 def test_a_plant_answers_what_the_model_answers(seed):
     played(seed)
 
 
-@pytest.mark.slow
 def test_the_plants_reach_every_kind_of_compaction():
     happened = sum(map(played, range(8)), Counter())
     assert {"split", "merge", "rewrite", "CompactionJob", "crash"} <= set(happened), happened
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["merge_skips_a_version", "split_file_gets_a_new_version"])
 def test_a_broken_rule_of_versions_is_found(name):
     (bug,) = [each for each in BUGS if each.name == name]
