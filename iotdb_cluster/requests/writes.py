@@ -42,6 +42,7 @@ from iotdb_cluster.types.plans import (
     PlanKind,
     SetStorageGroupPlan,
     SetTtlPlan,
+    TakeChangesPlan,
 )
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
@@ -199,6 +200,7 @@ class Writes:
         left = dict(enumerate([part for plan in plans for part in _narrowed(plan, storage_groups)]))
         if not left:
             raise PathNotFound(f"{plans[0].path} matches no storage group")
+        await self._record_changes_of({each for each, _ in left.values()}, deadline)
         missed: list[PathNotFound] = []
         done = 0
 
@@ -232,6 +234,13 @@ class Writes:
         # A part without a match is no error as long as another one had a match.
         if len(missed) == done:
             raise missed[0]
+
+    async def _record_changes_of(self, storage_groups: set[str], deadline: Deadline) -> None:
+        """Before a delete. A continuous query may have results of a storage group that records no changes yet."""
+        queries = self._cluster.ready_state().rollups.queries
+        for each in sorted(each for each in storage_groups if any(query.watches(each) for query in queries)):
+            with suppress(StorageGroupUnknown):  # Nothing was written to it yet.
+                await self._to_owner(each, encode_plan(TakeChangesPlan(each, 0)), deadline)
 
     # -- times to live -----------------------------------------------------------------------------------------------
 

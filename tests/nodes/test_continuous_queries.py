@@ -332,6 +332,22 @@ def test_results_of_expired_points_outlive_their_database(db):
     becomes(db, "SELECT s FROM root.out.d", [(start, 1), (start + 9 * HOUR, 3)])
 
 
+def test_a_delete_before_the_first_report_of_its_database_removes_the_result(db, monkeypatch):
+    async def no_report(*_):
+        pass
+
+    with monkeypatch.context() as patch:
+        patch.setattr(rollups.RollupController, "_report", no_report)
+        run(
+            db,
+            f"INSERT INTO root.raw.d(time, s) VALUES (1, 1), ({HOUR}, 2)",
+            "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1h) END",
+        )
+        becomes(db, "SELECT s FROM root.out.d", [(0, 1), (HOUR, 2)])
+        run(db, "DELETE FROM root.raw.d.s WHERE time = 1")
+    becomes(db, "SELECT s FROM root.out.d", [(HOUR, 2)])
+
+
 def test_a_query_without_series_says_so_until_they_come(db):
     run(db, "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1h) END")
     wait_for(lambda: "no series" in str(rows(db, "SHOW CQS")[0][-1]), "the warning", 20)
