@@ -18,12 +18,15 @@ _OPTIONS = {
 
 
 def with_tls_flags(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the flags to a command. They count for all connections of the process."""
+    """Add the flags to a command. While it runs, they count for all connections of the process."""
 
     @wraps(command)
     def run(**arguments: Any) -> None:
         tls_flags[:] = [arguments.pop(name) for name in _OPTIONS]
-        command(**arguments)
+        try:
+            command(**arguments)
+        finally:
+            tls_flags.clear()
 
     added = [
         Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[str | None, option])
