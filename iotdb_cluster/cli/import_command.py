@@ -1,5 +1,6 @@
 """The command `iotdb-cluster import`."""
 
+from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -94,11 +95,26 @@ def import_(
         guard=guard,
     )
     zone = zone_named(time_zone)
-    can_resume = all(file != STANDARD_INPUT and (file.is_file() or file.is_dir()) for file in files)
+    log_in = partial(logged_in, node, user, password, time_zone=zone)
     if bad_rows is not None:
         _check_bad_rows(bad_rows, files)
+    _import(files, options, zone, log_in, bad_rows, int(max_unpacked * 10**9), dry_run=dry_run, resume=resume)
+
+
+def _import(
+    files: list[Path],
+    options: ImportOptions,
+    zone: str,
+    log_in: Callable[[], Session],
+    bad_rows: Path | None,
+    unpacked_max_bytes: int,
+    *,
+    dry_run: bool,
+    resume: bool,
+) -> None:
+    can_resume = all(file != STANDARD_INPUT and (file.is_file() or file.is_dir()) for file in files)
     with resumable("import", state_path(files[0])), ExitStack() as opened:
-        session = _session(opened, node, user, password, zone, is_needed=not dry_run)
+        session = _session(opened, log_in, is_needed=not dry_run)
         bar = opened.enter_context(ProgressBar())
         on_progress = partial(show_progress, bar)
         state_file = StateFile(files, options, bar.say, resume=resume) if can_resume else None
@@ -110,7 +126,7 @@ def import_(
                 session,
                 skip_bad=bad_rows is not None,
                 on_progress=on_progress,
-                unpacked_max_bytes=int(max_unpacked * 10**9),
+                unpacked_max_bytes=unpacked_max_bytes,
             )
         )
         lines = "\n".join(describe(job.layouts))
@@ -134,11 +150,9 @@ def _check_bad_rows(bad_rows: Path, files: list[Path]) -> None:
         raise CommandRefused(f"{bad_rows}: No such file or directory")
 
 
-def _session(
-    opened: ExitStack, node: str | None, user: str, password: str, zone: str, *, is_needed: bool
-) -> Session | None:
+def _session(opened: ExitStack, log_in: Callable[[], Session], *, is_needed: bool) -> Session | None:
     try:
-        return opened.enter_context(logged_in(node, user, password, time_zone=zone))
+        return opened.enter_context(log_in())
     except CommandRefused as error:
         if is_needed or not isinstance(error.__cause__, Unreachable):
             raise
