@@ -15,6 +15,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
+from iotdb_cluster.files.new_files import write_file
 from iotdb_cluster.node.config import PID_FILE, check_address, load
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.settings import Settings
@@ -135,10 +136,7 @@ def _show_when_serving(settings: Settings, console: str) -> None:
 
 
 def _write_pid(path: Path) -> None:
-    # In one step: whoever waits for the file reads it as soon as it is there.
-    new = path.with_name(f"{path.name}.new")
-    new.write_text(f"{os.getpid()}\n", encoding="ascii")
-    new.replace(path)
+    write_file(path, b"%d\n" % os.getpid())
 
 
 def _remove_own(path: Path) -> None:

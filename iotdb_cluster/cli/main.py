@@ -7,25 +7,11 @@ from typing import Annotated, Any
 
 import typer
 
+from iotdb_cluster.cli import node_commands as node
 from iotdb_cluster.cli.backup_commands import backup, publish, restore
 from iotdb_cluster.cli.cluster_commands import remove, replicas, status
 from iotdb_cluster.cli.file_commands import export, read
 from iotdb_cluster.cli.import_command import import_
-from iotdb_cluster.cli.node_commands import (
-    add,
-    cert,
-    check,
-    demo,
-    examples,
-    gateway,
-    init,
-    local,
-    rejoin,
-    replace,
-    secret,
-    start,
-    stop,
-)
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.shell.command import sql
 from iotdb_cluster.client.admin.node_changes import NodeEnded
@@ -50,14 +36,14 @@ PASS_ON: dict[str, Any] = {
 """For commands that are programs of their own, and parse their options themselves."""
 
 command: Callable[..., None]
-app.command(**PASS_ON)(demo)
-for command in (examples, init, cert, secret, start, stop, local):
+app.command(**PASS_ON)(node.demo)
+for command in (node.examples, node.init, node.cert, node.secret, node.start, node.stop, node.local):
     app.command()(command)
 for command in (sql, import_, export, read, backup, restore, publish, status, remove, replicas):
     app.command(command.__name__.rstrip("_"))(with_tls_flags(command))
-for command in (add, replace, rejoin, check):
+for command in (node.add, node.replace, node.rejoin, node.check):
     app.command()(command)
-app.command(**PASS_ON)(gateway)
+app.command(**PASS_ON)(node.gateway)
 
 
 def _show_version(wanted: bool) -> None:

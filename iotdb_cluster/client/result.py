@@ -1,7 +1,7 @@
 """The result of a query: columns with their types, and rows that arrive in pages."""
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, tzinfo
@@ -14,6 +14,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.client.logins import Login
 from iotdb_cluster.client.pages import Column, Page, decode_rows, decode_series, joined, side_by_side
 from iotdb_cluster.client.statuses import check, had_no_effect, typed
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
@@ -27,7 +28,6 @@ from iotdb_cluster.errors import (
     RequestError,
 )
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
@@ -45,16 +45,12 @@ _NAMES_TIME = re.compile(r"(?:min|max)_time\(.*\)", re.IGNORECASE | re.DOTALL)
 
 @dataclass(frozen=True, slots=True)
 class QueryHandle:
-    """An open query on a node, with its first answer. `is_all`: there are no more rows, and the query is closed."""
+    """An open query on a node."""
 
-    client: ThriftClient
-    session_id: int
-    answer: Any
+    login: Login
+    first: Any
+    """The `QueryAnswer`. With `isAll`, there are no more rows, and the query is closed."""
     timeout_ms: int
-    is_all: bool = False
-    precision: Precision = Precision.MS
-    type_names: Sequence[str] = ()
-    """The types of the columns as current clients know them, such as BLOB."""
 
 
 class Result:
@@ -98,15 +94,15 @@ class Result:
         self._begin(ask())
 
     def _begin(self, opened: QueryHandle) -> None:
-        answer = opened.answer
+        answer = opened.first.answer
         self._opened = opened
-        self.precision = opened.precision
+        self.precision = opened.login.precision
         """The unit of the cluster's times."""
         self.columns: tuple[str, ...] = tuple(answer.columns)
         self.types: tuple[DataType, ...] = tuple(map(DataType.__members__.__getitem__, answer.dataTypeList))
         if len(self.types) != len(self.columns):
             raise MalformedInput(f"{len(self.columns)} columns and {len(self.types)} types")
-        self.type_names: tuple[str, ...] = tuple(opened.type_names)
+        self.type_names: tuple[str, ...] = tuple(opened.first.types or answer.dataTypeList or ())
         """The types as current clients know them, such as BLOB."""
         self.has_time: bool = not answer.ignoreTimeStamp
         self.operation: str = answer.operationType or ""
@@ -192,11 +188,11 @@ class Result:
             return
         self._is_over = True
         opened = self._opened
-        if opened.is_all:
+        if opened.first.isAll:
             return
-        request = structs.TSCloseOperationReq(sessionId=opened.session_id, queryId=opened.answer.queryId)
+        request = structs.TSCloseOperationReq(sessionId=opened.login.session_id, queryId=opened.first.answer.queryId)
         with suppress(ClusterError):
-            opened.client.call("closeOperation", (request,), opened.timeout_ms)
+            opened.login.client.call("closeOperation", (request,), opened.timeout_ms)
 
     def __enter__(self) -> Self:
         return self
@@ -243,8 +239,8 @@ class Result:
 
     def _answers(self) -> Iterator[Any]:
         """All answers. The next one is requested before the present one is used."""
-        answer = self._opened.answer
-        if self._opened.is_all and not self._is_over:
+        answer = self._opened.first.answer
+        if self._opened.first.isAll and not self._is_over:
             self._is_over = True
             yield answer
         while not self._is_over:
@@ -264,13 +260,13 @@ class Result:
     def _next(self) -> Pending[Any]:
         opened = self._opened
         request = structs.TSFetchResultsReq(
-            sessionId=opened.session_id,
+            sessionId=opened.login.session_id,
             statement=self.statement,
             fetchSize=self._fetch_size,
-            queryId=opened.answer.queryId,
+            queryId=opened.first.answer.queryId,
             isAlign=self._is_aligned,
         )
-        return opened.client.start_call("fetchResults", (request,), opened.timeout_ms)
+        return opened.login.client.start_call("fetchResults", (request,), opened.timeout_ms)
 
 
 def import_optional(module: str) -> Any:

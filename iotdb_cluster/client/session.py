@@ -368,7 +368,7 @@ class Session:
         if words[0] in READING:
             return self.query(sql, fetch_size=fetch_size)
         started = self._sql.start(sql, fetch_size, is_query=False, repeatable=False)
-        if started.answer.columns is None:
+        if started.first.answer.columns is None:
             if words == ("SET", "TIME_ZONE"):
                 self._account.time_zone = self.get_time_zone()
             return None

@@ -49,15 +49,7 @@ class SqlCalls:
             )
             found = self._ask(login, request, timeout_ms, is_query=is_query)
             check(found.answer.status)
-            return QueryHandle(
-                login.client,
-                login.session_id,
-                found.answer,
-                self._timeout_ms,
-                found.isAll,
-                login.precision,
-                found.types or found.answer.dataTypeList or (),
-            )
+            return QueryHandle(login, found, self._timeout_ms)
 
         return self._logins.failover_for().run(attempt, repeatable=repeatable, patient=True)
 

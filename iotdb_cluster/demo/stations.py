@@ -29,10 +29,6 @@ class Station:
     tablets: list[pa.Table]
     points: dict[str, Points]
 
-    @property
-    def point_count(self) -> int:
-        return sum(map(len, self.points.values()))
-
 
 @dataclass(frozen=True, slots=True)
 class Site:

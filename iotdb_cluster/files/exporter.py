@@ -20,6 +20,7 @@ from iotdb_cluster.files.binary_columns import joined, with_binary
 from iotdb_cluster.files.formats import CSV, PARQUET, WRITERS, is_part, with_types
 from iotdb_cluster.files.guard import guarded_tables
 from iotdb_cluster.files.mixed_types import split_by_types
+from iotdb_cluster.files.new_files import write_file
 from iotdb_cluster.files.tool_form import write_tool_csv
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_text
@@ -72,9 +73,7 @@ class Parts:
         pa.parquet.write_table(table, self._path(state.parts))
         last = table.column(0)[-1].cast(pa.int64()).as_py() if table.schema.names[:1] == [TIME] else None
         self.state = State(state.source, columns_of(table.schema), state.rows + len(table), state.parts + 1, last)
-        new = self.folder / (STATE_FILE + ".new")
-        new.write_text(json.dumps(asdict(self.state)), encoding="utf-8")
-        os.replace(new, self.folder / STATE_FILE)
+        write_file(self.folder / STATE_FILE, json.dumps(asdict(self.state)).encode())
 
     def paths(self) -> list[Path]:
         return [self._path(number) for number in range(self.state.parts)]

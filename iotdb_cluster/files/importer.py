@@ -66,11 +66,7 @@ class ImportJob:
     repeated_in_lines: int = 0
     """The number of their points that a later one replaces."""
     refusal: RequestError | None = None
-
-    @property
-    def refusal_text(self) -> str:
-        """The cause of the refusal and the option that solves it; empty if there is none."""
-        return "" if self.refusal is None else self.refusal.message
+    """Its message has the cause, and the option that solves it."""
 
 
 @contextmanager

@@ -109,9 +109,6 @@ class Layout(ImportOptions):
     def of(cls, file: str, options: ImportOptions) -> Self:
         return cls(file=file, **{each.name: getattr(options, each.name) for each in fields(ImportOptions)})
 
-    def to_json(self) -> dict[str, Any]:
-        return asdict(self)
-
     def place_of(self, name: str, option: str) -> int:
         """The position of a column that an option names; raises `ValueRefused`."""
         if name in self.headings:

@@ -2,7 +2,6 @@
 
 import csv
 import json
-import os
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
@@ -20,6 +19,7 @@ from iotdb_cluster.errors import CommandRefused, RowsRefused, StatusCode
 from iotdb_cluster.files.importer import ImportJob, Plan, Progress
 from iotdb_cluster.files.layout import ImportOptions, printable
 from iotdb_cluster.files.line_file import LineFile, Piece
+from iotdb_cluster.files.new_files import write_file
 from iotdb_cluster.files.reader import Reader, Rows, Values, all_rows
 from iotdb_cluster.files.sources.table import BadRow, ignore_row
 from iotdb_cluster.types.report import counted
@@ -87,10 +87,8 @@ class StateFile:
         """Write the state to disk, atomically. On a read-only disk, the import continues without a state."""
         if not self._can_keep:
             return
-        new = self.path.with_name(self.path.name + ".new")
         try:
-            new.write_text(json.dumps(asdict(state)), encoding="utf-8")
-            os.replace(new, self.path)
+            write_file(self.path, json.dumps(asdict(state)).encode())
         except OSError as error:
             self._can_keep = False
             self._warn(f"{self.path}: {error.strerror}; without this file --resume begins at the first row")

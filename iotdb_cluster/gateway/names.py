@@ -16,8 +16,3 @@ def sql_path(*names: str) -> str:
 def last_name(path: str) -> str:
     """The name of the last node of a path from a query result, without back quotes."""
     return paths.name_of(paths.nodes_of(paths.stored_path(path))[-1])
-
-
-def last_node(path: str) -> str:
-    """The last node of a path from a query result, with the back quotes that a statement needs."""
-    return paths.nodes_of(path)[-1]

@@ -59,7 +59,8 @@ def test_every_cell_of_the_files_is_expected(sites):
     for site in sites[:2]:
         lines = (EXAMPLES / f"{site.station.name}.csv").read_text().splitlines()[1:]
         assert 8760 == len(lines)
-        assert sum(cell != "" for line in lines for cell in line.split(",")[1:]) == site.station.point_count
+        points = sum(map(len, site.station.points.values()))
+        assert sum(cell != "" for line in lines for cell in line.split(",")[1:]) == points
 
 
 def test_expected_times_ascend_although_the_files_go_back(sites):

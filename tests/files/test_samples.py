@@ -1,5 +1,7 @@
 """Each file in `samples` with the points that it must give."""
 
+from dataclasses import asdict
+
 import pytest
 
 from iotdb_cluster.errors import ValueRefused
@@ -130,5 +132,5 @@ def test_the_layout_is_a_plain_value():
         "rows": 3,
         "last": "2024-03-14T10:20:00.000+01:00",
     }
-    assert expected.items() <= layout.to_json().items()
+    assert expected.items() <= asdict(layout).items()
     assert ["2024-03-14T10:10:00.000+01:00", "1", "12.8", "", "87.5"] == layout.preview["rows"][1]

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from iotdb_cluster.cli.local.new_files import write_file
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.files.new_files import write_file
 from iotdb_cluster.tls import VALID_DAYS
 
 AUTHORITY_DAYS = 7_300

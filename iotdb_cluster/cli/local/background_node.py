@@ -262,11 +262,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if options.start:
             return node.start()
         node.add(options.timeout)
-    except NodeEnded as error:
-        print(f"iotdb-cluster: {error}", file=sys.stderr)
-        return error.status
     except ClusterError as error:
         print(f"iotdb-cluster: {error}", file=sys.stderr)
+        if isinstance(error, NodeEnded):
+            return error.status
         return 2 if isinstance(error, StartRefused) else 1
     return 0
 

@@ -25,6 +25,7 @@ from iotdb_cluster.cli.local.background_node import spawn_node
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.files.new_files import write_file
 from iotdb_cluster.node.config import load
 from iotdb_cluster.rpc.listener import is_outgoing
 from iotdb_cluster.settings import RPC_PORT, Settings, new_secret
@@ -356,9 +357,7 @@ def _remember(folder: Path, nodes: list[LocalNode]) -> None:
         {"name": each.name, "meta_port": each.meta_port, "data_port": each.data_port, "client_port": each.client_port}
         for each in nodes
     ]
-    temporary = folder / (REMEMBERED + ".new")
-    temporary.write_text(json.dumps({"nodes": known}, indent=1) + "\n", encoding="utf-8")
-    temporary.replace(folder / REMEMBERED)
+    write_file(folder / REMEMBERED, json.dumps({"nodes": known}, indent=1).encode() + b"\n")
 
 
 def choose_ports(node_count: int, client_port: int | None) -> list[tuple[int, int, int]]:

@@ -9,9 +9,9 @@ from pathlib import Path
 from string import Template
 from typing import Any
 
-from iotdb_cluster.cli.local.new_files import write_file
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.files.new_files import write_file
 from iotdb_cluster.node.config import YAML_NAME, files_in
 from iotdb_cluster.node.config_text import as_yaml
 from iotdb_cluster.settings import Settings, new_secret

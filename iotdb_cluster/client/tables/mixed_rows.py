@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.blocks import BLOCK_BYTES, TableBlock
 from iotdb_cluster.columns.blocks import ENDS, Positions, packed, packed_texts
+from iotdb_cluster.columns.frames import last_of_equal
 from iotdb_cluster.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Properties
@@ -223,6 +224,4 @@ class _BlockMaker:
 
 def _ends(numbers: Positions) -> Positions:
     """The end of each run of equal numbers."""
-    is_last = np.ones(len(numbers), np.bool_)
-    np.not_equal(numbers[1:], numbers[:-1], out=is_last[:-1])
-    return is_last.nonzero()[0] + 1
+    return last_of_equal(numbers).nonzero()[0] + 1

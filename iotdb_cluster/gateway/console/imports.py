@@ -85,9 +85,9 @@ def _import(call: Call, upload: Upload, given: dict[str, Any], report: Report) -
                 unpacked_max_bytes=call.gateway.settings.uploads_max_bytes,
             ) as job,
         ):
-            outcome["layouts"] = [layout.to_json() for layout in job.layouts]
+            outcome["layouts"] = list(map(asdict, job.layouts))
             if job.refusal is not None:
-                outcome["error"] = job.refusal_text
+                outcome["error"] = job.refusal.message
             elif not is_dry_run:
                 outcome["result"] = asdict(load(job, session, on_progress=partial(report, "writing")))
     except ClusterError as error:

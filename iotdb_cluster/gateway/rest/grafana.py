@@ -6,11 +6,11 @@ from typing import Any
 
 from starlette.responses import JSONResponse, Response
 
-from iotdb_cluster.gateway.names import last_node
 from iotdb_cluster.gateway.requests import Call
 from iotdb_cluster.gateway.rest.bodies import field_of, list_of, query_of
 from iotdb_cluster.gateway.rest.calls import SUCCESS, Rest
 from iotdb_cluster.gateway.result_formats import AS_STRINGS, json_columns
+from iotdb_cluster.types.paths import nodes_of
 
 PANEL_ROW_LIMIT = 1_000_000
 MENU_ROW_LIMIT = 100_000
@@ -49,7 +49,7 @@ def expression(call: Call) -> Response:
 def node(call: Call) -> Response:
     """POST `/grafana/v1/node`: the names of the child nodes of a path, which may have wildcards."""
     path = ".".join(list_of({"path": query_of(call, list)}, "path", str)) or "root"
-    return JSONResponse(sorted(set(map(last_node, _first_column(call, f"SHOW CHILD PATHS {path}")))))
+    return JSONResponse(sorted({nodes_of(child)[-1] for child in _first_column(call, f"SHOW CHILD PATHS {path}")}))
 
 
 def variable(call: Call) -> Response:
@@ -57,7 +57,7 @@ def variable(call: Call) -> Response:
     sql = field_of(query_of(call), "sql", str)
     texts = _first_column(call, sql)
     is_path = sql.upper().split()[:2] == ["SHOW", "CHILD"]
-    return JSONResponse([last_node(text) if is_path else text for text in texts])
+    return JSONResponse([nodes_of(text)[-1] if is_path else text for text in texts])
 
 
 _WINDOWS = re.compile(r"(\bGROUP\s+BY\s*\(\s*[\[(])\s*(-?\d+)\s*,\s*(-?\d+)(?=\s*[\])])", re.IGNORECASE)
