@@ -184,6 +184,7 @@ class RaftLog:
         return True
 
     def check(self) -> None:
+        """Assert what Log Matching relies on: indexes have no gaps, and terms never decrease. Also check the caches."""
         previous = self.snapshot
         for entry in self._entries:
             assert entry.index == previous.index + 1, f"{entry.id} follows {previous}"

@@ -40,6 +40,7 @@ class Sender:
         """When to send a delayed call: a new commit index, or the entries for a spare voter."""
 
     def note_appended(self, entries: Sequence[Entry]) -> None:
+        """Only plans may be delayed, so mark any other entry as urgent. Also notice a burst of appends."""
         state, now_ms = self._state, self._state.now_ms
         for entry in entries:
             if entry.kind not in PLAN_FORMATS:
