@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from difflib import get_close_matches
+from enum import Enum
 from typing import Any, TypeVar
 
 from iotdb_cluster.errors import RequestError, StartRefused
@@ -33,12 +34,22 @@ def new_secret() -> str:
     return secrets.token_hex(32)
 
 
-def _setting(section: str, default: T, meaning: str, check: Check | None = None, *, secret: bool = False) -> T:
-    """A field with its section in the configuration file, its meaning and its check."""
-    value: T = field(
-        default=default, repr=not secret, metadata={"section": section, "meaning": meaning, "check": check}
-    )
-    return value
+class Section(Enum):
+    """A part of the configuration file. The value is its heading."""
+
+    ADDRESS = "Addresses and ports of this node."
+    CLUSTER = "The cluster. Use the same values on all of its nodes."
+    NETWORK = "Connections and messages."
+    CLIENTS = "Sessions, queries and writes of clients."
+    HTTP = "The HTTP gateway, a separate process next to the node."
+    SECURITY = "Encryption, and access to the ports between nodes."
+    RAFT = "Timeouts and limits of the Raft groups. Use the same values on all nodes."
+    STORAGE = "Directories, files and memory."
+    LOGGING = "The log of the node."
+
+    def setting(self, default: T, meaning: str, check: Check | None = None, *, secret: bool = False) -> T:
+        """A field of `Settings` in this section."""
+        return field(default=default, repr=not secret, metadata={"section": self, "meaning": meaning, "check": check})
 
 
 def _between(low: int, high: int) -> Check:
@@ -128,6 +139,8 @@ def _seeds(text: str) -> str | None:
     return None
 
 
+ADDRESS, CLUSTER, NETWORK, CLIENTS, HTTP, SECURITY, RAFT, STORAGE, LOGGING = Section
+
 PORT = _between(1, 65_535)
 RPC_PORT = 6667
 """The default port of Apache IoTDB's own clients."""
@@ -142,135 +155,116 @@ class Settings:
     """All settings of a node. Units: `_ms` milliseconds, `_s` seconds, `_mb` MiB, `_bytes` bytes."""
 
     # The first names and defaults are those of IoTDB 0.10.
-    local_ip: str = _setting(
-        "address", "127.0.0.1", "The address that this node gives to others: IPv4, IPv6 or a host name.", _advertised
+    local_ip: str = ADDRESS.setting(
+        "127.0.0.1", "The address that this node gives to others: IPv4, IPv6 or a host name.", _advertised
     )
-    local_meta_port: int = _setting("address", 9003, "Port for the meta group and for operators.", PORT)
-    local_data_port: int = _setting("address", 40010, "Port for the data groups.", PORT)
-    local_client_port: int = _setting("address", 55560, "Port for clients.", PORT)
-    rpc_port: int = _setting(
-        "address",
+    local_meta_port: int = ADDRESS.setting(9003, "Port for the meta group and for operators.", PORT)
+    local_data_port: int = ADDRESS.setting(40010, "Port for the data groups.", PORT)
+    local_client_port: int = ADDRESS.setting(55560, "Port for clients.", PORT)
+    rpc_port: int = ADDRESS.setting(
         RPC_PORT,
         "Second port for clients: the default of Apache IoTDB's own clients. 0: none. If another program uses it, the "
         "node starts without it.",
         _between(0, 65_535),
     )
-    bind_address: str = _setting(
-        "address", "", "The address to listen on; 0.0.0.0 or :: for all interfaces. Empty: local_ip.", _bindable
+    bind_address: str = ADDRESS.setting(
+        "", "The address to listen on; 0.0.0.0 or :: for all interfaces. Empty: local_ip.", _bindable
     )
-    seed_nodes: str = _setting(
-        "cluster",
+    seed_nodes: str = CLUSTER.setting(
         "127.0.0.1:9003:40010,127.0.0.1:9004:40011,127.0.0.1:9005:40012",
         "The first nodes, as ip:meta_port:data_port, separated by commas. Use the same list on all of them, and "
         "brackets for IPv6. Only read when a node starts for the first time.",
         _seeds,
     )
-    cluster_name: str = _setting(
-        "cluster", "default", "Nodes of clusters with different names reject each other.", _not_empty
+    cluster_name: str = CLUSTER.setting(
+        "default", "Nodes of clusters with different names reject each other.", _not_empty
     )
-    replica_num: int = _setting(
-        "cluster",
+    replica_num: int = CLUSTER.setting(
         3,
         "Copies of all data, each on another node. With 3, one node may fail; with 1 or 2, none. Only read when the "
         "cluster is bootstrapped; later, 'iotdb-cluster replicas N' changes it.",
         _between(1, 99),
     )
-    timestamp_precision: str = _setting(
-        "cluster",
+    timestamp_precision: str = CLUSTER.setting(
         Precision.MS.value,
         "The unit of the times of points: ms, us or ns. Only read when the cluster is bootstrapped.",
         _one_of(*Precision),
     )
-    data_dir: str = _setting(
-        "storage",
+    data_dir: str = STORAGE.setting(
         "",
         "The data directory. A relative path starts at the parent of the configuration directory. "
         "Empty: run/node-<local_meta_port>.",
     )
 
-    max_concurrent_client_num: int = _setting(
-        "network",
+    max_concurrent_client_num: int = NETWORK.setting(
         1024,
         "Maximum number of connections to each port. Further ones are rejected with a message.",
         _between(1, 100_000),
     )
-    connection_time_out_ms: int = _setting(
-        "network", 20_000, "Maximum time to wait for the response of another node.", TIME_MS
+    connection_time_out_ms: int = NETWORK.setting(
+        20_000, "Maximum time to wait for the response of another node.", TIME_MS
     )
-    frame_max_mb: int = _setting("network", 64, "Maximum size of a message.", _between(1, 1024))
-    element_max_count: int = _setting(
-        "network", 1_000_000, "Maximum number of elements in all lists, maps and structs of one message.", COUNT
+    frame_max_mb: int = NETWORK.setting(64, "Maximum size of a message.", _between(1, 1024))
+    element_max_count: int = NETWORK.setting(
+        1_000_000, "Maximum number of elements in all lists, maps and structs of one message.", COUNT
     )
-    frame_timeout_ms: int = _setting("network", 20_000, "Maximum time to receive one message.", TIME_MS)
-    send_timeout_ms: int = _setting("network", 20_000, "Maximum time for a client to receive a response.", TIME_MS)
+    frame_timeout_ms: int = NETWORK.setting(20_000, "Maximum time to receive one message.", TIME_MS)
+    send_timeout_ms: int = NETWORK.setting(20_000, "Maximum time for a client to receive a response.", TIME_MS)
 
-    write_deadline_ms: int = _setting(
-        "clients",
+    write_deadline_ms: int = CLIENTS.setting(
         0,
         "A write that takes longer fails with an unknown outcome. 0: connection_time_out_ms.",
         _between(0, 86_400_000),
     )
-    enable_auto_create_schema: bool = _setting(
-        "clients", True, "Create unknown series on insert, with a type that fits the value."
+    enable_auto_create_schema: bool = CLIENTS.setting(
+        True, "Create unknown series on insert, with a type that fits the value."
     )
-    read_consistency: str = _setting(
-        "clients",
+    read_consistency: str = CLIENTS.setting(
         "strong",
         "strong: linearizable; mid: at most mid_lag_max_entries behind; weak: the data of this node.",
         _one_of("strong", "mid", "weak"),
     )
-    mid_lag_max_entries: int = _setting(
-        "clients",
-        1000,
-        "Maximum number of log entries that a mid read may be behind. Beyond, it is a strong read.",
-        COUNT,
+    mid_lag_max_entries: int = CLIENTS.setting(
+        1000, "Maximum number of log entries that a mid read may be behind. Beyond, it is a strong read.", COUNT
     )
-    fetch_size: int = _setting(
-        "clients", 10_000, "Maximum number of points in one response of a reader.", _between(1, 10_000_000)
+    fetch_size: int = CLIENTS.setting(
+        10_000, "Maximum number of points in one response of a reader.", _between(1, 10_000_000)
     )
-    read_open_max_count: int = _setting("clients", 1000, "Maximum number of open readers on this node.", COUNT)
-    reader_idle_ms: int = _setting(
-        "clients", 300_000, "Close readers and queries after this time without a fetch.", TIME_MS
+    read_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open readers on this node.", COUNT)
+    reader_idle_ms: int = CLIENTS.setting(
+        300_000, "Close readers and queries after this time without a fetch.", TIME_MS
     )
-    query_timeout_ms: int = _setting(
-        "clients", 60_000, "Maximum time for a statement, or for fetching more rows.", TIME_MS
-    )
-    query_memory_limit_mb: int = _setting("clients", 256, "A query that needs more memory fails.", SIZE_MB)
-    query_open_max_count: int = _setting("clients", 1000, "Maximum number of open queries on this node.", COUNT)
-    session_idle_ms: int = _setting("clients", 3_600_000, "Close a session after this time without a request.", TIME_MS)
-    time_zone: str = _setting("clients", "+08:00", "Time zone of a session that names none.", _zone)
-    username: str = _setting("clients", "root", "The main account, which may do everything.", _not_empty)
-    password: str = _setting(
-        "clients",
+    query_timeout_ms: int = CLIENTS.setting(60_000, "Maximum time for a statement, or for fetching more rows.", TIME_MS)
+    query_memory_limit_mb: int = CLIENTS.setting(256, "A query that needs more memory fails.", SIZE_MB)
+    query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
+    session_idle_ms: int = CLIENTS.setting(3_600_000, "Close a session after this time without a request.", TIME_MS)
+    time_zone: str = CLIENTS.setting("+08:00", "Time zone of a session that names none.", _zone)
+    username: str = CLIENTS.setting("root", "The main account, which may do everything.", _not_empty)
+    password: str = CLIENTS.setting(
         "root",
         "First password of the main account. Change it before other machines can connect. Only read when the cluster "
         "is bootstrapped; later, ALTER USER changes it on all nodes.",
         secret=True,
     )
 
-    http_port: int = _setting(
-        "http",
+    http_port: int = HTTP.setting(
         18080,
         "Port of the gateway that the node starts for collectors, Grafana, Prometheus and browsers. 0: none.",
         _between(0, 65_535),
     )
-    http_bind_address: str = _setting(
-        "http", "127.0.0.1", "The address on which the gateway listens; 0.0.0.0 or :: for every interface.", host_fault
+    http_bind_address: str = HTTP.setting(
+        "127.0.0.1", "The address on which the gateway listens; 0.0.0.0 or :: for every interface.", host_fault
     )
-    http_nodes: str = _setting(
-        "http",
+    http_nodes: str = HTTP.setting(
         "",
         "Client ports of the other nodes: HOST:PORT, separated by commas. The gateway asks them if this node does not "
         "respond, and shows their state. Empty: the seed nodes with this node's local_client_port.",
     )
-    http_tls_cert: str = _setting("http", "", "A PEM certificate chain for HTTP, instead of tls_cert. Requires HTTPS.")
-    http_tls_key: str = _setting("http", "", "The file with the private key of http_tls_cert.")
-    http_body_max_mb: int = _setting(
-        "http", 32, "Maximum size of a request, also after decompression.", _between(1, 1024)
-    )
+    http_tls_cert: str = HTTP.setting("", "A PEM certificate chain for HTTP, instead of tls_cert. Requires HTTPS.")
+    http_tls_key: str = HTTP.setting("", "The file with the private key of http_tls_cert.")
+    http_body_max_mb: int = HTTP.setting(32, "Maximum size of a request, also after decompression.", _between(1, 1024))
 
-    cluster_secret: str = _setting(
-        "security",
+    cluster_secret: str = SECURITY.setting(
         "",
         "The nodes of a cluster prove to each other that they know this secret. Use the same one on all machines; "
         f"'iotdb-cluster secret' prints a new one. The environment variable {SECRET_VARIABLE} overrides it. "
@@ -278,132 +272,121 @@ class Settings:
         _long_enough,
         secret=True,
     )
-    cluster_secret_file: str = _setting(
-        "security", "", "A file with the cluster_secret, to keep it apart from the settings."
+    cluster_secret_file: str = SECURITY.setting(
+        "", "A file with the cluster_secret, to keep it apart from the settings."
     )
-    require_read_schema: bool = _setting(
-        "security", False, "SHOW, COUNT and tag keys leave out the paths on which the user lacks READ_SCHEMA."
+    require_read_schema: bool = SECURITY.setting(
+        False, "SHOW, COUNT and tag keys leave out the paths on which the user lacks READ_SCHEMA."
     )
-    open_cluster_ports: str = _setting(
-        "security",
+    open_cluster_ports: str = SECURITY.setting(
         "auto",
         "Whether the meta port and the data port accept requests from callers without the secret. They can "
         "then read, write and change nodes without a password. true, false, or auto: true on loopback, else false.",
         _one_of("auto", "true", "false"),
     )
-    client_tls: str = _setting("security", "off", "TLS on the client and HTTP ports: off, allow or require.", TLS_MODE)
-    peer_tls: str = _setting("security", "off", "TLS on the meta and data ports: off, allow or require.", TLS_MODE)
-    tls_ca: str = _setting(
-        "security",
+    client_tls: str = SECURITY.setting("off", "TLS on the client and HTTP ports: off, allow or require.", TLS_MODE)
+    peer_tls: str = SECURITY.setting("off", "TLS on the meta and data ports: off, allow or require.", TLS_MODE)
+    tls_ca: str = SECURITY.setting(
         "tls/ca.pem",
         "The trusted authorities. The three TLS files are in PEM form, and a relative path starts at the configuration "
         "directory. Changed files are loaded without a restart.",
         _not_empty,
     )
-    tls_cert: str = _setting("security", "tls/node.pem", "The node's certificate chain, for local_ip.", _not_empty)
-    tls_key: str = _setting("security", "tls/node.key", "The private key of tls_cert.", _not_empty)
-    tls_client_certificates: bool = _setting(
-        "security", False, "Clients need a certificate from tls_ca, besides their password. Needs client_tls: require."
+    tls_cert: str = SECURITY.setting("tls/node.pem", "The node's certificate chain, for local_ip.", _not_empty)
+    tls_key: str = SECURITY.setting("tls/node.key", "The private key of tls_cert.", _not_empty)
+    tls_client_certificates: bool = SECURITY.setting(
+        False, "Clients need a certificate from tls_ca, besides their password. Needs client_tls: require."
     )
 
-    heartbeat_interval_ms: int = _setting("raft", 250, "Time between two heartbeats of a leader.", _between(1, 60_000))
-    commit_heartbeat_interval_ms: int = _setting(
-        "raft",
+    heartbeat_interval_ms: int = RAFT.setting(250, "Time between two heartbeats of a leader.", _between(1, 60_000))
+    commit_heartbeat_interval_ms: int = RAFT.setting(
         50,
         "Minimum time between two extra heartbeats that announce commits. Faster writes get none.",
         _between(0, 60_000),
     )
-    spare_append_delay_ms: int = _setting(
-        "raft",
+    spare_append_delay_ms: int = RAFT.setting(
         50,
         "How long a leader collects entries for a follower that was not needed for the last majority. 0: not at all.",
         _between(0, 100),
     )
-    election_timeout_min_ms: int = _setting(
-        "raft", 750, "Minimum time without a leader before it can be replaced.", TIME_MS
+    election_timeout_min_ms: int = RAFT.setting(
+        750, "Minimum time without a leader before it can be replaced.", TIME_MS
     )
-    election_timeout_max_ms: int = _setting(
-        "raft", 1_500, "Maximum time without a leader before a node starts an election.", TIME_MS
+    election_timeout_max_ms: int = RAFT.setting(
+        1_500, "Maximum time without a leader before a node starts an election.", TIME_MS
     )
-    leader_stall_timeout_ms: int = _setting(
-        "raft", 5_000, "A leader steps down if an entry is not committed within this time.", TIME_MS
+    leader_stall_timeout_ms: int = RAFT.setting(
+        5_000, "A leader steps down if an entry is not committed within this time.", TIME_MS
     )
-    append_max_bytes: int = _setting(
-        "raft", 4 * MIB, "Maximum bytes of log entries in one request.", _between(1024, 512 * MIB)
+    append_max_bytes: int = RAFT.setting(
+        4 * MIB, "Maximum bytes of log entries in one request.", _between(1024, 512 * MIB)
     )
-    append_max_entries: int = _setting("raft", 4_096, "Maximum number of log entries in one request.", COUNT)
-    uncommitted_max_bytes: int = _setting(
-        "raft", 64 * MIB, "Maximum uncommitted bytes of a group. Beyond that, it rejects writes as busy.", COUNT
+    append_max_entries: int = RAFT.setting(4_096, "Maximum number of log entries in one request.", COUNT)
+    uncommitted_max_bytes: int = RAFT.setting(
+        64 * MIB, "Maximum uncommitted bytes of a group. Beyond that, it rejects writes as busy.", COUNT
     )
-    uncommitted_max_entries: int = _setting(
-        "raft", 100_000, "Maximum uncommitted entries of a group. Beyond that, it rejects writes as busy.", COUNT
+    uncommitted_max_entries: int = RAFT.setting(
+        100_000, "Maximum uncommitted entries of a group. Beyond that, it rejects writes as busy.", COUNT
     )
-    inflight_appends_max: int = _setting(
-        "raft", 1, "Maximum number of append requests in flight to one follower.", _between(1, 64)
+    inflight_appends_max: int = RAFT.setting(
+        1, "Maximum number of append requests in flight to one follower.", _between(1, 64)
     )
-    transfer_timeout_ms: int = _setting("raft", 1_500, "Maximum time to hand leadership over.", TIME_MS)
-    raft_call_timeout_ms: int = _setting(
-        "raft", 1_500, "Maximum time to wait for the response to a heartbeat, a vote request or log entries.", TIME_MS
+    transfer_timeout_ms: int = RAFT.setting(1_500, "Maximum time to hand leadership over.", TIME_MS)
+    raft_call_timeout_ms: int = RAFT.setting(
+        1_500, "Maximum time to wait for the response to a heartbeat, a vote request or log entries.", TIME_MS
     )
-    snapshot_timeout_ms: int = _setting(
-        "raft", 600_000, "Maximum time for a follower to install a snapshot. After that, it is sent again.", TIME_MS
+    snapshot_timeout_ms: int = RAFT.setting(
+        600_000, "Maximum time for a follower to install a snapshot. After that, it is sent again.", TIME_MS
     )
 
-    memtable_limit_mb: int = _setting(
-        "storage", 64, "Maximum memory for new points of all groups. Beyond that, they are written to files.", SIZE_MB
+    memtable_limit_mb: int = STORAGE.setting(
+        64, "Maximum memory for new points of all groups. Beyond that, they are written to files.", SIZE_MB
     )
-    flush_interval_s: int = _setting(
-        "storage",
+    flush_interval_s: int = STORAGE.setting(
         3_600,
         "New points are written to files after this time, and at a stop if they are few. 0: only when memory is full.",
         _between(0, 31_536_000),
     )
-    segment_max_mb: int = _setting(
-        "storage", 32, "Size at which a log segment ends and a new one begins.", _between(1, 1024)
+    segment_max_mb: int = STORAGE.setting(
+        32, "Size at which a log segment ends and a new one begins.", _between(1, 1024)
     )
-    log_keep_entries: int = _setting(
-        "storage", 20_000, "Number of applied log entries that each group keeps for slow followers.", COUNT
+    log_keep_entries: int = STORAGE.setting(
+        20_000, "Number of applied log entries that each group keeps for slow followers.", COUNT
     )
-    log_keep_mb: int = _setting(
-        "storage", 32, "Maximum size of the applied log entries that each group keeps for slow followers.", SIZE_MB
+    log_keep_mb: int = STORAGE.setting(
+        32, "Maximum size of the applied log entries that each group keeps for slow followers.", SIZE_MB
     )
-    catch_up_keep_mb: int = _setting(
-        "storage", 256, "Additional log that a group keeps while a follower copies a snapshot.", SIZE_MB
+    catch_up_keep_mb: int = STORAGE.setting(
+        256, "Additional log that a group keeps while a follower copies a snapshot.", SIZE_MB
     )
-    slot_move_mb_per_second: int = _setting(
-        "storage", 64, "Maximum rate at which this node copies files from other nodes.", SIZE_MB
+    slot_move_mb_per_second: int = STORAGE.setting(
+        64, "Maximum rate at which this node copies files from other nodes.", SIZE_MB
     )
-    slot_move_call_timeout_ms: int = _setting(
-        "storage",
+    slot_move_call_timeout_ms: int = STORAGE.setting(
         5_000,
         "When data moves to this node: maximum time to wait for a source before another one is asked.",
         _between(100, 600_000),
     )
-    slot_move_timeout_s: int = _setting(
-        "storage",
-        600,
-        "A move of data without any progress for this time is aborted and started again.",
-        _between(1, 86_400),
+    slot_move_timeout_s: int = STORAGE.setting(
+        600, "A move of data without any progress for this time is aborted and started again.", _between(1, 86_400)
     )
-    disk_reserve_mb: int = _setting(
-        "storage", 512, "With less free disk space, writes are rejected.", _between(0, 1_048_576)
+    disk_reserve_mb: int = STORAGE.setting(
+        512, "With less free disk space, writes are rejected.", _between(0, 1_048_576)
     )
 
-    ttl_check_interval_ms: int = _setting("storage", 60_000, "Time between two checks for expired points.", TIME_MS)
+    ttl_check_interval_ms: int = STORAGE.setting(60_000, "Time between two checks for expired points.", TIME_MS)
 
-    log_level: str = _setting(
-        "logging", "info", "The lowest level that is logged.", _one_of("debug", "info", "warning", "error")
+    log_level: str = LOGGING.setting(
+        "info", "The lowest level that is logged.", _one_of("debug", "info", "warning", "error")
     )
-    log_format: str = _setting(
-        "logging", "auto", "text, json, or auto: text on a terminal, else JSON.", _one_of("auto", "text", "json")
+    log_format: str = LOGGING.setting(
+        "auto", "text, json, or auto: text on a terminal, else JSON.", _one_of("auto", "text", "json")
     )
-    log_file: str = _setting(
-        "logging", "", "A file to log to (relative: in the data directory). Empty: standard error."
+    log_file: str = LOGGING.setting("", "A file to log to (relative: in the data directory). Empty: standard error.")
+    log_file_max_mb: int = LOGGING.setting(
+        64, "Size at which a log file is renamed and a new one begins.", _between(1, 10_240)
     )
-    log_file_max_mb: int = _setting(
-        "logging", 64, "Size at which a log file is renamed and a new one begins.", _between(1, 10_240)
-    )
-    log_file_keep_count: int = _setting("logging", 5, "How many renamed log files are kept.", _between(0, 1000))
+    log_file_keep_count: int = LOGGING.setting(5, "How many renamed log files are kept.", _between(0, 1000))
 
     def __post_init__(self) -> None:
         for item in fields(self):

@@ -6,19 +6,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import Field, fields
 from typing import Any
 
-from iotdb_cluster.settings import Settings
+from iotdb_cluster.settings import Section, Settings
 
-SECTIONS = {
-    "address": "Addresses and ports of this node.",
-    "cluster": "The cluster. Use the same values on all of its nodes.",
-    "network": "Connections and messages.",
-    "clients": "Sessions, queries and writes of clients.",
-    "http": "The HTTP gateway, a separate process next to the node.",
-    "security": "Encryption, and access to the ports between nodes.",
-    "raft": "Timeouts and limits of the Raft groups. Use the same values on all nodes.",
-    "storage": "Directories, files and memory.",
-    "logging": "The log of the node.",
-}
 UNITS = "Units: _ms milliseconds, _s seconds, _mb MiB, _bytes bytes."
 
 
@@ -34,10 +23,10 @@ def as_yaml(chosen: Mapping[str, object] | None = None) -> str:
             lines += _entry(item, chosen[item.name])
     if chosen:
         lines.append("\n\n# ==== All other settings, with their defaults. Remove the '#' in front of one to change it.")
-    for section, heading in SECTIONS.items():
-        lines.append(f"\n# ---- {heading}")
+    for section in Section:
+        lines.append(f"\n# ---- {section.value}")
         for item in fields(Settings):
-            if item.metadata["section"] == section and item.name not in (chosen or ()):
+            if item.metadata["section"] is section and item.name not in (chosen or ()):
                 lines += _entry(item, item.default, "#" if chosen else "")
     return "\n".join(lines) + "\n"
 

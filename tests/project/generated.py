@@ -14,9 +14,9 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.gateway.__main__ import app as gateway_command
-from iotdb_cluster.node.config_text import SECTIONS, UNITS, as_yaml
+from iotdb_cluster.node.config_text import UNITS, as_yaml
 from iotdb_cluster.services.current.status import CODES
-from iotdb_cluster.settings import Settings
+from iotdb_cluster.settings import Section, Settings
 from tests.gateway.rig import gateway
 from tests.nodes.rig import new_nodes, running, wait_for
 from tests.project.pages import PROJECT
@@ -78,10 +78,10 @@ def _argument(argument) -> str:
 
 def _settings() -> Iterator[str]:
     yield UNITS
-    for section, heading in SECTIONS.items():
-        yield f"\n**{heading}**\n\n| setting | default | meaning |\n|---|---|---|"
+    for section in Section:
+        yield f"\n**{section.value}**\n\n| setting | default | meaning |\n|---|---|---|"
         for item in fields(Settings):
-            if item.metadata["section"] == section:
+            if item.metadata["section"] is section:
                 default = str(item.default).lower() if isinstance(item.default, bool) else str(item.default)
                 meaning = re.sub(r"'(iotdb-cluster [^']*)'", r"`\1`", item.metadata["meaning"])
                 yield f"| `{item.name}` | {default.replace(',', ', ')} | {meaning} |"
