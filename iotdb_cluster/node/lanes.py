@@ -7,12 +7,12 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any
 
 import structlog
 
 from iotdb_cluster.errors import Busy, ClusterError, Unreachable
-from iotdb_cluster.node.peer_connection import PeerConnection
+from iotdb_cluster.node.peer_connection import Connector, PeerConnection
 from iotdb_cluster.rpc.caller import BegunCall
 from iotdb_cluster.rpc.listener import join_all
 from iotdb_cluster.rpc.transport import Invocation, Lane, Port
@@ -50,19 +50,6 @@ class QueuedCall:
             log.error("on_done_failed", exc_info=error)
 
 
-class Connections(Protocol):
-    """The part of the transport that a lane uses."""
-
-    def connect(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
-        """A new connection; raises `Unreachable`."""
-
-    def end_call(self, connection: PeerConnection, call: BegunCall, ends_at_ms: int) -> Any:
-        """Wait for the answer to a call; raises its error."""
-
-    def now_ms(self) -> int:
-        """The time that `ends_at_ms` is measured in."""
-
-
 class _LaneThread:
     """The thread of one lane, which owns the connection.
 
@@ -72,9 +59,9 @@ class _LaneThread:
     `put` and `end` are called under the lock of `Lanes`, which guards `_queue`, `_sent`, `_is_waiting` and `_is_over`.
     """
 
-    def __init__(self, lanes: "Lanes", connections: Connections, key: LaneKey) -> None:
+    def __init__(self, lanes: "Lanes", connector: Connector, key: LaneKey) -> None:
         self._lanes = lanes
-        self._connections = connections
+        self._connector = connector
         self.key = key
         self._queue: deque[QueuedCall] = deque()
         self._is_waiting = False
@@ -166,7 +153,7 @@ class _LaneThread:
             connection = self._connection or self._connect(call.ends_at_ms)
             if call.begun is None:
                 call.begun = connection.begin_call(*call.build())
-            return self._connections.end_call(connection, call.begun, call.ends_at_ms)
+            return self._connector.end_call(connection, call.begun, call.ends_at_ms)
         except ClusterError as error:
             if self._connection is not None and not self._connection.is_open:
                 self._drop()
@@ -177,9 +164,9 @@ class _LaneThread:
 
     def _connect(self, ends_at_ms: int) -> PeerConnection:
         to, port, _ = self.key
-        if self._connections.now_ms() >= ends_at_ms:
+        if self._connector.now_ms() >= ends_at_ms:
             raise Unreachable(f"the call was queued until its time was over; {to} was not called")
-        self._connection = connection = self._connections.connect(to, port, ends_at_ms)
+        self._connection = connection = self._connector.connect(to, port, ends_at_ms)
         self._descriptor = connection.descriptor
         self._poll.register(self._descriptor, select.POLLIN)
         return connection
@@ -194,8 +181,8 @@ class _LaneThread:
 class Lanes:
     """The lanes of a node. A lane starts with its first call, and ends when it is idle."""
 
-    def __init__(self, connections: Connections, idle_s: float = IDLE_S) -> None:
-        self._connections = connections
+    def __init__(self, connector: Connector, idle_s: float = IDLE_S) -> None:
+        self._connector = connector
         self.idle_s = idle_s
         self.guard = threading.Lock()
         self._lanes: dict[LaneKey, _LaneThread] = {}
@@ -213,7 +200,7 @@ class Lanes:
     def _put(self, key: LaneKey, call: QueuedCall) -> Busy | None:
         lane = self._lanes.get(key)
         if lane is None:
-            lane = _LaneThread(self, self._connections, key)
+            lane = _LaneThread(self, self._connector, key)
             try:
                 lane.thread.start()
             except RuntimeError as error:

@@ -1,19 +1,33 @@
 """Connections to other nodes. Both sides prove who they are before anything else is sent."""
 
+import threading
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from time import perf_counter
 from typing import Any
+
+import structlog
 
 from iotdb_cluster.errors import NotAuthenticated, RemoteError, RequestError, Unreachable
 from iotdb_cluster.metagroup.introductions import Introductions
-from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
+from iotdb_cluster.metrics import Durations
+from iotdb_cluster.node.backoff import Backoff
+from iotdb_cluster.rpc.caller import BegunCall, ThriftClient, liveness_at
 from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1, Greeting
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.wire.codec import ApplicationError, Codec
+
+log = structlog.get_logger()
+
+CONNECT_TIMEOUT_MS = 2_000
+"""Maximum time to connect, even if the call itself may take longer."""
+
+HEARTBEAT = "sendHeartBeat"
+"""Only this call measures the network. Others may wait for a disk, too."""
 
 SERVICES = {Port.META: "MetaExtension", Port.DATA: "DataExtension"}
 """The services of our nodes, which extend the mirrored ones."""
@@ -26,16 +40,57 @@ class PeerConnection(ThriftClient):
 
 @dataclass
 class Connector:
+    """Opens the connections of lanes and of waiting callers. Thread-safe."""
+
     codec: Codec
     secret: bytes
     introductions: Callable[[], Introductions]
     """A function, because the node is created after its transport."""
-    left_ms: Callable[[int], int]
-    """The time until a deadline."""
-    connect_timeout_ms: int
-    tls: Tls | None
+    now_ms: Callable[[], int]
+    draw: Callable[[int, int], int]
+    round_trips: Callable[[str], Durations]
+    """Returns the `Durations` of a peer, which collect its answer times to heartbeats."""
+    tls: Tls | None = None
+    is_closed: bool = False
+    _guard: threading.Lock = field(default_factory=threading.Lock)
+    _backoffs: dict[tuple[Node, Port], Backoff] = field(default_factory=dict)
 
-    def open(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
+    def connect(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
+        """Connect, unless it is too early for another attempt; raises `Unreachable`."""
+        if self.is_closed:
+            raise Unreachable(f"this node stops; {to} was not called")
+        with self._guard:
+            backoff = self._backoffs.setdefault((to, port), Backoff(self.now_ms, self.draw))
+        backoff.check()
+        try:
+            connection = self._open(to, port, ends_at_ms)
+        except Unreachable as error:
+            if backoff.failed(error.message):
+                log.warning("peer_not_reached", peer=str(to), port=port.value, why=error.message)
+            raise
+        if backoff.succeeded():
+            log.info("peer_reached", peer=str(to), port=port.value)
+        return connection
+
+    def end_call(self, connection: PeerConnection, call: BegunCall, ends_at_ms: int) -> Any:
+        """Wait for the answer to a call of a lane; raises its error."""
+        answer = connection.end_call(call, self.left_ms(ends_at_ms))
+        if call.method == HEARTBEAT:
+            self.round_trips(str(connection.peer.node.identifier)).add(perf_counter() - call.begun_at_s)
+        return answer
+
+    def introduce(self, address: tuple[str, int], ends_at_ms: int) -> Introduction:
+        """The introduction of the node that answers at a meta port, which may be unknown.
+
+        Raises `Unreachable`, or `NotAuthenticated` if that node has another secret.
+        """
+        with self._connect(address, Port.META, ends_at_ms) as client:
+            return self._greet(client, address, Port.META, ends_at_ms)[0]
+
+    def left_ms(self, ends_at_ms: int) -> int:
+        return max(0, ends_at_ms - self.now_ms())
+
+    def _open(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
         """Connect to exactly this node; raises `Unreachable`."""
         address = to.meta_address if port is Port.META else to.data_address
         is_alive = liveness_at(to.meta_address, SERVICES[Port.META], "checkAlive", self.tls)
@@ -54,16 +109,8 @@ class Connector:
             on_error.pop_all()
         return client
 
-    def introduce(self, address: tuple[str, int], ends_at_ms: int) -> Introduction:
-        """The introduction of the node that answers at a meta port, which may be unknown.
-
-        Raises `Unreachable`, or `NotAuthenticated` if that node has another secret.
-        """
-        with self._connect(address, Port.META, ends_at_ms) as client:
-            return self._greet(client, address, Port.META, ends_at_ms)[0]
-
     def _connect(self, address: tuple[str, int], port: Port, ends_at_ms: int, **more: Any) -> PeerConnection:
-        timeout_ms = min(self.connect_timeout_ms, self.left_ms(ends_at_ms))
+        timeout_ms = min(CONNECT_TIMEOUT_MS, self.left_ms(ends_at_ms))
         return PeerConnection(address, SERVICES[port], self.codec, connect_timeout_ms=timeout_ms, tls=self.tls, **more)
 
     def _greet(

@@ -20,6 +20,7 @@ from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.node.gateway import GatewaySupervisor
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
+from iotdb_cluster.node.peer_connection import Connector
 from iotdb_cluster.node.systemd import notify, send_watchdog_messages
 from iotdb_cluster.node.threads import Background, Shutdown, Turns
 from iotdb_cluster.node.transport import PeerTransport
@@ -86,15 +87,16 @@ class NodeProcess:
         draw = random.Random().randint  # seeded by the system, so that nodes draw different numbers
         self._turns = Turns(lambda: self._node.turn(), lambda: self._node.context.runtime.backlog, self._end.fault)
         self._metrics = Metrics(expiry_meter(own, settings))
-        self._transport = PeerTransport(
+        connector = Connector(
             codec,
             settings.secret,
             lambda: self._node.introductions,
-            self._clock,
+            self._clock.now_ms,
             draw,
-            round_trips=self._metrics.round_trips,
-            tls=self._peer_tls,
+            self._metrics.round_trips,
+            self._peer_tls,
         )
+        self._transport = PeerTransport(connector)
         self._background = Background(self._end.fault, return_freed_memory)
         journal = Journal(
             self._disk,

@@ -11,9 +11,11 @@ import pytest
 
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import NoLeader, NotAuthenticated, OutcomeUnknown, RemoteError, Unreachable
+from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.node import transport as peers
 from iotdb_cluster.node.backoff import LONGEST_PAUSE_MS, Backoff
 from iotdb_cluster.node.lanes import Lanes, QueuedCall
+from iotdb_cluster.node.peer_connection import Connector
 from iotdb_cluster.node.transport import PeerTransport
 from iotdb_cluster.pending import Pending, drive, gather
 from iotdb_cluster.rpc.handshake import Handshake, Side, new_nonce
@@ -119,7 +121,8 @@ def node_at(server: ThriftServer, identifier: int = IDENTIFIER) -> Node:
 
 @contextmanager
 def transport(**options: Any) -> Iterator[PeerTransport]:
-    made = PeerTransport(CODEC, SECRET, Names, MonotonicClock(), lambda low, high: low, **options)
+    connector = Connector(CODEC, SECRET, Names, MonotonicClock().now_ms, lambda low, high: low, Metrics().round_trips)
+    made = PeerTransport(connector, **options)
     try:
         yield made
     finally:
@@ -553,9 +556,9 @@ def test_a_refused_connection_fails_at_once_and_the_next_call_does_not_even_try(
         to = node_at(server)
     attempts = []
     with transport() as made:
-        opened = made._connector.open
-        monkeypatch.setattr(made._connector, "open", lambda *args: attempts.append(1) or opened(*args))
-        made.now_ms = made._backoffs[to, Port.META]._now_ms = lambda: 5
+        opened = made._connector._open
+        monkeypatch.setattr(made._connector, "_open", lambda *args: attempts.append(1) or opened(*args))
+        made._connector.now_ms = lambda: 5
         for _ in range(5):
             with pytest.raises(Unreachable, match="refused"):
                 made.call(to, Port.META, "timeoutNow", arguments(1), TIME_MS).wait()
