@@ -6,7 +6,7 @@ runs the same coroutines on virtual time.
 
 import threading
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from typing import Any, Generic, Protocol, TypeVar, cast
+from typing import Any, Generic, TypeAlias, TypeVar, cast
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import OutcomeUnknown
@@ -14,16 +14,8 @@ from iotdb_cluster.errors import OutcomeUnknown
 T = TypeVar("T")
 
 
-class Suspension(Protocol):
-    """A waiting coroutine yields this. Resume it when `pending` is done or `deadline` has passed."""
-
-    @property
-    def pending(self) -> "Pending[Any]":
-        """The awaited value."""
-
-    @property
-    def deadline(self) -> Deadline | None:
-        """None: wait without a limit."""
+Suspension: TypeAlias = "Pending[Any] | Within[Any]"
+"""A waiting coroutine yields this. Resume it when its `pending` is done, or its `deadline`, if any, has passed."""
 
 
 class Pending(Generic[T]):
@@ -259,29 +251,14 @@ def backoff_ms(attempt: int, first_ms: int, longest_ms: int) -> int:
     return min(first_ms << min(attempt, 16), max(first_ms, longest_ms))
 
 
-def drive(coroutine: Coroutine[Any, None, T], clock: Clock, deadline: Deadline | None = None) -> T:
-    """Run a coroutine in the calling thread, blocking on whatever it awaits.
-
-    If `deadline` passes, `OutcomeUnknown` is raised inside the coroutine, so that it can clean up.
-    """
+def drive(coroutine: Coroutine[Any, None, T], clock: Clock) -> T:
+    """Run a coroutine in the calling thread, blocking on whatever it awaits."""
     try:
-        suspension: Suspension = coroutine.send(None)
         while True:
-            until = _earlier(suspension.deadline, deadline)
-            timeout_s = None if until is None else until.left_ms(clock.now_ms()) / 1000
-            settled = suspension.pending.block(timeout_s)
-            if not settled and deadline is not None and until is not suspension.deadline:
-                coroutine.throw(OutcomeUnknown("the deadline of the call passed before there was an answer"))
-                raise OutcomeUnknown("the call went on waiting after its deadline")
-            suspension = coroutine.send(None)
+            suspension: Suspension = coroutine.send(None)
+            deadline = suspension.deadline
+            suspension.pending.block(None if deadline is None else deadline.left_ms(clock.now_ms()) / 1000)
     except StopIteration as finished:
         return cast(T, finished.value)
     finally:
         coroutine.close()
-
-
-def _earlier(first: Deadline | None, second: Deadline | None) -> Deadline | None:
-    """The earlier deadline, or `first` if they are equal. None means no deadline."""
-    if first is None or second is None:
-        return first or second
-    return min(first, second)

@@ -136,40 +136,6 @@ def test_a_value_that_is_there_is_taken_even_after_the_deadline() -> None:
     assert 5 == drive(late(), StoppedClock())
 
 
-def test_the_deadline_of_a_whole_call_is_raised_inside_so_that_it_can_tidy_up() -> None:
-    tidied = []
-
-    async def holds_something() -> int:
-        try:
-            return await Pending[int]()
-        finally:
-            tidied.append(True)
-
-    with pytest.raises(OutcomeUnknown):
-        drive(holds_something(), StoppedClock(), Deadline(1_000))
-    assert [True] == tidied
-
-
-def test_a_coroutine_may_answer_its_deadline_but_not_wait_on() -> None:
-    async def answers() -> str:
-        try:
-            await Pending[int]()
-        except OutcomeUnknown:
-            return "answered"
-        return "no deadline"
-
-    async def waits_on() -> str:
-        try:
-            await Pending[int]()
-        except OutcomeUnknown:
-            await Pending[int]()
-        return "waited on"
-
-    assert "answered" == drive(answers(), StoppedClock(), Deadline(1_000))
-    with pytest.raises(OutcomeUnknown, match="went on waiting"):
-        drive(waits_on(), StoppedClock(), Deadline(1_000))
-
-
 def test_a_pause_ends_at_its_deadline_and_not_with_an_error() -> None:
     async def pauses() -> str:
         await pause(Deadline(1_000))
