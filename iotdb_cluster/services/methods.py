@@ -108,11 +108,11 @@ def client_service(service: ClientService, backups: BackupService) -> Service:
         "deleteStorageGroups": Method(service.delete_storage_groups, SESSION, status_of),
         "insert": Method(service.insert, SESSION, status_of),
         "insertBatch": Method(service.insert_batch, SESSION, batch_executed),
-        "insertRowInBatch": Method(service.insert_row_in_batch, SESSION, _no_rows),
+        "insertRowInBatch": Method(service.insert_row_in_batch, SESSION, _one_row),
         "deleteData": Method(service.delete_data, SESSION, status_of),
-        "testInsertRow": Method(service.test_insert_row, ANYONE),
-        "testInsertBatch": Method(service.test_insert_batch, ANYONE),
-        "testInsertRowInBatch": Method(service.test_insert_row_in_batch, ANYONE),
+        "testInsertRow": _network_test(status()),
+        "testInsertBatch": _network_test(structs.TSExecuteBatchStatementResp(status=status(), result=[])),
+        "testInsertRowInBatch": _network_test(_one_row(None)),
         "executeStatement": Method(service.execute_statement, SESSION, executed),
         "executeQueryStatement": Method(service.execute_query_statement, SESSION, executed),
         "executeUpdateStatement": Method(service.execute_update_statement, SESSION, executed),
@@ -156,7 +156,6 @@ def current_client_service(clients: Clients, dialect: Dialect) -> Service:
         "requestStatementId": Method(service.request_statement_id, ANYONE),
         "getTimeZone": Method(service.get_time_zone, SESSION, no_time_zone),
         "getProperties": Method(service.get_properties, ANYONE),
-        "testConnectionEmptyRPC": Method(service.test_connection, ANYONE),
         "executeFastLastDataQueryForOneDeviceV2": Method(in_blocks.query_last_data_of_device, SESSION, executed),
         "executeFastLastDataQueryForOnePrefixPath": Method(in_blocks.query_last_data_below, SESSION, executed),
         "querySchemaTemplate": Method(service.refuse_template, SESSION, no_template),
@@ -185,7 +184,7 @@ def current_client_service(clients: Clients, dialect: Dialect) -> Service:
         "insertRecordsOfOneDevice": writes.insert_records_of_one_device,
         "insertStringRecord": writes.insert_string_record,
         "insertStringRecords": writes.insert_string_records,
-        "insertStringRecordsOfOneDevice": writes.insert_string_records_of_one_device,
+        "insertStringRecordsOfOneDevice": writes.insert_string_records,
         "insertTablet": writes.insert_tablet,
         "insertTablets": writes.insert_tablets,
         "deleteData": service.delete_data,
@@ -195,13 +194,13 @@ def current_client_service(clients: Clients, dialect: Dialect) -> Service:
         **dict.fromkeys(_TEMPLATE_CALLS, service.refuse_template),
     }
     methods |= {name: Method(handler, SESSION, refused) for name, handler in with_status_only.items()}
-    methods |= dict.fromkeys(_TEST_INSERTS, Method(writes.test_insert, ANYONE))
+    methods |= dict.fromkeys(_NETWORK_TESTS, _network_test(service.statuses.success))
     return Service("IClientRPCService", methods, partial(_admit_client, service.sessions))
 
 
-_TEST_INSERTS = (
+_NETWORK_TESTS = (
     "testInsertRecord", "testInsertRecords", "testInsertRecordsOfOneDevice", "testInsertStringRecord",
-    "testInsertStringRecords", "testInsertTablet", "testInsertTablets",
+    "testInsertStringRecords", "testInsertTablet", "testInsertTablets", "testConnectionEmptyRPC",
 )  # fmt: skip
 _TEMPLATE_CALLS = (
     "createSchemaTemplate", "appendSchemaTemplate", "pruneSchemaTemplate", "setSchemaTemplate", "unsetSchemaTemplate",
@@ -237,6 +236,11 @@ def _admit_client(sessions: Sessions, access: Access, call: Call, connection: An
     return session
 
 
+def _network_test(answer: object) -> Method:
+    """A method with which clients measure the network: the request is read, and nothing is stored."""
+    return Method(lambda *_: answer, ANYONE)
+
+
 def _in_answer(
     answer: Callable[..., Any], to_status: Callable[[RequestError], Any] = status_of, **fields: object
 ) -> Callable[[RequestError], Any]:
@@ -248,8 +252,8 @@ def _no_time_zone(error: RequestError) -> structs.TSGetTimeZoneResp:
     return structs.TSGetTimeZoneResp(status=status(StatusCode.GENERATE_TIME_ZONE_ERROR), timeZone=UNKNOWN_ZONE)
 
 
-def _no_rows(error: RequestError) -> structs.TSExecuteInsertRowInBatchResp:
-    return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=[status_of(error)])
+def _one_row(outcome: RequestError | None) -> structs.TSExecuteInsertRowInBatchResp:
+    return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=[status_of(outcome)])
 
 
 def _no_query(error: RequestError) -> structs.QueryAnswer:

@@ -114,9 +114,6 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
             maxConcurrentClientNum=self._node.context.settings.max_concurrent_client_num,
         )
 
-    def test_connection(self, connection: Caller) -> structs.TSStatus:
-        return self._success
-
     # -- schema ------------------------------------------------------------------------------------------------------
 
     async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:

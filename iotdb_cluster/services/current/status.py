@@ -106,10 +106,6 @@ class Statuses:
         self.success = structs.TSStatus(code=SUCCESS, message="")
         """Shared by all answers, so it must not be changed."""
 
-    def of(self, outcome: Outcome) -> structs.TSStatus:
-        """The status of an outcome."""
-        return self.success if outcome is None else self.of_error(outcome)
-
     def of_error(self, error: RequestError) -> structs.TSStatus:
         """The status of an error. `needRetry` makes clients since 1.0 repeat a call that certainly had no effect."""
         is_temporary = isinstance(error, NoLeader | NotReady) or error.code is StatusCode.NO_LEADER

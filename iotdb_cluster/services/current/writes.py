@@ -9,7 +9,7 @@ from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.ingest.layout import RowBlocks, check_lengths
 from iotdb_cluster.requests.ingest.records import block_of_record, blocks_of_records
 from iotdb_cluster.requests.ingest.texts import blocks_of_texts
-from iotdb_cluster.requests.sessions import Caller, Session
+from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.current.encoded_tablets import plain_tablet
 from iotdb_cluster.services.current.record_batches import RecordBatch
@@ -62,15 +62,9 @@ class CurrentWriteService:
         return await self._insert_texts(row, session, request.isAligned)
 
     async def insert_string_records(
-        self, request: structs.TSInsertStringRecordsReq, session: Session
+        self, request: structs.TSInsertStringRecordsReq | structs.TSInsertStringRecordsOfOneDeviceReq, session: Session
     ) -> structs.TSStatus:
-        """Rows of texts, of any devices."""
-        return await self._insert_texts(_lists(request), session, request.isAligned)
-
-    async def insert_string_records_of_one_device(
-        self, request: structs.TSInsertStringRecordsOfOneDeviceReq, session: Session
-    ) -> structs.TSStatus:
-        """Rows of texts, of one device."""
+        """Rows of texts, of one device or of any."""
         return await self._insert_texts(_lists(request), session, request.isAligned)
 
     async def _insert_texts(self, rows: _Lists, session: Session, is_aligned: bool | None) -> structs.TSStatus:
@@ -100,10 +94,6 @@ class CurrentWriteService:
         return await self._insert(rows, session, is_about_many=True)
 
     # -- shared ------------------------------------------------------------------------------------------------------
-
-    def test_insert(self, request: object, connection: Caller) -> structs.TSStatus:
-        """Measures the way here: the request is read and nothing is stored."""
-        return self._statuses.success
 
     async def _insert(self, rows: RowBlocks, session: Session, *, is_about_many: bool = False) -> structs.TSStatus:
         """With `is_about_many`, the client expects an answer for each part of the request, not one for all."""

@@ -243,21 +243,6 @@ class ClientService(ClientCalls[structs.TSStatus]):
         await self._statements.change(session).delete_up_to(stored(request.paths), request.timestamp)
         return self._done
 
-    # -- calls that store nothing, for measurements of the network ---------------------------------------------------
-
-    def test_insert_row(self, request: structs.TSInsertReq, connection: Caller) -> structs.TSStatus:
-        return status()
-
-    def test_insert_batch(
-        self, request: structs.TSBatchInsertionReq, connection: Caller
-    ) -> structs.TSExecuteBatchStatementResp:
-        return structs.TSExecuteBatchStatementResp(status=status(), result=[])
-
-    def test_insert_row_in_batch(
-        self, request: structs.TSInsertInBatchReq, connection: Caller
-    ) -> structs.TSExecuteInsertRowInBatchResp:
-        return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=[status()])
-
     # -- statements --------------------------------------------------------------------------------------------------
 
     async def execute_statement(
