@@ -128,14 +128,11 @@ def _bounds(condition: Filter, *, negated: bool) -> tuple[int, int]:
             if one[0] > one[1]:
                 return other
             return one if other[0] > other[1] else (min(one[0], other[0]), max(one[1], other[1]))
-        case GroupByWindows(_, _, start, end):
-            return (FIRST_TIME, LAST_TIME) if negated else (start, end)
+        case GroupByWindows(_, _, start, end) if not negated:
+            return start, end
         case Compare(op, FilterKind.TIME, constant):
             return _compare_bounds(_OPPOSITE[op] if negated else op, constant.value)
-        case Compare():
-            return FIRST_TIME, LAST_TIME
-        case _:
-            assert_never(condition)
+    return FIRST_TIME, LAST_TIME
 
 
 def _compare_bounds(op: CompareOp, constant: float | bytes) -> tuple[int, int]:
@@ -145,8 +142,6 @@ def _compare_bounds(op: CompareOp, constant: float | bytes) -> tuple[int, int]:
     match op:
         case CompareOp.EQ:
             return low, high
-        case CompareOp.NEQ:
-            return FIRST_TIME, LAST_TIME
         case CompareOp.GT:
             return high + 1, LAST_TIME
         case CompareOp.GTEQ:
@@ -155,8 +150,7 @@ def _compare_bounds(op: CompareOp, constant: float | bytes) -> tuple[int, int]:
             return FIRST_TIME, low - 1
         case CompareOp.LTEQ:
             return FIRST_TIME, high
-        case _:
-            assert_never(op)
+    return FIRST_TIME, LAST_TIME
 
 
 def _check_compare(condition: Compare, data_type: DataType | None) -> None:
@@ -203,12 +197,8 @@ def _compare_integers(op: CompareOp, values: Values, constant: Any) -> Mask:
             if op in (CompareOp.EQ, CompareOp.NEQ):
                 return np.full(len(values), op is CompareOp.NEQ, dtype=np.bool_)
             # x > 2.5 and x >= 2.5 both begin at 3; x < 2.5 and x <= 2.5 both end at 2.
-            op, constant = (
-                (CompareOp.GT, math.floor(constant))
-                if op in (CompareOp.GT, CompareOp.GTEQ)
-                else (CompareOp.LTEQ, math.floor(constant))
-            )
-        constant = int(constant)
+            op = CompareOp.GT if op in (CompareOp.GT, CompareOp.GTEQ) else CompareOp.LTEQ
+        constant = math.floor(constant)
     limits = np.iinfo(values.dtype)
     if not limits.min <= constant <= limits.max:
         return np.full(len(values), _OPERATORS[op](0, 1 if constant > 0 else -1), dtype=np.bool_)

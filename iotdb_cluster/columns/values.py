@@ -8,6 +8,7 @@ import re
 import struct
 from collections.abc import Callable
 from fractions import Fraction
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -91,15 +92,7 @@ def _boolean(text: str) -> bool:
         raise ValueError("not a BOOLEAN") from None
 
 
-def _int32(text: str) -> int:
-    return _integer(text, 1 << 31)
-
-
-def _int64(text: str) -> int:
-    return _integer(text, 1 << 63)
-
-
-def _integer(text: str, limit: int) -> int:
+def _integer(limit: int, text: str) -> int:
     if not (text.isdigit() and text.isascii()) and not _INTEGER.fullmatch(text):
         raise ValueError("not a decimal integer")
     number = int(text)
@@ -163,8 +156,8 @@ NUMBERS = DECIMALS | {DataType.INT32, DataType.INT64}
 
 CONVERTERS: dict[DataType, Callable[[str], Value]] = {
     DataType.BOOLEAN: _boolean,
-    DataType.INT32: _int32,
-    DataType.INT64: _int64,
+    DataType.INT32: partial(_integer, 1 << 31),
+    DataType.INT64: partial(_integer, 1 << 63),
     DataType.FLOAT: _float,
     DataType.DOUBLE: _double,
     DataType.TEXT: _text,

@@ -150,11 +150,7 @@ def time_range(first: int, last: int, condition: Predicate | None = None) -> Pre
 
 
 def _within(first: int, last: int) -> Filter:
-    """The filter of the times from `first` to `last`."""
-    return filters.And(
-        Compare(CompareOp.GTEQ, FilterKind.TIME, Scalar(ValueClass.LONG, first)),
-        Compare(CompareOp.LTEQ, FilterKind.TIME, Scalar(ValueClass.LONG, last)),
-    )
+    return filters.And(time_test(CompareOp.GTEQ, first).test, time_test(CompareOp.LTEQ, last).test)
 
 
 def _filters(condition: Predicate) -> dict[int | None, Filter]:

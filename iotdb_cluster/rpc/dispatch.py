@@ -13,7 +13,7 @@ import structlog
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Fault, RequestError, StatusCode
 from iotdb_cluster.large_requests import turn_of
-from iotdb_cluster.metrics import Durations, Metrics
+from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import drive
 from iotdb_cluster.rpc.frames import MessageRefused
 from iotdb_cluster.types.values import value
@@ -116,27 +116,19 @@ NOBODY = Header(Protocol.BINARY, MessageKind.CALL, "", 0)
 """Answers a message whose own header is damaged. All clients understand it as a refusal."""
 
 
+@dataclass(eq=False)
 class Dispatcher:
     """Serves one port. It has no state, so all connections share it."""
 
-    def __init__(
-        self,
-        service: Service,
-        codec: Codec,
-        clock: Clock,
-        answer_max_bytes: int,
-        on_fault: Callable[[Fault], None],
-        metrics: Metrics,
-    ) -> None:
-        self._service = service
-        self._codec = codec
-        self._clock = clock
-        self._answer_max_bytes = answer_max_bytes
-        self._on_fault = on_fault
-        self._metrics = metrics
-        self._durations: dict[str, Durations] = {
-            method: metrics.calls(service.name, method) for method in service.methods
-        }
+    _service: Service
+    _codec: Codec
+    _clock: Clock
+    _answer_max_bytes: int
+    _on_fault: Callable[[Fault], None]
+    _metrics: Metrics
+
+    def __post_init__(self) -> None:
+        self._durations = {method: self._metrics.calls(self._service.name, method) for method in self._service.methods}
 
     def answer(self, message: bytes, connection: Any) -> Answer:
         """Answer one call. Never raises."""

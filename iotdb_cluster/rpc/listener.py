@@ -177,7 +177,6 @@ class ThriftServer:
 
 
 def _listen(address: tuple[str, int], service: str) -> socket.socket:
-    """Bind and listen."""
     host, port = address
     try:
         family, kind, protocol, _, where = socket.getaddrinfo(

@@ -22,10 +22,6 @@ _HEAD_V3 = _HEAD.replace(
 def python_type(type: FieldType) -> str:
     """The Python type of a type of the IDL."""
     match type.kind:
-        case Kind.BOOL:
-            return "bool"
-        case Kind.DOUBLE:
-            return "float"
         case Kind.STRING:
             return "bytes" if type.is_binary else "str"
         case Kind.LIST:
@@ -34,7 +30,7 @@ def python_type(type: FieldType) -> str:
             return f"dict[{python_type(type.inner[0])}, {python_type(type.inner[1])}]"
         case Kind.STRUCT if type.struct is not None:
             return type.struct.name
-    return "int"
+    return {Kind.BOOL: "bool", Kind.DOUBLE: "float"}.get(type.kind, "int")
 
 
 def stubs() -> dict[str, str]:

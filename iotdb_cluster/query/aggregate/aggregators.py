@@ -1,6 +1,7 @@
 """Aggregators compute partial aggregates of series, block by block."""
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 import numpy as np
@@ -34,27 +35,20 @@ class Aggregator(Protocol):
         """Free everything. A second call does nothing."""
 
 
+@dataclass(eq=False)
 class SeriesAggregator:
     """Aggregates one series. `begin` opens it when it is first needed: in a store of this node, or as rows.
 
     If a whole part of a file lies in one window, its statistics usually answer.
     """
 
-    def __init__(
-        self,
-        begin: Callable[[], SeriesReader | RowStream],
-        position: int,
-        data_type: DataType,
-        functions: frozenset[Function],
-        guard: Guard,
-    ) -> None:
-        self._begin = begin
-        self._position = position
-        self._data_type = data_type
-        self._functions = functions
-        self._guard = guard
-        self._reader: SeriesReader | RowStream | None = None
-        self._ready: Points | WholePart | None = None
+    _begin: Callable[[], SeriesReader | RowStream]
+    _position: int
+    _data_type: DataType
+    _functions: frozenset[Function]
+    _guard: Guard
+    _reader: SeriesReader | RowStream | None = None
+    _ready: Points | WholePart | None = None
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """Aggregate up to the end of the windows. Points after it are kept for the next call."""

@@ -1,6 +1,7 @@
 """Aggregates many local series together: a whole row group of a file, or a block in memory, for all its devices."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain, count, repeat
 from typing import NamedTuple
@@ -42,6 +43,7 @@ def local_aggregator(
     return LocalAggregator(begin, series, time_bounds(condition), one_by_one, guard, only_last=only_last)
 
 
+@dataclass(eq=False)
 class LocalAggregator:
     """Aggregates many series between two times.
 
@@ -49,24 +51,14 @@ class LocalAggregator:
     last rows of their device lack, and for those whose device no longer exists.
     """
 
-    def __init__(
-        self,
-        begin: Callable[[], Sequence[GroupReader]],
-        series: LocalSeries,
-        bounds: tuple[int, int],
-        one_by_one: Callable[[int], Aggregator],
-        guard: Guard,
-        *,
-        only_last: bool,
-    ) -> None:
-        self._begin = begin
-        self._series = series
-        self._bounds = bounds
-        self._one_by_one = one_by_one
-        self._guard = guard
-        self._only_last = only_last
-        self._groups: list[_Group] | None = None
-        self._others = SequentialAggregator([])
+    _begin: Callable[[], Sequence[GroupReader]]
+    _series: LocalSeries
+    _bounds: tuple[int, int]
+    _one_by_one: Callable[[int], Aggregator]
+    _guard: Guard
+    only_last: bool = field(kw_only=True)
+    _groups: "list[_Group] | None" = None
+    _others: Aggregator = field(default_factory=lambda: SequentialAggregator([]))
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """The partial aggregates by position of the series."""
@@ -76,7 +68,7 @@ class LocalAggregator:
         for group in self._groups or ():
             found |= group.aggregate(grid, self._guard)
         found |= await self._others.aggregate(grid)
-        if self._only_last:
+        if self.only_last:
             lacking = [position for group in self._groups or () for position in group.lacking]
             found |= await SequentialAggregator([self._one_by_one(position) for position in lacking]).aggregate(grid)
         if self._bounds[1] <= grid.last:
@@ -90,7 +82,7 @@ class LocalAggregator:
         self._others.close()
 
     def _open(self) -> None:
-        self._groups = [_Group(each, self._series, self._bounds, only_last=self._only_last) for each in self._begin()]
+        self._groups = [_Group(each, self._series, self._bounds, only_last=self.only_last) for each in self._begin()]
         others = self._series.positions_except([*chain.from_iterable(group.reader.devices for group in self._groups)])
         self._others = SequentialAggregator([*map(self._one_by_one, others)])
 

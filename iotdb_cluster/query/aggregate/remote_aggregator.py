@@ -1,6 +1,7 @@
 """Aggregates series on another node, with one call for each data group."""
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 import structlog
 
@@ -16,6 +17,7 @@ from iotdb_cluster.types.identity import GroupId
 log = structlog.get_logger()
 
 
+@dataclass(eq=False)
 class RemoteAggregator:
     """Aggregates the series of one data group on another node.
 
@@ -23,31 +25,24 @@ class RemoteAggregator:
     `by_points` reads the points from the other node and aggregates them here. `series` are given by position.
     """
 
-    def __init__(
-        self,
-        sources: Sources,
-        group: GroupId,
-        windows: Windows | None,
-        series: Mapping[int, WindowsOfSeries],
-        by_points: Aggregator,
-    ) -> None:
-        self._node, self._context = sources.node, sources.context
-        self._group = group
-        self._series = series
-        self._count = Grid.of(windows).count
-        self._is_pushed_down = self._count * len(series) <= MAX_CELLS
-        self._by_points = by_points
+    _sources: Sources
+    _group: GroupId
+    _windows: Windows | None
+    _series: Mapping[int, WindowsOfSeries]
+    _by_points: Aggregator
+    _has_failed: bool = False
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """The partial aggregates by position of the series. Raises if the fallback fails, too."""
-        if self._is_pushed_down and grid.count == self._count:
+        count = Grid.of(self._windows).count
+        if grid.count == count and count * len(self._series) <= MAX_CELLS and not self._has_failed:
             try:
                 return await self._aggregate_there(grid)
             except RequestError as error:
                 # Do not start the fallback if the query has ended or has no time left.
-                self._context.check()
+                self._sources.context.check()
                 log.info("aggregates_fall_back_to_points", group=self._group, why=error.message)
-                self._is_pushed_down = False
+                self._has_failed = True
         return await self._by_points.aggregate(grid)
 
     def close(self) -> None:
@@ -55,8 +50,9 @@ class RemoteAggregator:
         self._by_points.close()
 
     async def _aggregate_there(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
-        request = WindowsRequest(self._group, self._context.consistency, 0, [*self._series.values()], grid.windows)
-        _, answer = await self._node.ask_remote_member(self._node.calls.windows, request, self._context)
+        node, context = self._sources.node, self._sources.context
+        request = WindowsRequest(self._group, context.consistency, 0, [*self._series.values()], grid.windows)
+        _, answer = await node.ask_remote_member(node.calls.windows, request, context)
         if len(answer) != len(self._series):
             raise MalformedInput(f"the other node aggregated {len(answer)} series instead of {len(self._series)}")
         return {

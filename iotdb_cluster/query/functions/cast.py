@@ -7,18 +7,12 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.columns.values import DECIMALS
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.types.schema import DataType, LogicalType
 
-ARROW_TYPES = {
-    DataType.BOOLEAN: pa.bool_(),
-    DataType.INT32: pa.int32(),
-    DataType.INT64: pa.int64(),
-    DataType.FLOAT: pa.float32(),
-    DataType.DOUBLE: pa.float64(),
-    DataType.TEXT: pa.binary(),
-}
+ARROW_TYPES = ARROW | {DataType.TEXT: pa.binary()}
 _WHOLE = (DataType.INT32, DataType.INT64)
 _LEAST_PLAIN, _LEAST_WITH_EXPONENT = 1e-3, 1e7
 

@@ -139,16 +139,6 @@ class PartialAggregates:
                     choose = np.fmin if name == "least" else np.maximum
                     known[at] = np.where(seen, choose(old, new), new)
 
-    def of_series(self, number: int) -> "PartialAggregates":
-        """The partial aggregates of one of the series. They share the arrays."""
-        if len(self.count) == self.grid.count:
-            return self
-        here = slice(number * self.grid.count, (number + 1) * self.grid.count)
-        found = PartialAggregates(self.data_type, self.grid, frozenset(), 0)
-        found.count, found.min_time, found.max_time = self.count[here], self.min_time[here], self.max_time[here]
-        found.partials = {name: values[here] for name, values in self.partials.items()}
-        return found
-
     def results(self, function: Function, *, empty_sum_is_zero: bool) -> Sequence[Column]:
         """The results of a function for all windows, with a column for each series.
 
@@ -203,8 +193,15 @@ class SeriesAggregates:
 
     @property
     def alone(self) -> PartialAggregates:
-        """The partial aggregates of this series only."""
-        return self.together.of_series(self.number)
+        """The partial aggregates of this series only. They share the arrays."""
+        every, grid = self.together, self.together.grid
+        if len(every.count) == grid.count:
+            return every
+        here = slice(self.number * grid.count, (self.number + 1) * grid.count)
+        found = PartialAggregates(every.data_type, grid, frozenset(), 0)
+        found.count, found.min_time, found.max_time = every.count[here], every.min_time[here], every.max_time[here]
+        found.partials = {name: values[here] for name, values in every.partials.items()}
+        return found
 
     def result(self, function: Function, empty_sum_is_zero: bool = False) -> Column:
         """The column of this series among `PartialAggregates.results`."""

@@ -14,18 +14,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.columns.values import NUMBERS
-from iotdb_cluster.query.functions import sampling
+from iotdb_cluster.query.functions import sampling, series_functions
 from iotdb_cluster.query.functions.cast import cast, cast_kind
 from iotdb_cluster.query.functions.options import ExpressionRefused, choice, flag, option
-from iotdb_cluster.query.functions.series_functions import (
-    change_points,
-    derivative,
-    difference,
-    overflow,
-    runs_of_zeros,
-    steps_between,
-    top_or_bottom,
-)
 from iotdb_cluster.sql.expressions import Call
 from iotdb_cluster.types.schema import DataType, LogicalType
 
@@ -94,7 +85,7 @@ def signed(call: Call, array: Array) -> Array:
     try:
         return pc.abs_checked(array) if call.name == "abs" else pc.negate_checked(array)
     except pa.ArrowInvalid:
-        raise overflow(call, array.type.bit_width) from None
+        raise series_functions.overflow(call, array.type.bit_width) from None
 
 
 def _clipped(call: Call, constant: Array, limit: int) -> int:
@@ -245,17 +236,17 @@ SCALARS: dict[str, Scalar] = {
     "endswith": _matches(pc.ends_with, "target"),
     "in_range": Scalar(_comparison, BOOLEAN, options=("lower", "upper")),
     "on_off": Scalar(_comparison, BOOLEAN, options=("threshold",)),
-    "diff": _whole(steps_between, DOUBLE, NUMBERS, "ignoreNull"),
-    "difference": _whole(difference, _same, NUMBERS),
-    "non_negative_difference": _whole(difference, _same, NUMBERS),
-    "time_difference": _whole(difference, INT64, None),
-    "derivative": _whole(derivative, DOUBLE, NUMBERS),
-    "non_negative_derivative": _whole(derivative, DOUBLE, NUMBERS),
-    "change_points": _whole(change_points, _same, None),
-    "top_k": _whole(top_or_bottom, _same, None, "k"),
-    "bottom_k": _whole(top_or_bottom, _same, None, "k"),
+    "diff": _whole(series_functions.steps_between, DOUBLE, NUMBERS, "ignoreNull"),
+    "difference": _whole(series_functions.difference, _same, NUMBERS),
+    "non_negative_difference": _whole(series_functions.difference, _same, NUMBERS),
+    "time_difference": _whole(series_functions.difference, INT64, None),
+    "derivative": _whole(series_functions.derivative, DOUBLE, NUMBERS),
+    "non_negative_derivative": _whole(series_functions.derivative, DOUBLE, NUMBERS),
+    "change_points": _whole(series_functions.change_points, _same, None),
+    "top_k": _whole(series_functions.top_or_bottom, _same, None, "k"),
+    "bottom_k": _whole(series_functions.top_or_bottom, _same, None, "k"),
     **{
-        name: _whole(runs_of_zeros, INT64, None, "min", "max")
+        name: _whole(series_functions.runs_of_zeros, INT64, None, "min", "max")
         for name in ("zero_count", "non_zero_count", "zero_duration", "non_zero_duration")
     },
     "m4": _whole(sampling.m4, _same, NUMBERS, *sampling.M4_OPTIONS),

@@ -336,10 +336,14 @@ class _QueryBinder(ScopeBinder):
         if len(places) * len(parts) > MAX_CELLS_OF_PARTS:
             raise ExpressionRefused(f"{len(parts)} devices with {len(places)} columns are too many: select fewer")
         found: dict[Part, list[Expression | None]] = {part: [None] * len(places) for part in parts}
+
+        def of_part(part: Part, path: Path) -> Sequence[Expression]:
+            return of_parts(path).get(part, ())
+
         for item in items:
             paths = paths_in(item.expression)
             for part in of_parts(Path(paths[0])) if paths else parts:
-                for label, each in self._labelled(item, partial(_of_part, of_parts, part)):
+                for label, each in self._labelled(item, partial(of_part, part)):
                     if label in places:
                         found[part][places[label]] = each
         return outputs, {part: own for part, own in found.items() if any(own)}
@@ -398,12 +402,6 @@ class _QueryBinder(ScopeBinder):
         head, named = [OutputColumn(name, DataType.TEXT) for name in labels], {each.label: each for each in distinct}
         columns = (*head, *[named[label] for label, _ in outputs])
         return BoundQuery(self.query, columns, (*head, *distinct), tuple(scopes))
-
-
-def _of_part(
-    of_parts: Callable[[Path], Mapping[Part, Sequence[Expression]]], part: Part, path: Path
-) -> Sequence[Expression]:
-    return of_parts(path).get(part, ())
 
 
 def _by_label(outputs: Outputs, path_text: PathText, *taken: str) -> dict[str, Expression]:

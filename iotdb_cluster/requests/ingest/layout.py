@@ -120,7 +120,17 @@ class RowLayout:
 
     def filled(self, times: Times, data: NDArray[np.uint8], starts: Positions, lengths: Positions) -> RowBlocks:
         """The rows with these times and values: value i stands in `data` from `starts[i]` on."""
-        blocks = [_filled(each, self.rules, times, data, starts, lengths) for each in self.blocks]
+        blocks: list[PlacedBlock] = []
+        for layout in self.blocks:
+            columns: list[BlockColumn] = []
+            for each in layout.columns:
+                is_number = each.data_type in WIDTH_BYTES
+                values = _numbers(each, data, starts) if is_number else _texts(each, data, starts, lengths)
+                for column, own, present in zip(each.columns, values, each.present, strict=True):
+                    columns.append(BlockColumn(column.name, column.data_type, own, present, column.props))
+            packed_times = times[layout.rows].astype(TIME).tobytes()
+            block = Block(layout.devices, layout.row_ends, packed_times, tuple(columns), self.rules)
+            blocks.append(PlacedBlock(block, layout.rows))
         return RowBlocks(len(times), blocks, self.refusals)
 
     def filled_with(self, times: Sequence[int], values: Sequence[bytes]) -> RowBlocks:
@@ -319,25 +329,6 @@ def _block_layout(
                 values = np.where(has_value, values, values.max(1, keepdims=True))
         found.append(_ColumnLayout(data_type, [named[name] for name in places], values, present))
     return _BlockLayout(tuple(names), ends.tobytes(), rows, found)
-
-
-def _filled(
-    layout: _BlockLayout,
-    rules: WriteRules,
-    times: Times,
-    data: NDArray[np.uint8],
-    starts: Positions,
-    lengths: Positions,
-) -> PlacedBlock:
-    columns: list[BlockColumn] = []
-    for each in layout.columns:
-        is_number = each.data_type in WIDTH_BYTES
-        values = _numbers(each, data, starts) if is_number else _texts(each, data, starts, lengths)
-        for column, own, present in zip(each.columns, values, each.present, strict=True):
-            columns.append(BlockColumn(column.name, column.data_type, own, present, column.props))
-    packed_times = times[layout.rows].astype(TIME).tobytes()
-    block = Block(layout.devices, layout.row_ends, packed_times, tuple(columns), rules)
-    return PlacedBlock(block, layout.rows)
 
 
 def _numbers(layout: _ColumnLayout, data: NDArray[np.uint8], starts: Positions) -> Sequence[Packed]:

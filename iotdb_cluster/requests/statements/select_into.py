@@ -25,7 +25,7 @@ from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.paths import check_series
-from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, DataType
+from iotdb_cluster.types.schema import DataType, Properties, properties_of
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 PAGE_ROWS = 10_000
@@ -128,6 +128,5 @@ def _block(device: str, pieces: Sequence[Piece], columns: Sequence[OutputColumn]
     return PlacedBlock(block_of(made, props, CURRENT_WRITES), np.arange(len(made), dtype=np.int64))
 
 
-def _props(copy: Copy, column: OutputColumn) -> tuple[tuple[str, str], ...]:
-    logical = ((LOGICAL_TYPE, column.logical_type.name),) if column.logical_type else ()
-    return (((ALIGNED, "true"),) if copy.aligned else ()) + logical
+def _props(copy: Copy, column: OutputColumn) -> Properties:
+    return properties_of(column.logical_type or column.data_type, aligned=copy.aligned)
