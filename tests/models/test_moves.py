@@ -1,11 +1,11 @@
-"""The searched models of slot moves and of the install entry: what is written holds, what is left out is found."""
+"""The searched models of moves, installs and spread databases: what is written holds, what is left out is found."""
 
 from typing import Any
 
 import pytest
 
 from iotdb_cluster.partition.moves import RANK, SERVING_AFTER
-from tests.models import install_gate, slot_move
+from tests.models import install_gate, slot_move, spread
 from tests.models.explore import explore
 
 
@@ -43,3 +43,19 @@ def test_entry_and_files_as_one_unit_with_snapshots_never_wedge_a_group() -> Non
 @pytest.mark.parametrize("case", ["as written", "seeded: acknowledged without files", "stored at once, snapshot"])
 def test_an_install_entry_without_its_files_is_found(case: str) -> None:
     assert search_gate(case, 20_000).violations
+
+
+def search_spread(model: spread.Model) -> Any:
+    return explore("", spread.State(), model.steps, model.check, lambda _: True, model.is_good)
+
+
+@pytest.mark.parametrize(("moves", "changes"), [(2, 2), pytest.param(3, 3, marks=pytest.mark.long)])
+def test_a_spread_database_holds_in_the_whole_state_space(moves: int, changes: int) -> None:
+    result = search_spread(spread.Model(moves=moves, changes=changes))
+    assert result.complete and {} == result.violations and result.stuck is None
+
+
+@pytest.mark.parametrize("rule", spread.RULES)
+def test_a_rule_of_spread_databases_left_out_is_found(rule: str) -> None:
+    result = search_spread(spread.Model(rule, changes=2))
+    assert result.violations or result.stuck
