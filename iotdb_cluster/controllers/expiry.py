@@ -15,7 +15,7 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import gather
 from iotdb_cluster.raft.events import Propose
@@ -41,9 +41,7 @@ async def agreed_time_ns(context: Context, cluster: ClusterView) -> int:
     Raises `NoLeader` unless a majority of the nodes answers: the clock of a node that is alone may be wrong. Nodes that
     are still joining do not count.
     """
-    table = cluster.ready_state().table
-    assert table is not None, "a ready state has a table"
-    others = [node for node in table.nodes if node.identifier != context.me.identifier]
+    others = [node for node in cluster.ready_table().nodes if node.identifier != context.me.identifier]
     answers = await gather([_time_of(context, node) for node in others]) if others else []
     own_ns = context.clock.wall_ns()
     times = sorted([own_ns, *(time_ns for time_ns in answers if time_ns is not None)])
@@ -133,9 +131,10 @@ class ExpiryController:
         due = [
             plan
             for plan in plans
-            if slots.state_of(slot_of(plan.path)).is_serving
+            if slots.served(plan.path)
             and (dict(plan.devices) != store.marks_of(plan.path).expired or store.expires(plan.path, plan.until))
         ]
         if due:
-            payloads = tuple(Payload(member.plan_kind, encode_plan(plan)) for plan in due)
-            member.step(Propose(ProposalBatch([Proposal(payloads, tuple(due))]), payloads))
+            bodies = [in_slots(slots.served(plan.path), encode_plan(plan)) for plan in due]
+            payloads = tuple(Payload(member.plan_kind, body) for body in bodies)
+            member.step(Propose(ProposalBatch([Proposal(payloads, (None,) * len(due))]), payloads))

@@ -13,12 +13,14 @@ from iotdb_cluster.controllers.moves import MoveController
 from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.controllers.reports import MetaReports, RemovalNotices
+from iotdb_cluster.controllers.sizes import changed_sizes
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.metagroup.placement import Measured, placement_payload
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.payloads.roster import report_payload
@@ -29,7 +31,7 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import ProposalBatch
 from iotdb_cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.types.formats import FORMAT_3
+from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -90,6 +92,13 @@ class ControlLoop:
             self._idle_check_at_ms = now_ms + IDLE_CHECK_MS
             self._readers.expire()
             self._offered_files.expire()
+            self._report_sizes(now_ms)
+
+    def _report_sizes(self, now_ms: int) -> None:
+        state = self._cluster.state
+        for member in self._groups if state.format >= FORMAT_4 else ():
+            if member.raft.is_leader and member.raft.has_committed_own_term and (sizes := changed_sizes(state, member)):
+                self._reports.report((member.group, "sizes"), placement_payload(Measured(sizes)), now_ms)
 
     def _check_groups(self, now_ms: int) -> None:
         """Replicas first, then for each group that this node leads: members, leadership, moves."""

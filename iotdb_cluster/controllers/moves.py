@@ -11,17 +11,40 @@ from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.partition.moves import Move, MoveBook, MoveStep, Report, Role, due_reports, due_steps
+from iotdb_cluster.metagroup.placement import Planned, placement_payload
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.partition.moves import (
+    Adoption,
+    Move,
+    MoveBook,
+    MoveRecord,
+    MoveStep,
+    Report,
+    Role,
+    due_reports,
+    due_steps,
+)
+from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.partition.rebalancing import missing_transfers, next_moves
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.table import PartitionTable, SlotTransfer
-from iotdb_cluster.payloads.moves import GroupStep, MetaStep, intend_payload, progress_payload, step_payload
+from iotdb_cluster.payloads.moves import (
+    GroupStep,
+    MetaStep,
+    adoption_payload,
+    intend_payload,
+    progress_payload,
+    step_payload,
+)
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.waiting import Proposal
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 
 log = structlog.get_logger()
+
+LEAST_BYTES_PER_MS = 1_000
+"""A move gets more time for its bulk, as if it were divided and copied at 1 MB/s."""
 
 
 class MoveController:
@@ -37,50 +60,70 @@ class MoveController:
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
         self._unchanged_since: dict[int, tuple[bool, int]] = {}
         """For each undecided move: whether it is copied, and when this leader first saw that."""
-        self._planned_for: tuple[PartitionTable, frozenset[NodeId], MoveBook] | None = None
+        self._planned_for: tuple[PartitionTable, frozenset[NodeId], MoveBook, Placement] | None = None
         self._plan: tuple[tuple[SlotTransfer, ...], frozenset[NodeId]] = (), frozenset()
 
     def moving_headers(self, meta: MetaGroupMember, roster: Roster) -> frozenset[NodeId]:
         groups = {group for record in meta.state.moves.records for group in (record.move.source, record.move.target)}
-        return frozenset(map(NodeId, groups)) | self._current_plan(roster, meta.state.moves)[1]
+        return frozenset(map(NodeId, groups)) | self._current_plan(roster, meta.state)[1]
 
-    def _current_plan(self, roster: Roster, book: MoveBook) -> tuple[tuple[SlotTransfer, ...], frozenset[NodeId]]:
+    def _current_plan(self, roster: Roster, state: MetaState) -> tuple[tuple[SlotTransfer, ...], frozenset[NodeId]]:
         """The next moves, and the headers that have slots to give or to get.
 
         Planning looks at every slot, so the plan is kept until something that it depends on changes.
         """
         if self._settings is None:
             return (), frozenset()
-        last = self._planned_for
-        if last is None or last[0] is not roster.table or last[1] != roster.leaving or last[2] is not book:
-            self._planned_for = (roster.table, roster.leaving, book)
-            transfers = missing_transfers(roster.table, roster.staying, book)
+        book, placement = state.moves, state.placement
+        if placement.due:
+            return (), roster.table.identifiers
+        if self._planned_for != (roster.table, roster.leaving, book, placement):
+            self._planned_for = (roster.table, roster.leaving, book, placement)
+            transfers = missing_transfers(roster.table, roster.staying, book, placement.wanted)
             headers = frozenset(header for transfer in transfers for header in (transfer.source, transfer.target))
             self._plan = next_moves(transfers, book), headers
         return self._plan
 
     def check_meta_group(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> None:
-        """As leader of the meta group, start the next moves and abort those without progress."""
-        book = meta.state.moves
+        """As leader of the meta group, plan, start the next moves and abort those without progress."""
+        book, placement = meta.state.moves, meta.state.placement
         undecided = {record.move.number: record for record in book.records if record.decision is None}
         self._unchanged_since = {number: seen for number, seen in self._unchanged_since.items() if number in undecided}
         for number, record in undecided.items():
             was_copied, since_ms = self._unchanged_since.get(number, (None, 0))
             if was_copied != record.copied:
                 self._unchanged_since[number] = (record.copied, now_ms)
-            elif now_ms - since_ms >= 1_000 * (self._settings or MoveSettings()).timeout_s:
+            elif now_ms - since_ms >= self._timeout_ms(record, placement):
                 log.warning("move_without_progress", move=number)
                 self._propose(META_GROUP, ("abort", number), progress_payload(MetaStep.ABORT, number), now_ms)
         if not all(map(roster.is_settled_group, roster.groups)):
             return
-        for transfer in self._current_plan(roster, book)[0]:
+        may_plan = placement.due and not any(map(placement.awaits_sizes, placement.due))
+        if may_plan and self._repeats.allows(("plan", placement.round), now_ms):
+            plan = Planned(placement.round, placement.plan(roster.table, roster.staying, book))
+            self._context.runtime.propose(META_GROUP, Proposal((placement_payload(plan),), (None,)))
+        for transfer in self._current_plan(roster, meta.state)[0]:
             payload = intend_payload(GroupId(transfer.source), GroupId(transfer.target), transfer.slots)
             self._propose(META_GROUP, ("intend", book.newest, transfer), payload, now_ms)
 
+    def _timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
+        """All files of a database are divided before any of its buckets is copied."""
+        slots = set(() if record.copied else record.move.slots)
+        size = sum(sum(sizes.values()) for sizes in placement.sizes.values() if not slots.isdisjoint(sizes))
+        return 1_000 * (self._settings or MoveSettings()).timeout_s + size // LEAST_BYTES_PER_MS
+
     def check_data_group(self, meta: MetaGroupMember, member: DataGroupMember, now_ms: int) -> None:
         """As leader of a data group, enter the next step of each of its moves, and report the applied ones."""
-        group, book = member.group, meta.state.moves
-        if not book.records or not member.raft.is_leader or not member.raft.has_committed_own_term:
+        group, book, table = member.group, meta.state.moves, meta.state.table
+        if table is None or not member.raft.is_leader or not member.raft.has_committed_own_term:
+            return
+        known = member.slots.states.names
+        if new := table.names.spread[len(known.spread) :]:
+            # This comes before any step. Otherwise the slot of a name would take a spread database along.
+            own = tuple(
+                slot for slot, owner in enumerate(table.owners) if slot >= known.slot_count and GroupId(owner) == group
+            )
+            self._propose(group, (group, new), adoption_payload(Adoption(len(known.spread), new, own)), now_ms)
             return
         for step, move in due_steps(member.slots.states, book, group):
             payload = self._payload_of(step, move)

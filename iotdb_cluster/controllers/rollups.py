@@ -18,6 +18,7 @@ from iotdb_cluster.errors import Fault, RequestError
 from iotdb_cluster.metagroup.member import rollup_plan
 from iotdb_cluster.metagroup.rollups import PointsChanged, Rollup, RollupAdvanced
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.context import Context
@@ -96,7 +97,8 @@ class RollupController:
                 return
             if taken:
                 await self._reach.one(META_GROUP, rollup_plan(PointsChanged(path, taken)), deadline())
-            if await member.execute([encode_plan(TakeChangesPlan(path, number))], deadline()) != [None]:
+            take = in_slots(member.slots.states.served(path), encode_plan(TakeChangesPlan(path, number)))
+            if await member.execute([take], deadline()) != [None]:
                 return  # The storage group moves, or was dropped.
 
     async def _advance(self, rollup: Rollup, compute: Compute) -> bool:

@@ -1,22 +1,31 @@
 """Decodes the committed entries of a data group's log, of every format, and applies them to its store."""
 
+from collections.abc import Collection
 from dataclasses import replace
+from typing import NamedTuple
 
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.errors import MalformedInput, UnreadableEntry
-from iotdb_cluster.partition.moves import DROPPED_AFTER, MoveStep
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.moves import DROPPED_AFTER, Adoption, GroupSlots, MoveStep
 from iotdb_cluster.payloads.entries import decode_close_file
-from iotdb_cluster.payloads.moves import GroupStep, read_step
+from iotdb_cluster.payloads.moves import GroupStep, named_slots, read_adoption, read_step
 from iotdb_cluster.payloads.plans import decode_plan, with_stored_names
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import CloseFile, Entry, EntryKind
 from iotdb_cluster.types.format_1_names import respelled
-from iotdb_cluster.types.identity import EntryId
+from iotdb_cluster.types.identity import EntryId, Slot
 from iotdb_cluster.types.plans import Plan
 
-Change = Plan | GroupStep | CloseFile | None
+
+class SlotsPlan(NamedTuple):
+    """A plan for some slots of spread databases, which are sorted."""
+
+    slots: tuple[Slot, ...]
+    plan: Plan
+
+
+Change = Plan | SlotsPlan | GroupStep | Adoption | CloseFile | None
 
 
 def decode_entry(entry: Entry) -> Change:
@@ -27,7 +36,8 @@ def decode_entry(entry: Entry) -> Change:
     try:
         match entry.kind:
             case EntryKind.PLAN_3 | EntryKind.PLAN_4:
-                return decode_plan(entry.body)
+                slots, body = named_slots(entry.body)
+                return SlotsPlan(slots, decode_plan(body)) if slots else decode_plan(body)
             case EntryKind.PHYSICAL_PLAN:
                 return with_stored_names(decode_plan(entry.body), respelled)
             case EntryKind.MOVE_STEP:
@@ -35,6 +45,8 @@ def decode_entry(entry: Entry) -> Change:
                 if step.kind is MoveStep.INSTALL:
                     MoveContent.decode(step.content)
                 return step
+            case EntryKind.SPREAD:
+                return read_adoption(entry.body)
             case EntryKind.CLOSE_FILE:
                 return decode_close_file(entry.body)
             case EntryKind.EMPTY_CONTENT | EntryKind.MEMBERSHIP:
@@ -50,21 +62,41 @@ def apply_change(store: GroupStore, slots: HeldSlots, entry_id: EntryId, change:
     store.mark_applied(entry_id)
     if isinstance(change, GroupStep):
         _apply_step(store, slots, entry_id, change)
+    elif isinstance(change, Adoption):
+        # A DROP that was cut short may have left devices here, which now belong to other groups.
+        new = [slot for path in slots.adopt(change) for slot in slots.states.names.slots_of(path)]
+        _release(store, slots, entry_id, [slot for slot in new if not slots.states.state_of(slot).is_held])
     elif isinstance(change, CloseFile):
         store.close_file(entry_id, change.storage_group)
+    elif isinstance(change, SlotsPlan):
+        slots.check(change.plan, change.slots)
+        store.apply(entry_id, change.plan, slots.deleted_buckets(change.plan, change.slots))
     elif change is not None:
         slots.check(change)
         store.apply(entry_id, change)
 
 
 def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: GroupStep) -> None:
-    before = slots.in_slots(step.slots)
-    changed = set(slots.apply(step))
+    changed = slots.apply(step)
     if step.kind is MoveStep.INSTALL and changed:
-        content = MoveContent.decode(step.content)
-        moved = [group for group in content.storage_groups if slot_of(group.path) in changed]
-        store.install_move(entry_id, step.move, replace(content, storage_groups=tuple(moved)))
+        content = installed_content(step, slots.states, changed)
+        store.install_move(entry_id, step.move, content, slots.states.names.spread)
     if step.kind in DROPPED_AFTER:
-        store.release_storage_groups(entry_id, [path for path in before if slot_of(path) in changed])
+        _release(store, slots, entry_id, changed)
     if step.kind in (MoveStep.OPEN, MoveStep.DISCARD):
         store.end_move(entry_id, step.move)
+
+
+def installed_content(step: GroupStep, slots: GroupSlots, changed: Collection[Slot]) -> MoveContent:
+    """The storage groups of an install entry in the slots that it has changed."""
+    content, wanted = MoveContent.decode(step.content), set(changed)
+    moved = [group for group in content.storage_groups if not wanted.isdisjoint(slots.names.slots_of(group.path))]
+    return replace(content, storage_groups=tuple(moved))
+
+
+def _release(store: GroupStore, slots: HeldSlots, entry_id: EntryId, gone: Collection[Slot]) -> None:
+    for path, buckets in slots.in_slots(gone).items():
+        if buckets and slots.states.held(path):
+            store.release_buckets(entry_id, path, buckets)
+        else:
+            store.release_storage_groups(entry_id, [path])

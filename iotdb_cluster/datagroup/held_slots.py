@@ -1,13 +1,14 @@
 """The slots that a data group holds and serves, according to its own log."""
 
-from collections.abc import Callable, Iterable
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Sequence
 
 from iotdb_cluster.errors import SlotMoving
-from iotdb_cluster.partition.moves import GroupSlots
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.moves import Adoption, GroupSlots
 from iotdb_cluster.payloads.moves import GroupStep, encode_group_slots, read_group_slots
 from iotdb_cluster.payloads.reader import PayloadReader
 from iotdb_cluster.types.block import storage_group_runs
+from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import ROOT, Pattern, nodes_of
@@ -38,7 +39,7 @@ class HeldSlots:
         self._has_storage_group = has_storage_group
         self._storage_groups = storage_groups
         self.is_untouched = True
-        """True while no move has changed the slots of this group."""
+        """True while no move has changed the slots of this group, and no database is spread."""
 
     def context(self, membership: Membership) -> bytes:
         """The bytes that a manifest keeps for the group: `membership | slots`."""
@@ -47,7 +48,8 @@ class HeldSlots:
     def restore(self, context: bytes) -> None:
         """Take the slots from a manifest."""
         self.states = slots_in(context)
-        self.is_untouched = all(state.step is None for state in self.states.known.values())
+        has_moved = any(state.step for state in self.states.known.values())
+        self.is_untouched = not has_moved and not self.states.names.spread
 
     def apply(self, step: GroupStep) -> tuple[Slot, ...]:
         """Apply a step of a move and return the slots that it changed."""
@@ -55,43 +57,62 @@ class HeldSlots:
         self.is_untouched = self.is_untouched and not changed
         return changed
 
-    def in_slots(self, slots: Iterable[Slot]) -> list[str]:
-        wanted = set(slots)
-        return [path for path in self._storage_groups() if slot_of(path) in wanted]
+    def adopt(self, adoption: Adoption) -> tuple[str, ...]:
+        """Apply an adoption, and return the databases that are spread here from now on."""
+        known, self.states = len(self.states.names.spread), self.states.after_adoption(adoption)
+        self.is_untouched = self.is_untouched and not self.states.names.spread
+        return self.states.names.spread[known:]
 
-    def check(self, plan: Plan) -> None:
+    def in_slots(self, slots: Iterable[Slot]) -> dict[str, Buckets | None]:
+        """The storage groups here that have some of these slots. Spread ones come with those buckets."""
+        wanted, names = set(slots), self.states.names
+        found = (path for path in self._storage_groups() if not wanted.isdisjoint(names.slots_of(path)))
+        return {path: names.buckets_in(path, wanted) for path in found}
+
+    def check(self, plan: Plan, named: Sequence[Slot] = ()) -> None:
         """Raise `SlotMoving` if a plan needs a slot that is not served. The plan then has no effect."""
+        check_served(self.states, None, named)
         match plan:
             case InsertPlan() | TabletPlan():
                 if plan.device:
-                    self._check_owner(plan.device)
+                    self._check_owner(plan.device, named)
             case BlockPlan() if plan.storage_group == ROOT:
                 for _, low, _ in storage_group_runs(plan.block.devices, self.owner):
-                    self._check_owner(plan.block.devices[low])
+                    self._check_owner(plan.block.devices[low], named)
             case BlockPlan() | CreateSeriesPlan():
-                self.check_storage_group(plan.storage_group)
-            case SetStorageGroupPlan() | DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan():
-                self.check_storage_group(plan.path)
+                self.check_storage_group(plan.storage_group, named)
+            case SetStorageGroupPlan():
+                self.check_storage_group(plan.path, named)
+            case DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan():
+                # They change all that the group has of a database.
+                self.check_storage_group(plan.path, named)
+                check_served(self.states, None, self.states.held(plan.path))
             case CreateTimeseriesPlan() | ChangePropertiesPlan():
-                self._check_owner(plan.path)
+                self._check_owner(plan.path, named)
             case DeletePlan() | DeleteTimeseriesPlan():
                 pattern = Pattern.parse(plan.path)
                 matching = [path for path in self._storage_groups() if pattern.may_match_below(nodes_of(path))]
                 for path in matching:
-                    self.check_storage_group(path)
+                    self.check_storage_group(path, named)
                 if not matching and not self.is_untouched:
                     # The leader found a match before it proposed this. The storage group has moved away since.
                     raise SlotMoving(f"no storage group of this data group holds {plan.path} any more")
 
-    def check_storage_group(self, path: str) -> None:
-        if not self.states.state_of(slot_of(path)).is_serving:
-            raise not_served(path, "this data group")
+    def deleted_buckets(self, plan: Plan, named: Sequence[Slot]) -> Buckets | None:
+        """The buckets that a delete is limited to. None if the group has no others."""
+        path = self.owner(plan.path) if named and isinstance(plan, DeletePlan | DeleteTimeseriesPlan) else None
+        if path is None or set(named).issuperset(self.states.held(path)):
+            return None
+        return self.states.names.buckets_in(path, named)
 
-    def _check_owner(self, path: str) -> None:
+    def check_storage_group(self, path: str, named: Sequence[Slot] = ()) -> None:
+        check_served(self.states, path, named)
+
+    def _check_owner(self, path: str, named: Sequence[Slot]) -> None:
         owner = self.owner(path)
         if owner is None:
             raise SlotMoving(f"no storage group of this data group is above {path}")
-        self.check_storage_group(owner)
+        self.check_storage_group(owner, named)
 
     def owner(self, path: str) -> str | None:
         end = len(path)
@@ -102,9 +123,19 @@ class HeldSlots:
         return None
 
 
-def not_served(storage_group: str, group: str) -> SlotMoving:
-    """The error for a plan whose storage group `group` does not serve."""
-    return SlotMoving(f"slot {slot_of(storage_group)} of {storage_group} moves or has moved: {group} does not serve it")
+def check_served(states: GroupSlots, storage_group: str | None, named: Sequence[Slot]) -> None:
+    """Raise `SlotMoving` unless a group serves the slots of a storage group, or without one all `named` slots.
+
+    A plan that names no slot of a spread database needs all of them, because its sender knows of no buckets.
+    """
+    slots = named if storage_group is None else states.names.slots_of(storage_group)
+    if storage_group is not None and named:
+        at = bisect_left(named, slots[0])
+        slots = () if at < len(named) and named[at] in slots else slots
+    for slot in slots:
+        if not states.state_of(slot).is_serving:
+            of = storage_group or "a spread database"
+            raise SlotMoving(f"slot {slot} of {of} moves or has moved: this data group does not serve it")
 
 
 def slots_in(context: bytes) -> GroupSlots:

@@ -1,6 +1,6 @@
 """A member of a data group, which applies the group's log to a store of time series."""
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import cast
@@ -11,7 +11,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.blocks import chosen_rows
 from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
-from iotdb_cluster.datagroup.entries import apply_change, decode_entry
+from iotdb_cluster.datagroup.entries import Change, apply_change, decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.datagroup.planning import PlannedBlock, Planner, Prepared
@@ -26,8 +26,8 @@ from iotdb_cluster.errors import (
     UnknownGroup,
 )
 from iotdb_cluster.partition.moves import GroupSlots, MoveRecord, MoveStep, Role
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.moves import GroupStep
+from iotdb_cluster.partition.slots import SLOT_COUNT, SlotMap
+from iotdb_cluster.payloads.moves import GroupStep, in_slots, named_slots
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.payloads.snapshots import encode_file_snapshot
 from iotdb_cluster.pending import Pending
@@ -42,10 +42,11 @@ from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.seal import Job
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.plans import BlockPlan, Plan
+from iotdb_cluster.types.plans import BlockPlan
 
 log = structlog.get_logger()
 
@@ -60,6 +61,9 @@ CALL_MAX_BYTES = 4_096
 class NodeHooks:
     storage_group_of: Callable[[str], str | None]
     """Returns the storage group of a path, according to the applied meta log."""
+    slot_map: Callable[[], SlotMap]
+    cuts: Callable[[GroupId], Mapping[str, Cut]]
+    """How a group must divide its files for the planned moves."""
     meta_catch_up: Callable[[Deadline], Awaitable[None]]
     install_wanted: Callable[[GroupId, GroupStep], None]
     """Called for an install entry whose files are not here yet."""
@@ -102,7 +106,7 @@ class DataGroupMember(RaftMember):
         )
         self._hooks = hooks
         self.room = DiskRoom(context, self.group)
-        self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up, hooks.cluster_format)
+        self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up, hooks.cluster_format, hooks.cuts)
         self.moves = GroupMoveState(
             self,
             self.slots,
@@ -154,11 +158,12 @@ class DataGroupMember(RaftMember):
         if not rows:
             return outcome
         assert isinstance(outcome, RowsNotWritten)
+        slots, data = named_slots(data)
         plan = cast(BlockPlan, decode_plan(data))
         again = BlockPlan(plan.storage_group, chosen_rows(plan.block, np.array(rows)))
         found: Outcome
         try:
-            (found,) = await self.execute([encode_plan(again)], deadline)
+            (found,) = await self.execute([in_slots(slots, encode_plan(again))], deadline)
         except RequestError as failure:
             # It concerns only these rows. Raised, it would say that the other rows and plans had no effect, either.
             found = failure
@@ -187,9 +192,13 @@ class DataGroupMember(RaftMember):
         self.context.runtime.call_soon(lambda: self._propose_creation(created, term, proposal))
         return await self.outcomes_of(proposal, deadline)
 
-    def _propose_creation(self, storage_groups: Iterable[str], term: Term, proposal: Proposal) -> None:
+    def _propose_creation(self, storage_groups: Collection[str], term: Term, proposal: Proposal) -> None:
         gone = sorted(path for path in storage_groups if self._hooks.storage_group_of(path) != path)
-        if gone or not self.raft.is_leader or self.raft.term != term:
+        spread, adopted = self._hooks.slot_map().is_spread, self.slots.states.names.is_spread
+        if any(spread(path) and not adopted(path) for path in storage_groups):
+            # The plan may come from a node that took the slot of the name for the place of all devices.
+            proposal.pending.fail(NotLeader("a new database is being spread; the call had no effect", self.raft.leader))
+        elif gone or not self.raft.is_leader or self.raft.term != term:
             why = f"{gone[0]} is no longer a storage group" if gone else "this member does not lead the group any more"
             proposal.pending.fail(NotLeader(f"{why}; the call had no effect", self.raft.leader))
         else:
@@ -214,7 +223,7 @@ class DataGroupMember(RaftMember):
     def apply_entry(self, entry: Entry) -> Outcome:
         if entry.index <= self.store.covered.index:
             return None  # the log is applied again after a start, but the files contain this entry
-        proposed = cast(Plan | None, self._waiting.plan_of(entry))
+        proposed = cast(Change, self._waiting.plan_of(entry))
         change = decode_entry(entry) if proposed is None else proposed
         before = self.store.applied_points
         try:
@@ -316,8 +325,7 @@ class DataGroupMember(RaftMember):
     async def slots_snapshot(self, slots: Sequence[int], deadline: Deadline) -> dict[int, bytes]:
         """The series and files of each of these slots, for `pullSnapshot`."""
         await self.sealing.seal_up_to(await self.local_read_index(deadline), deadline)
-        wanted = [path for path in self.store.storage_groups() if slot_of(path) in slots]
-        snapshot = self.store.snapshot(wanted)
+        snapshot = self.store.snapshot(self.slots.in_slots(slots))
         self._hooks.sender.offer(self, snapshot)
         return {slot: encode_file_snapshot(files) for slot, files in file_snapshots(snapshot, self.context.me)}
 
@@ -348,8 +356,11 @@ class DataGroupMember(RaftMember):
         states = [self.slots.states.state_of(slot) for slot in slots]
         if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
             raise Busy(f"the fence of move {number} is not applied here")
+        if slots[-1] >= SLOT_COUNT and not all(state.is_held for state in states):
+            raise Busy(f"the buckets of move {number} are not here yet")
         if fenced and not self.slots.in_slots(slots):
             return MoveContent(self.applied), ()
+        self.store.check_cut(self.slots.in_slots(slots))
         if fenced:
             await self.sealing.seal_up_to(self.moves.fence_index(number), deadline)
         elif self.store.memory_bytes >= MOVE_SEAL_BYTES:

@@ -1,18 +1,16 @@
 """The part of one data group member in moves of slots (docs/internals/life-cycle.md, "Move")."""
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
 
 import structlog
 
-from iotdb_cluster.datagroup.entries import apply_change
-from iotdb_cluster.datagroup.held_slots import HeldSlots, not_served
+from iotdb_cluster.datagroup.entries import apply_change, installed_content
+from iotdb_cluster.datagroup.held_slots import HeldSlots, check_served
 from iotdb_cluster.datagroup.planning import CLOSE_FILE
 from iotdb_cluster.datagroup.snapshots import Member, SnapshotSender
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
 from iotdb_cluster.partition.moves import LAST_RANK, RANK, GroupSlots, Move, MoveStep
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.moves import GroupStep, install_in, read_step
+from iotdb_cluster.payloads.moves import GroupStep, install_in, named_slots, read_adoption, read_step
 from iotdb_cluster.payloads.plans import target_of
 from iotdb_cluster.raft.messages import AppendRequest
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
@@ -21,6 +19,7 @@ from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.offers import Offer
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, LogIndex
+from iotdb_cluster.types.paths import split_series
 
 log = structlog.get_logger()
 
@@ -61,13 +60,14 @@ class GroupMoveState:
         if data[:1] == CLOSE_FILE:
             return None
         try:
-            _, path = target_of(data)
+            named, plan = named_slots(data)
+            check_served(states, None, named)
+            check_served(states, self._storage_group_of(target_of(plan)[1]), named)
+        except SlotMoving as moving:
+            return moving
         except RequestError:
-            return None  # the planner refuses it
-        storage_group = self._storage_group_of(path)
-        if storage_group is None or states.state_of(slot_of(storage_group)).is_serving:
-            return None
-        return not_served(storage_group, f"the data group of header {self._member.group}")
+            pass  # the planner refuses it
+        return None
 
     def lacks_files(self, request: AppendRequest) -> RequestError | None:
         """The error if the entries contain an install whose files are not durable here yet, or None."""
@@ -103,6 +103,10 @@ class GroupMoveState:
         if has_content and self._member.raft.is_leader:
             self._seal()
 
+    @property
+    def has_fence(self) -> bool:
+        return any(state.is_fenced for _, _, state in self._slots.states.runs)
+
     def fence_index(self, move: int) -> LogIndex:
         """The log index that the sealed files must cover to contain everything before the fence of a move."""
         # If the fence was applied before the start, the files cover it.
@@ -114,8 +118,12 @@ class GroupMoveState:
         if content is None:
             return False
         states = self._slots.states
-        slots = [slot_of(group.path) for group in content.storage_groups]
-        return all(states.state_of(slot).rank >= (move, LAST_RANK) for slot in slots)
+        for group in content.storage_groups:
+            slots = [states.names.slot_of(group.path, split_series(each.schema.path)[0]) for each in group.series[:1]]
+            ranks = [states.state_of(slot).rank for slot in slots or states.names.slots_of(group.path)]
+            if max(ranks) < (move, LAST_RANK):
+                return False
+        return True
 
     def last_ended_install(self, applied: LogIndex) -> LogIndex:
         """The last applied install entry whose move is over; 0 if there is none.
@@ -148,15 +156,14 @@ def prepare_installs(store: GroupStore, slots: GroupSlots, entries: Iterable[Ent
     `slots` is the state after the last entry that the store covers. Raise `Corruption` for a missing or damaged file.
     """
     for entry in entries:
-        if entry.kind != EntryKind.MOVE_STEP:
-            continue
         try:
-            step = read_step(entry.body)
-            slots, changed = slots.after(step.kind, step.move, step.slots)
-            if step.kind is MoveStep.INSTALL and changed:
-                content = MoveContent.decode(step.content)
-                moved = tuple(group for group in content.storage_groups if slot_of(group.path) in changed)
-                store.prepare_move(step.move, replace(content, storage_groups=moved))
+            if entry.kind == EntryKind.SPREAD:
+                slots = slots.after_adoption(read_adoption(entry.body))
+            elif entry.kind == EntryKind.MOVE_STEP:
+                step = read_step(entry.body)
+                slots, changed = slots.after(step.kind, step.move, step.slots)
+                if step.kind is MoveStep.INSTALL and changed:
+                    store.prepare_move(step.move, installed_content(step, slots, changed))
         except RequestError:
             continue  # it may never be committed; applying it reports the error
 

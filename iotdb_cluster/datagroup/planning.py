@@ -11,6 +11,7 @@ from typing import cast
 from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
+from iotdb_cluster.datagroup.entries import SlotsPlan
 from iotdb_cluster.errors import (
     PathNotFound,
     RequestError,
@@ -20,12 +21,14 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.payloads.entries import decode_close_file
+from iotdb_cluster.payloads.moves import in_slots, named_slots
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds, device_kinds
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
 from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.plans import (
     BlockPlan,
     ChangePropertiesPlan,
@@ -92,10 +95,12 @@ class Prepared:
     results: list[int | RequestError | PlannedBlock] = field(default_factory=list)
     storage_groups: set[str] = field(default_factory=set)
     deletes_storage_group: bool = False
+    slots: tuple[Slot, ...] = ()
+    """The slots that the current plan names. The entries that it needs name them, too."""
 
     def add(self, plan: Plan, data: bytes | None = None) -> int:
         """Add a payload and return its position. Raise `RequestError` if it is too large."""
-        body = encode_plan(plan) if data is None else data
+        body = in_slots(self.slots, encode_plan(plan) if data is None else data)
         if len(body) > self.entry_max_bytes:
             # No follower could receive it, so the group would stand still until another member leads it.
             raise RequestError(
@@ -103,7 +108,7 @@ class Prepared:
                 f"{self.entry_max_bytes}: send fewer rows at once"
             )
         self.payloads.append(Payload(self.plan_kind, body))
-        self.plans.append(plan)
+        self.plans.append(SlotsPlan(self.slots, plan) if self.slots else plan)
         return len(self.payloads) - 1
 
     def outcomes(self, of_payloads: Sequence[Outcome]) -> list[Outcome]:
@@ -152,8 +157,9 @@ class Planner:
         `full` is the error for plans that need disk space, or None if there is enough.
         """
         prepared = Prepared(self.entry_max_bytes, plan_kind)
-        for data in plans:
+        for given in plans:
             try:
+                prepared.slots, data = named_slots(given)
                 if data[:1] == CLOSE_FILE:
                     prepared.results.append(self._close_file(data[1:], prepared))
                     continue

@@ -1,6 +1,6 @@
 """Seals and compacts the store of a data group in the background, and shortens its log."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from iotdb_cluster.clock import Deadline
@@ -14,7 +14,8 @@ from iotdb_cluster.raft.events import Compact, Event
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.jobs.seal import Job, SealJob
-from iotdb_cluster.types.identity import EntryId, LogIndex
+from iotdb_cluster.types.buckets import Cut
+from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
 
 AWAITED_FACTOR = 10
 """A leader keeps so many times `log_keep_entries` for a follower that is off."""
@@ -60,12 +61,14 @@ class Sealer:
         sender: snapshots.SnapshotSender,
         is_fence_up: Callable[[], bool],
         cluster_format: Callable[[], int],
+        cuts: Callable[[GroupId], Mapping[str, Cut]],
     ) -> None:
         """`is_fence_up` returns True while writers wait behind a fence. Then the seal that they need comes first."""
         self._member = member
         self._sender = sender
         self._is_fence_up = is_fence_up
         self._cluster_format = cluster_format
+        self._cuts = cuts
         self._job: Job | None = None
         self._is_requested = False
         self._is_in_step = True
@@ -96,6 +99,7 @@ class Sealer:
         member = self._member
         settings, store = member.context.settings, member.store
         self._may_fold |= store.use_format(self._cluster_format())
+        self._may_compact |= store.use_cuts(self._cuts(member.group))
         log_bytes = member.raft.log.bytes_behind(store.covered.index)
         too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
         # The log also holds the points in memory. They alone must not cause a seal before memory is full.
@@ -117,6 +121,12 @@ class Sealer:
             self._is_requested, self._filling_since_ms = False, None
         elif not self._is_fence_up():
             self._compact()
+        elif self._may_compact and store.has_cuts and member.moves.has_fence:
+            # The move waits for these files, so they cannot wait for its end.
+            cut = store.begin_compaction(max(0, member.room.spare_bytes()), only_cuts=True)
+            self._may_compact = cut is not None
+            if cut is not None:
+                self.run(cut, lambda: self._finish(cut))
 
     def _compact(self) -> None:
         member, clock = self._member, self._member.context.clock

@@ -7,6 +7,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.metagroup.backups import BackupStep, decode_step
 from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
 from iotdb_cluster.metagroup.rollups import RollupStep, read_rollup_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
 from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step
@@ -86,6 +87,7 @@ MetaChange = (
     | FormatChange
     | BackupStep
     | RollupStep
+    | PlacementStep
     | AccountChange
     | Intent
     | Progress
@@ -133,5 +135,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return decode_step(body)
         case EntryKind.ROLLUP:
             return read_all(read_rollup_step, "ROLLUP", body)
+        case EntryKind.SPREAD:
+            return read_all(read_placement_step, "SPREAD", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

@@ -223,6 +223,7 @@ _OWN_KINDS = frozenset(
         EntryKind.TAG_KEYS,
         EntryKind.BACKUP,
         EntryKind.ROLLUP,
+        EntryKind.SPREAD,
     }
 )
 

@@ -35,6 +35,14 @@ from iotdb_cluster.metagroup.entries import (
     decode_change,
 )
 from iotdb_cluster.metagroup.founding import Founding, read_precision
+from iotdb_cluster.metagroup.placement import (
+    Measured,
+    Planned,
+    Spread,
+    after_spread,
+    encode_placement,
+    read_placement,
+)
 from iotdb_cluster.metagroup.rollups import (
     PointsChanged,
     RollupAdvanced,
@@ -45,16 +53,18 @@ from iotdb_cluster.metagroup.rollups import (
 )
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.partition.moves import Decision, MoveBook
+from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.slots import SlotMap, slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, encode_book, read_book
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
+from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, NEWEST_FORMAT, release_too_old
-from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Slot, Start
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.paths import is_prefix
@@ -72,6 +82,7 @@ PRECISION_SECTION = "timestamp precision"
 FORMAT_SECTION = "format"
 BACKUPS_SECTION = "backups"
 ROLLUPS_SECTION = "continuous queries"
+PLACEMENT_SECTION = "placement"
 
 Outcome = RequestError | None
 """None if the entry was applied, else the error that every replica reports."""
@@ -90,6 +101,7 @@ class MetaState:
     storage_groups: tuple[str, ...] = ()
     starts: tuple[tuple[NodeId, Start], ...] = ()
     moves: MoveBook = field(default_factory=MoveBook)
+    placement: Placement = field(default_factory=Placement)
     accounts: Accounts = field(default_factory=Accounts)
     ttls: tuple[tuple[str, int], ...] = ()
     """Times to live in milliseconds, sorted: of storage groups, and since format 4 of devices and patterns."""
@@ -118,6 +130,15 @@ class MetaState:
     @property
     def table(self) -> PartitionTable | None:
         return None if self.roster is None else self.roster.table
+
+    @property
+    def names(self) -> SlotMap:
+        return SlotMap() if self.roster is None else self.roster.table.names
+
+    @cached_property
+    def cuts(self) -> dict[GroupId, dict[str, Cut]]:
+        """How each data group must divide its files for the planned moves."""
+        return self.placement.cuts(self.table, self.moves) if self.table and self.placement.limits else {}
 
     @property
     def tombstones(self) -> frozenset[NodeId]:
@@ -193,6 +214,8 @@ class MetaState:
             state = self if change is None else self._after(change, entry.index)
         except RequestError as error:
             outcome = error
+        if self.roster and state.roster and self.roster.staying != state.roster.staying:
+            state = replace(state, placement=state.placement.after_ring_change())
         return replace(state, applied=entry.index), outcome
 
     def _after(self, change: MetaChange, index: LogIndex) -> "MetaState":
@@ -235,8 +258,26 @@ class MetaState:
                 return replace(self, ttls=ttls, rollups=self.rollups.after(change))
             case RollupDropped() | PointsChanged() | RollupAdvanced():
                 return replace(self, rollups=self.rollups.after(change))
+            case Spread():
+                return self._after_spread(change, roster, index)
+            case Measured(sizes):
+                known = {path: each for path, each in sizes.items() if self.storage_group_of(path) == path}
+                return replace(self, placement=self.placement.after_sizes(roster.table, known))
+            case Planned(number, wanted):
+                if not all(0 <= slot < len(roster.table.owners) and wanted[slot] in roster.staying for slot in wanted):
+                    raise MetadataRefused("the plan names a slot that does not exist, or a node that does not stay")
+                return replace(self, placement=self.placement.after_plan(number, wanted))
             case _:
                 return self._after_plan(change)
+
+    def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
+        exists = self.claimed_group_of(step.database) == step.database
+        if step.is_for_new and (exists or self.storage_group_error(step.database)):
+            return self
+        if not (step.is_for_new or exists):
+            raise MetadataRefused(f"{step.database} is not a database")
+        table, placement = after_spread(step, roster, self.placement, self.moves)
+        return replace(self, roster=replace(roster, table=table.at(index)), placement=placement)
 
     def _after_restore_begun(self, step: RestoreBegun) -> "MetaState":
         restore = Restore(*step, is_done=False)
@@ -283,7 +324,7 @@ class MetaState:
         source, target = NodeId(intent.source), NodeId(intent.target)
         if target not in table.identifiers or target in roster.leaving | roster.tombstones:
             raise MetadataRefused(f"no slots move to the data group of header {target}, which does not stay")
-        foreign = [slot for slot in intent.slots if slot >= table.slot_count or table.header_of(slot) != source]
+        foreign = [slot for slot in intent.slots if slot >= len(table.owners) or table.header_of(slot) != source]
         if foreign:
             raise MetadataRefused(f"slot {foreign[0]} is not owned by the data group of header {source}")
         return replace(self, moves=self.moves.plan(intent.source, intent.target, intent.slots))
@@ -304,7 +345,8 @@ class MetaState:
             return self
         table = roster.table.with_owner(before.move.slots, NodeId(before.move.target)).at(index)
         moves = self.moves.decide(progress.move, Decision.FLIPPED)
-        return replace(self, moves=moves, roster=replace(roster, table=table))
+        placement = self.placement.after_flip(before.move.slots, NodeId(before.move.target))
+        return replace(self, moves=moves, roster=replace(roster, table=table), placement=placement)
 
     def _after_membership(self, change: NewMembership, index: LogIndex) -> "MetaState":
         membership, founding = change
@@ -332,10 +374,9 @@ class MetaState:
                     raise MetadataRefused(f"{path} is not a storage group")
                 kept = tuple(each for each in self.storage_groups if each != path)
                 ttls = tuple(entry for entry in self.ttls if not is_prefix(path, entry[0]))
-                state = replace(self, storage_groups=kept, ttls=ttls, rollups=self.rollups.without(path))
-                return replace(
-                    state, tag_keys=self.tag_keys.without(path), backups=self.backups.with_restore(path, None)
-                )
+                state = replace(self, storage_groups=kept, ttls=ttls, backups=self.backups.with_restore(path, None))
+                state = replace(state, rollups=self.rollups.without(path), placement=self.placement.without(path))
+                return replace(state, tag_keys=self.tag_keys.without(path))
             case SetTtlPlan(path, ttl_ms):
                 return self.with_ttl(path, ttl_ms)
             case _:
@@ -415,6 +456,7 @@ class MetaState:
             ACCOUNTS_SECTION: not self.accounts.is_empty and self.accounts.encode(),
             TTLS_SECTION: bool(self.ttls) and encode_path_times(self.ttls),
             ROLLUPS_SECTION: self.rollups != Rollups() and RulesAdded(*self.rollups).encode(),
+            PLACEMENT_SECTION: self.placement != Placement() and encode_placement(self.names, self.placement),
             TAG_KEYS_SECTION: bool(self.tag_keys.entries) and self.tag_keys.encode(),
             PRECISION_SECTION: self.precision is not Precision.MS and text(self.precision),
         }
@@ -458,6 +500,10 @@ class MetaState:
             return replace(self, ttls=read_all(read_path_times, "times to live", data))
         if name == ROLLUPS_SECTION and isinstance(saved := read_all(read_rollup_step, name, data), RulesAdded):
             return replace(self, rollups=Rollups(saved.queries, saved.expired))
+        if name == PLACEMENT_SECTION and self.roster is not None:
+            names, placement = read_all(read_placement, name, data)
+            roster = replace(self.roster, table=replace(self.roster.table, names=names))
+            return replace(self, roster=roster, placement=placement)
         if name == TAG_KEYS_SECTION:
             return replace(self, tag_keys=TagKeys.decode(data))
         if name == PRECISION_SECTION and self.founding is not None:

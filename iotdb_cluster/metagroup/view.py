@@ -7,6 +7,7 @@ from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, PathExists
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.pending import ChangeSignal
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node, NodeId
@@ -34,15 +35,19 @@ class ClusterView:
             raise NotReady("this node does not know the partition table yet; ask again, or ask another node")
         return state
 
-    def group_of(self, path: str) -> GroupId | None:
-        """The data group of the storage group that contains a path; None without such a storage group."""
-        storage_group = self.ready_state().storage_group_of(path)
-        return None if storage_group is None else self.group_of_storage_group(storage_group)
-
-    def group_of_storage_group(self, storage_group: str) -> GroupId:
+    def ready_table(self) -> PartitionTable:
         table = self.ready_state().table
         assert table is not None, "a ready state has a table"
-        return GroupId(table.header_of(slot_of(storage_group, table.slot_count)))
+        return table
+
+    def group_of(self, device: str) -> GroupId | None:
+        """The data group of a device; None if no storage group contains it."""
+        storage_group = self.ready_state().storage_group_of(device)
+        return None if storage_group is None else self.ready_table().region_of(storage_group, device).group
+
+    def group_of_storage_group(self, storage_group: str) -> GroupId:
+        """The data group that owns the slot of a name. A spread database is not there."""
+        return GroupId(self.ready_table().header_of(slot_of(storage_group)))
 
     def members_of(self, group: GroupId) -> Sequence[Node]:
         """The reported members of a group, then future members; raises `NoLeader` if the group has ended."""

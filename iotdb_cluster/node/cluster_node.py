@@ -133,6 +133,8 @@ class ClusterNode:
     def _group_maker(self, store_settings: StoreSettings) -> GroupMaker:
         hooks = NodeHooks(
             storage_group_of=lambda path: self.cluster.state.claimed_group_of(path),
+            slot_map=lambda: self.cluster.state.names,
+            cuts=lambda group: self.cluster.state.cuts.get(group, {}),
             meta_catch_up=self.cluster.catch_up,
             install_wanted=self.copies.want_install,
             is_fence_up=lambda: self.cluster.state.moves.is_fence_up,

@@ -40,7 +40,7 @@ def node_report(
 ) -> Report:
     state, journal = cluster.state, context.runtime.journal
     roster, table = state.roster, state.table
-    to_move = 0 if roster is None else slots_to_move(roster.table, roster.staying, state.moves)
+    to_move = 0 if roster is None else slots_to_move(roster.table, roster.staying, state.moves, state.placement.wanted)
     now_ms = context.clock.now_ms()
     members: list[RaftMember] = ([cluster.member] if cluster.member else []) + list(groups)
     storage_groups: dict[str, NodeId] = {}
@@ -63,7 +63,7 @@ def node_report(
         timestamp_precision=None if table is None else state.precision.value,
         members=state.nodes,
         groups=tuple(_group_report(member) for member in members),
-        slots={} if table is None else {header: len(table.slots_of(header)) for header in table.headers},
+        slots={} if table is None else {header: len(table.name_slots_of(header)) for header in table.headers},
         storage_groups=storage_groups,
         states={} if roster is None else {each.identifier: _state_of(roster, each.identifier) for each in roster.nodes},
         group_members=(
@@ -106,6 +106,8 @@ def _resources() -> Iterator[Sample]:
 
 def _moving(state: MetaState, to_move: int) -> str | None:
     """Describe what is left to move; None if there is nothing."""
+    if state.placement.due:
+        return "the next moves are being planned"
     if to_move:
         return f"{counted(to_move, 'slot')} still to move"
     return f"move {state.moves.records[0].move.number} of slots is being tidied up" if state.moves.records else None

@@ -5,14 +5,15 @@ Late and repeated entries have no effect. A leader derives its next entry from t
 (`due_steps`, `due_reports`).
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import cached_property
 from operator import attrgetter
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.partition.slots import SlotMap
+from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 
 class MoveStep(Enum):
@@ -122,6 +123,17 @@ class MoveBook:
         """True while writers wait for a fence, or soon will: between the copy and the decision."""
         return any(record.copied and record.decision is None for record in self.records)
 
+    @property
+    def targets(self) -> dict[Slot, NodeId]:
+        """Where the slots of undecided moves go."""
+        undecided = [record.move for record in self.records if record.decision is None]
+        return {slot: NodeId(move.target) for move in undecided for slot in move.slots}
+
+    def owners_after(self, owners: Sequence[NodeId]) -> list[NodeId]:
+        """The owners of all slots if the undecided moves succeed."""
+        targets = self.targets
+        return [targets.get(slot, owner) for slot, owner in enumerate(owners)]
+
     def plan(self, source: GroupId, target: GroupId, slots: Iterable[Slot]) -> "MoveBook":
         """Start a move. Raise `MalformedInput` if one of its slots is in an undecided move."""
         move = Move(self.newest + 1, source, target, tuple(sorted(set(slots))))
@@ -201,11 +213,21 @@ NEVER_HELD = SlotState(is_held=False)
 HELD_SINCE_FOUNDING = SlotState(is_held=True)
 
 
+@dataclass(frozen=True, slots=True)
+class Adoption:
+    """An entry of a data group: the spread databases from the number `first` on, and its own slots of them."""
+
+    first: int
+    databases: tuple[str, ...]
+    slots: tuple[Slot, ...]
+
+
 @dataclass(frozen=True)
 class GroupSlots:
     """The slots of one data group according to its own log. `known` includes slots it has given away."""
 
     known: dict[Slot, SlotState] = field(default_factory=dict)
+    names: SlotMap = field(default_factory=SlotMap)
     _lowest: dict[int, Rank] = field(default_factory=dict, init=False, compare=False, repr=False)
     """Cache of `lowest_rank`, by the move's number."""
 
@@ -216,6 +238,20 @@ class GroupSlots:
 
     def state_of(self, slot: Slot) -> SlotState:
         return self.known.get(slot, NEVER_HELD)
+
+    def held(self, database: str) -> list[Slot]:
+        return [slot for slot in self.names.slots_of(database) if self.state_of(slot).is_held]
+
+    def served(self, database: str) -> list[Slot]:
+        return [slot for slot in self.names.slots_of(database) if self.state_of(slot).is_serving]
+
+    def after_adoption(self, adoption: Adoption) -> "GroupSlots":
+        """Only databases that are new here count, so a late or repeated entry has no effect."""
+        skipped = len(self.names.spread) - adoption.first
+        if not 0 <= skipped < len(adoption.databases):
+            return self
+        new = dict.fromkeys([slot for slot in adoption.slots if slot >= self.names.slot_count], HELD_SINCE_FOUNDING)
+        return GroupSlots({**self.known, **new}, SlotMap(self.names.spread + adoption.databases[skipped:]))
 
     @cached_property
     def runs(self) -> tuple[tuple[Slot, int, SlotState], ...]:
@@ -254,7 +290,7 @@ class GroupSlots:
                 last, state = before, before.after(step, move)
             if state is not before:
                 changed[slot] = state
-        return GroupSlots({**self.known, **changed}) if changed else self, tuple(changed)
+        return GroupSlots({**self.known, **changed}, self.names) if changed else self, tuple(changed)
 
 
 def due_steps(slots: GroupSlots, book: MoveBook, group: GroupId) -> tuple[tuple[MoveStep, Move], ...]:

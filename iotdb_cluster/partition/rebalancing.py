@@ -1,32 +1,32 @@
-"""Plans slot moves that give the nodes on the ring equal shares."""
+"""Finds the slot moves that carry out the plan for bytes, and give the nodes on the ring equal shares of slots."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import islice
 
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.table import PartitionTable, SlotTransfer, balanced, transfers
-from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.identity import NodeId, Slot
 
 UNDECIDED_MOVES_MAX = 4
 """Few moves run at the same time, so that each fences its slots only briefly."""
 
 SLOTS_PER_MOVE = 256
 
+_NO_PLAN: Mapping[Slot, NodeId] = {}
 
-def missing_transfers(table: PartitionTable, staying: Iterable[NodeId], book: MoveBook) -> tuple[SlotTransfer, ...]:
-    """The transfers that give the nodes `staying` equal shares, with the fewest slots moved.
 
-    Undecided moves count as done, so their slots are not moved again.
+def missing_transfers(
+    table: PartitionTable, staying: Iterable[NodeId], book: MoveBook, wanted: Mapping[Slot, NodeId] = _NO_PLAN
+) -> tuple[SlotTransfer, ...]:
+    """The transfers that carry out the plan `wanted`, and give the nodes `staying` equal shares of the slots of names.
+
+    Undecided moves count as done, so their slots are not moved again. Buckets come in transfers of their own.
     """
-    headed = list(table.owners)
-    in_moves: set[int] = set()
-    for record in book.records:
-        if record.decision is None:
-            for slot in record.move.slots:
-                headed[slot] = NodeId(record.move.target)
-            in_moves.update(record.move.slots)
-    found = transfers(headed, balanced(headed, sorted(staying)))
+    headed, in_moves, count = book.owners_after(table.owners), book.targets, table.slot_count
+    buckets = [wanted.get(slot, owner) for slot, owner in enumerate(headed[count:], count)]
+    found = transfers(headed, headed[:count] + buckets)
+    found += transfers(headed[:count], balanced(headed[:count], sorted(staying), wanted))
     free = (
         SlotTransfer(each.source, each.target, tuple(slot for slot in each.slots if slot not in in_moves))
         for each in found
@@ -49,17 +49,17 @@ def next_moves(missing: Iterable[SlotTransfer], book: MoveBook) -> tuple[SlotTra
     return tuple(islice((part for _, _, part in parts), max(0, UNDECIDED_MOVES_MAX - undecided)))
 
 
-def slots_to_move(table: PartitionTable, staying: Iterable[NodeId], book: MoveBook) -> int:
+def slots_to_move(
+    table: PartitionTable, staying: Iterable[NodeId], book: MoveBook, wanted: Mapping[Slot, NodeId] = _NO_PLAN
+) -> int:
     """How many slots still have to change their owner. Cheap, because it only counts them."""
-    counts = Counter({header: len(table.slots_of(header)) for header in table.headers})
-    in_moves = 0
-    for record in book.records:
-        if record.decision is None:
-            size = len(record.move.slots)
-            counts[NodeId(record.move.source)] -= size
-            counts[NodeId(record.move.target)] += size
-            in_moves += size
+    counts = Counter({header: len(table.name_slots_of(header)) for header in table.headers})
+    planned = {slot: header for slot, header in wanted.items() if header != table.header_of(slot)} | book.targets
+    for slot, header in planned.items():
+        if slot < table.slot_count:
+            counts[table.header_of(slot)] -= 1
+            counts[header] += 1
     headers = sorted(staying, key=lambda header: -counts[header])
     least, larger_shares = divmod(table.slot_count, len(headers))
     kept = sum(min(counts[header], least + (rank < larger_shares)) for rank, header in enumerate(headers))
-    return in_moves + table.slot_count - kept
+    return len(planned) + table.slot_count - kept

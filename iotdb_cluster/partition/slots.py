@@ -5,8 +5,11 @@ The hash is MurmurHash3 x64 128 with three differences. The last bytes are signe
 """
 
 import struct
-from functools import lru_cache
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cached_property, lru_cache
 
+from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of
 from iotdb_cluster.types.identity import Slot
 
 SLOT_COUNT = 10_000
@@ -80,3 +83,37 @@ def storage_group_hash(storage_group: str, seed: int = HASH_SEED) -> int:
 def slot_of(storage_group: str, slot_count: int = SLOT_COUNT, seed: int = HASH_SEED) -> Slot:
     """The slot of a storage group. Java's remainder takes the sign of the hash, hence `abs` before `%`."""
     return abs(storage_group_hash(storage_group, seed)) % slot_count
+
+
+@dataclass(frozen=True)
+class SlotMap:
+    """The slots of all databases. Each spread one has a slot for each bucket, behind those of the original.
+
+    `spread` only grows, even if a database is dropped. So the map of a data group is a prefix of the meta group's.
+    """
+
+    spread: tuple[str, ...] = ()
+
+    @property
+    def slot_count(self) -> int:
+        return SLOT_COUNT + BUCKETS * len(self.spread)
+
+    @cached_property
+    def _firsts(self) -> dict[str, Slot]:
+        return {database: SLOT_COUNT + BUCKETS * number for number, database in enumerate(self.spread)}
+
+    def is_spread(self, database: str) -> bool:
+        return database in self._firsts
+
+    def slots_of(self, database: str) -> range:
+        first = self._firsts.get(database)
+        return range(slot_of(database), slot_of(database) + 1) if first is None else range(first, first + BUCKETS)
+
+    def slot_of(self, database: str, device: str) -> Slot:
+        first = self._firsts.get(database)
+        return slot_of(database) if first is None else first + bucket_of(device)
+
+    def buckets_in(self, database: str, slots: Iterable[Slot]) -> Buckets | None:
+        """The buckets of a database among some slots; None if it is not spread."""
+        first = self._firsts.get(database)
+        return None if first is None else frozenset(slot - first for slot in slots if 0 <= slot - first < BUCKETS)

@@ -4,26 +4,36 @@ The ring determines the replicas of each header. Slots change their owner only w
 begins without slots, and a leaving node stays in the table until it owns none.
 """
 
+from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import groupby
+from itertools import groupby, islice
+from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.partition.ring import replicas_from, ring_order
-from iotdb_cluster.partition.slots import SLOT_COUNT
-from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Slot
+from iotdb_cluster.partition.slots import SLOT_COUNT, SlotMap
+from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot
 
 PreviousHolders = tuple[tuple[NodeId, tuple[tuple[Slot, NodeId], ...]], ...]
 """For each node that received slots: the slots and their previous holders, both sorted. Nothing is ever removed."""
 
 
+class Region(NamedTuple):
+    """The part of a database in one data group."""
+
+    group: GroupId
+    slots: tuple[Slot, ...]
+
+
 @dataclass(frozen=True)
 class PartitionTable:
-    """Nodes in ring order and the owner of each slot.
+    """Nodes in ring order and the owner of each slot, including the slots of spread databases.
 
-    Invariants: `nodes` is sorted by identifier without repeats; every owner is one of them; `len(owners)` slots.
+    Invariants: `nodes` is sorted by identifier without repeats; every owner is one of them.
     """
 
     nodes: tuple[Node, ...]
@@ -31,6 +41,7 @@ class PartitionTable:
     replica_num: int
     meta_index: LogIndex = 0
     previous: PreviousHolders = ()
+    names: SlotMap = field(default_factory=SlotMap)
 
     def __post_init__(self) -> None:
         if self.replica_num < 1:
@@ -57,7 +68,8 @@ class PartitionTable:
 
     @property
     def slot_count(self) -> int:
-        return len(self.owners)
+        """The slots that the interface knows: those of names."""
+        return min(len(self.owners), SLOT_COUNT)
 
     @cached_property
     def identifiers(self) -> frozenset[NodeId]:
@@ -93,6 +105,34 @@ class PartitionTable:
         """The slots of a header, ascending. Raise `KeyError` for an unknown header."""
         return self._slots[header]
 
+    def name_slots_of(self, header: NodeId) -> tuple[Slot, ...]:
+        """Like `slots_of`, without the slots of spread databases."""
+        return self._slots[header][: bisect_left(self._slots[header], SLOT_COUNT)]
+
+    def regions_of(self, database: str) -> tuple[Region, ...]:
+        """The parts of a database, sorted by group."""
+        if not self.names.is_spread(database):
+            return (self.region_of(database, database),)
+        if database not in self._regions:
+            slots = sorted(self.names.slots_of(database), key=self.header_of)
+            runs = groupby(slots, self.header_of)
+            self._regions[database] = tuple(Region(GroupId(header), tuple(own)) for header, own in runs)
+        return self._regions[database]
+
+    @cached_property
+    def _regions(self) -> dict[str, tuple[Region, ...]]:
+        return {}
+
+    def region_of(self, database: str, device: str) -> Region:
+        """The group of a device, with the one slot that it needs."""
+        slot = self.names.slot_of(database, device)
+        return Region(GroupId(self.owners[slot]), (slot,))
+
+    def with_spread(self, database: str, headers: Sequence[NodeId]) -> "PartitionTable":
+        """Give a database slots of its own, in equal runs for these headers."""
+        owners = tuple(headers[bucket * len(headers) // BUCKETS] for bucket in range(BUCKETS))
+        return replace(self, owners=self.owners + owners, names=SlotMap((*self.names.spread, database)))
+
     def group_of(self, header: NodeId) -> tuple[Node, ...]:
         """The replicas of a header, itself first. Raise `KeyError` for an unknown header."""
         return self._groups[header]
@@ -114,9 +154,9 @@ class PartitionTable:
         held = dict(self.previous)
         known = dict(held.get(header, ()))
         for slot in slots:
-            if owners[slot] != header:
+            if owners[slot] != header and slot < SLOT_COUNT:
                 known[slot] = owners[slot]
-                owners[slot] = header
+            owners[slot] = header
         if known:
             held[header] = tuple(sorted(known.items()))
         return replace(self, owners=tuple(owners), previous=tuple(sorted(held.items())))
@@ -140,11 +180,16 @@ def transfers(before: Sequence[NodeId], after: Sequence[NodeId]) -> tuple[SlotTr
     return tuple(SlotTransfer(source, target, tuple(found[source, target])) for source, target in sorted(found))
 
 
-def balanced(owners: Sequence[NodeId], headers: Sequence[NodeId]) -> list[NodeId]:
+def balanced(
+    owners: Sequence[NodeId], headers: Sequence[NodeId], wanted: Mapping[Slot, NodeId] | None = None
+) -> list[NodeId]:
     """Spread the slots over `headers`: counts differ by at most one, and as few slots as possible change their owner.
 
     The largest owners keep the larger shares. Donors give their highest slots, receivers take them in ring order.
+    Slots in `wanted` get that owner.
     """
+    wanted = wanted or {}
+    owners = [wanted.get(slot, owner) for slot, owner in enumerate(owners)]
     found = Counter(owners)
     counts = {header: found[header] for header in headers}
     least, larger_shares = divmod(len(owners), len(headers))
@@ -156,6 +201,8 @@ def balanced(owners: Sequence[NodeId], headers: Sequence[NodeId]) -> list[NodeId
     free: list[Slot] = []
     for slot in range(len(owners) - 1, -1, -1):
         owner = owners[slot]
+        if slot in wanted:
+            continue
         if owner not in counts:
             free.append(slot)
         elif counts[owner] > share[owner]:
@@ -164,6 +211,6 @@ def balanced(owners: Sequence[NodeId], headers: Sequence[NodeId]) -> list[NodeId
     free.sort()
     given = iter(free)
     for header in sorted(headers):
-        for _ in range(share[header] - counts[header]):
-            dealt[next(given)] = header
+        for slot in islice(given, max(0, share[header] - counts[header])):
+            dealt[slot] = header
     return dealt

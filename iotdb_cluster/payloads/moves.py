@@ -3,18 +3,29 @@
 Each entry begins with the number of its step. Slots are written as runs.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import groupby
 from typing import TypeVar
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.partition.moves import Decision, GroupSlots, Move, MoveBook, MoveRecord, MoveStep, SlotState
-from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, pairs, read_all
+from iotdb_cluster.partition.moves import (
+    Adoption,
+    Decision,
+    GroupSlots,
+    Move,
+    MoveBook,
+    MoveRecord,
+    MoveStep,
+    SlotState,
+)
+from iotdb_cluster.partition.slots import SLOT_COUNT, SlotMap
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, pairs, read_all, text
 from iotdb_cluster.payloads.roster import MAX_SLOTS
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Slot
+from iotdb_cluster.types.plans import PlanKind
 
 T = TypeVar("T")
 
@@ -124,6 +135,30 @@ def install_in(kind: int, body: bytes) -> bool:
     return kind == EntryKind.MOVE_STEP and body[:1] == _STEPS[MoveStep.INSTALL].to_bytes()
 
 
+def adoption_payload(adoption: Adoption) -> Payload:
+    body = i32(adoption.first) + each(adoption.databases, text) + _encode_slots(adoption.slots)
+    return Payload(EntryKind.SPREAD, body)
+
+
+def read_adoption(body: bytes) -> Adoption:
+    """The body of a SPREAD entry in a data group's log."""
+    return read_all(lambda it: Adoption(it.i32(), it.each(it.text, 4), read_slots(it)), "SPREAD", body)
+
+
+def in_slots(slots: Sequence[Slot], plan: bytes) -> bytes:
+    """A plan that has an effect only if its group serves these slots. Only those of spread databases are named."""
+    named = [slot for slot in slots if slot >= SLOT_COUNT]
+    return PlanKind.IN_SLOTS.to_bytes() + _encode_slots(named) + plan if named else plan
+
+
+def named_slots(data: bytes) -> tuple[tuple[Slot, ...], bytes]:
+    """The slots and the plan of `in_slots`."""
+    if not data or data[0] != PlanKind.IN_SLOTS:
+        return (), data
+    reader = PayloadReader(data, "plan", 1)
+    return read_slots(reader), reader.rest()
+
+
 def encode_book(book: MoveBook) -> bytes:
     """`i64 newest | records`, in the order of their numbers."""
 
@@ -147,18 +182,23 @@ def read_book(reader: PayloadReader) -> MoveBook:
 
 
 def encode_group_slots(slots: GroupSlots) -> bytes:
-    """`u8 0 | runs (i32 first | i32 count | u8 held | i64 move | u8 step)`, ascending."""
+    """`u8 0 | runs (i32 first | i32 count | u8 held | i64 move | u8 step)`, ascending.
+
+    With spread databases it begins with 1 instead, and ends with their paths.
+    """
 
     def encode_run(run: tuple[Slot, int, SlotState]) -> bytes:
         first, count, state = run
         step = _STEPS[state.step] if state.step else 0
         return i32(first) + i32(count) + state.is_held.to_bytes() + i64(state.move) + step.to_bytes()
 
-    return b"\0" + each(slots.runs, encode_run)
+    runs, spread = each(slots.runs, encode_run), slots.names.spread
+    return b"\1" + runs + each(spread, text) if spread else b"\0" + runs
 
 
 def read_group_slots(reader: PayloadReader) -> GroupSlots:
-    if reader.u8() != 0:
+    version = reader.u8()
+    if version > 1:
         raise MalformedInput("slot states have an unknown version")
     known: dict[Slot, SlotState] = {}
     for _ in range(reader.count(18)):
@@ -169,7 +209,7 @@ def read_group_slots(reader: PayloadReader) -> GroupSlots:
         move, step = reader.i64(), reader.u8()
         state = SlotState(is_held, move, _known(_STEP_OF, step, "step") if step else None)
         known.update(dict.fromkeys(range(first, first + count), state))
-    return GroupSlots(known)
+    return GroupSlots(known, SlotMap(reader.each(reader.text, 4) if version else ()))
 
 
 def _encode_slots(slots: Iterable[Slot]) -> bytes:

@@ -29,7 +29,7 @@ class TableLayout:
 def layout_of(table: PartitionTable) -> TableLayout:
     return TableLayout(
         slot_count=table.slot_count,
-        nodes=tuple((node, table.slots_of(node.identifier)) for node in table.nodes),
+        nodes=tuple((node, table.name_slots_of(node.identifier)) for node in table.nodes),
         previous_holders=table.previous,
     )
 

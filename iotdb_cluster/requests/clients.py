@@ -1,6 +1,7 @@
 """Logins, statements and writes: the part that all client interfaces share."""
 
 from collections.abc import Mapping
+from functools import cache
 
 import numpy as np
 
@@ -17,7 +18,7 @@ from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.types.block import storage_group_runs
 from iotdb_cluster.types.dialect import Dialect, forwarded_address
-from iotdb_cluster.types.identity import host_of
+from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.time_zones import normalised
 
 Address = tuple[str, int]
@@ -68,25 +69,26 @@ class Clients:
         """Write the rows that the user may write. Returns the errors of the others, and of values that did not fit."""
         rows = with_exact_texts(rows, session.rules, self.node.cluster.state.format)
         permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
-        return await self.writes.insert_rows(permitted, self.node.context.write_deadline())
+        return await self.writes.of(session).insert_rows(permitted, self.node.context.write_deadline())
 
     def other_leaders(self, rows: RowBlocks) -> list[Address | None]:
         """The node where the next write to a device is faster, for each written part of a request. None: this node."""
         found: list[Address | None] = [None] * rows.count
-        storage_group_of = self.node.cluster.state.storage_group_of
+        state, table = self.node.cluster.ready_state(), self.node.cluster.ready_table()
+        other_leader = cache(self._other_leader)
         for each in rows.blocks:
-            ends = np.frombuffer(each.block.row_ends, ENDS)
-            for storage_group, low, high in storage_group_runs(each.block.devices, storage_group_of):
-                leader = None if storage_group is None else self._other_leader(storage_group)
-                if leader is not None:
-                    for part in set(each.rows[ends[low - 1] if low else 0 : ends[high - 1]].tolist()):
-                        found[part] = leader
+            ends, devices = np.frombuffer(each.block.row_ends, ENDS), each.block.devices
+            for storage_group, begin, end in storage_group_runs(devices, state.storage_group_of):
+                step = 1 if table.names.is_spread(storage_group or "") else end - begin
+                for low in range(begin, end, step) if storage_group else ():
+                    if leader := other_leader(table.region_of(storage_group or "", devices[low]).group):
+                        for part in set(each.rows[ends[low - 1] if low else 0 : ends[low + step - 1]].tolist()):
+                            found[part] = leader
         return found
 
-    def _other_leader(self, storage_group: str) -> Address | None:
-        """The client address of the node that took the last write to a storage group. None if it was this node."""
-        leader = self.node.reach.last_leader(self.node.cluster.group_of_storage_group(storage_group))
-        context = self.node.context
+    def _other_leader(self, group: GroupId) -> Address | None:
+        """The client address of the node that took the last write to a data group. None if it was this node."""
+        leader, context = self.node.reach.last_leader(group), self.node.context
         if leader is None or leader == context.me.identifier:
             return None
         node, port = context.directory.find(leader), context.directory.client_port_of(leader)

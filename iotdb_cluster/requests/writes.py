@@ -1,8 +1,8 @@
 """Rows, deletes, storage groups and times to live: to the groups that own them."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
+from functools import cached_property, partial
 from typing import cast
 
 from iotdb_cluster.clock import Deadline
@@ -11,23 +11,26 @@ from iotdb_cluster.errors import (
     MalformedInput,
     MetadataRefused,
     NoLeader,
-    OutcomeUnknown,
     PathNotFound,
     RequestError,
-    SlotMoving,
     StorageGroupUnknown,
+    Unsupported,
 )
 from iotdb_cluster.metagroup.backups import RestoreBegun, encode_step
 from iotdb_cluster.metagroup.member import plan_of, rollup_plan
+from iotdb_cluster.metagroup.placement import SPREAD_MAX_COUNT, Spread, placement_payload
 from iotdb_cluster.metagroup.rollups import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import PathKeys, encode_path_keys
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.partition.placement import ALL_GROUPS
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.ingest.router import Router
+from iotdb_cluster.requests.regions import Errand, in_part, to_regions
+from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
@@ -48,40 +51,54 @@ from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 _Delete = DeletePlan | DeleteTimeseriesPlan
 
-_DELETES_AT_ONCE = 1_000
+Series = Container[str]
+"""The patterns that mean one series each. In a spread database, other devices may lie below such a path."""
+
 _INSERTS = frozenset({PlanKind.INSERT, PlanKind.BATCHINSERT})
+_SERIES_KINDS = frozenset({PlanKind.CREATE_TIMESERIES, PlanKind.CHANGE_PROPERTIES})
 _PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.DELETE_TIMESERIES})
 
 
 class Writes:
     """Takes any plan on any node and brings it to the group that owns its target. Thread-safe."""
 
-    def __init__(self, context: Context, cluster: ClusterView, reach: Reach) -> None:
+    def __init__(self, context: Context, cluster: ClusterView, reach: Reach, *, spreads: bool = True) -> None:
         self._context = context
         self._cluster = cluster
         self._reach = reach
+        self._spreads = spreads
         self._router = Router(context, cluster, reach, self.set_storage_group)
+        self._to_regions = partial(to_regions, cluster, reach)
+
+    @cached_property
+    def plain(self) -> "Writes":
+        """For plain clients of 2020. They may look for a database in the slot of its name, so theirs are not spread."""
+        return Writes(self._context, self._cluster, self._reach, spreads=False)
+
+    def of(self, session: Session) -> "Writes":
+        return self.plain if session.is_strict else self
 
     async def execute(self, kind: int, path: str, plan: bytes, deadline: Deadline) -> None:
         """Carry out one plan, whose target is `path`; returns when it is applied, or raises why not."""
         if kind in _INSERTS:
             await self._router.insert_plan(path, plan, deadline)
-        elif kind in (PlanKind.SET_STORAGE_GROUP, PlanKind.SET_TTL):
+        elif kind == PlanKind.SET_STORAGE_GROUP:
+            await self._to_meta_group([*self.spread_of_new(path), plan], deadline)
+        elif kind == PlanKind.SET_TTL:
             await self._reach.one(META_GROUP, plan, deadline)
         elif kind == PlanKind.DELETE_STORAGE_GROUP:
             await self._delete_storage_group(path, plan, deadline)
         elif kind in _PATTERN_KINDS:
             await self._delete([cast(_Delete, decode_plan(plan))], deadline)
+        elif kind in _SERIES_KINDS:
+            may_create = kind == PlanKind.CREATE_TIMESERIES and self._context.settings.enable_auto_create_schema
+            await self._router.to_device(paths.split_series(path)[0], plan, deadline, may_create=may_create)
         else:
-            # CREATE TIMESERIES changes the schema, which needs its storage group. An insert may create what it needs.
-            may_make = kind != PlanKind.CREATE_TIMESERIES or self._context.settings.enable_auto_create_schema
-            may_make = may_make and kind not in (PlanKind.EXPIRE, PlanKind.CHANGE_PROPERTIES)
-
-            async def attempt() -> None:
-                group = await self._router.group_of(path, deadline, made_for=plan if may_make else None)
-                await self._reach.one(group, plan, deadline)
-
-            await self._reach.until_open(attempt, deadline)
+            made_for = None if kind == PlanKind.EXPIRE else plan
+            database = await self._router.storage_group_of(path, deadline, made_for=made_for)
+            if self._cluster.ready_state().names.is_spread(database):
+                raise Unsupported(f"{database} is spread, so it takes no plan {PlanKind(kind).name}: use INSERT")
+            await self._router.to_device(path, plan, deadline, may_create=False)
 
     # -- rows --------------------------------------------------------------------------------------------------------
 
@@ -94,26 +111,39 @@ class Writes:
         device, name = paths.split_series(schema.path)
         new = Measurement(name, schema.data_type, schema.encoding, schema.compression, schema.props)
         creation = CreateSeriesPlan("", (device,), (new,))
-
-        async def attempt() -> None:
-            group = await self._router.group_of(device, deadline, made_for=encode_plan(creation))
-            if self._cluster.ready_state().storage_group_of(device) is None:
-                # The database was created just now, and this node has not applied that entry yet.
-                await self._cluster.catch_up(deadline)
-            owner = self._cluster.ready_state().storage_group_of(device) or ""
-            await self._reach.one(group, encode_plan(replace(creation, storage_group=owner)), deadline)
-
-        await self._reach.until_open(attempt, deadline)
+        owner = await self._router.storage_group_of(device, deadline, made_for=encode_plan(creation))
+        plan = encode_plan(replace(creation, storage_group=owner))
+        await self._to_regions([Errand(owner, plan, device)], deadline)
 
     # -- storage groups ----------------------------------------------------------------------------------------------
 
-    async def set_storage_group(self, path: str, deadline: Deadline) -> None:
-        """Create a storage group; does nothing if it exists."""
+    async def set_storage_group(self, path: str, deadline: Deadline, limit: int | None = None) -> None:
+        """Create a storage group, spread over at most `limit` data groups; does nothing if it exists."""
         state, database = self._cluster.ready_state(), ".".join(paths.nodes_of(path)[:2])
-        plans = [encode_plan(SetStorageGroupPlan(path))]
+        spread, plans = self.spread_of_new(path, limit), [encode_plan(SetStorageGroupPlan(path))]
         if state.storage_group_error(path) is None and self._would_separate(database):
             plans.insert(0, _tag_keys_plan((database, ())))
-        await self._to_meta_group(plans, deadline)
+        await self._to_meta_group([*spread, *plans], deadline)
+        if spread:
+            await self._cluster.catch_up(deadline)
+
+    def spread_of_new(self, path: str, limit: int | None = None) -> list[bytes]:
+        """The plan, if any, that must come before a database is created."""
+        state, table = self._cluster.ready_state(), self._cluster.ready_table()
+        is_known = table.names.is_spread(path)
+        if limit is None:
+            has_room = state.format >= FORMAT_4 and (is_known or len(table.names.spread) < SPREAD_MAX_COUNT)
+            limit = ALL_GROUPS if self._spreads and has_room and len(table.nodes) > table.replica_num else 1
+        return [self._spread_plan(Spread(path, limit, is_for_new=True))] if is_known or limit != 1 else []
+
+    async def spread(self, path: str, limit: int, deadline: Deadline) -> None:
+        """Spread an existing database over at most `limit` data groups. Its points move in the background."""
+        await self._reach.one(META_GROUP, self._spread_plan(Spread(path, limit, is_for_new=False)), deadline)
+        await self._cluster.catch_up(deadline)
+
+    def _spread_plan(self, step: Spread) -> bytes:
+        self._cluster.ready_state().require_format_4("spread databases")
+        return plan_of(placement_payload(step))
 
     async def _to_meta_group(self, plans: Sequence[bytes], deadline: Deadline) -> None:
         for outcome in await self._reach.leader(META_GROUP, plans, deadline) if plans else ():
@@ -163,84 +193,46 @@ class Writes:
             await self._delete_content(path, plan, deadline)
         except NoLeader as refusal:
             if has_begun:
-                raise _partial(refusal) from refusal
+                raise in_part(refusal) from refusal
             raise
 
     async def _delete_content(self, path: str, plan: bytes, deadline: Deadline) -> None:
-        with suppress(MetadataRefused):  # A data group hears of a storage group with its first series only.
-            await self._to_owner(path, plan, deadline)
-
-    async def _to_owner(self, storage_group: str, plan: bytes, deadline: Deadline) -> None:
-        async def attempt() -> None:
-            await self._reach.one(self._cluster.group_of_storage_group(storage_group), plan, deadline)
-
-        await self._reach.until_open(attempt, deadline)
+        # A data group hears of a storage group with its first series only.
+        await self._to_regions([Errand(path, plan)], deadline, MetadataRefused)
 
     # -- deletes -----------------------------------------------------------------------------------------------------
 
     async def delete_points(
-        self, patterns: Sequence[str], last: int, deadline: Deadline, *, first: int = LEAST_TIME
+        self, patterns: Sequence[str], last: int, deadline: Deadline, *, first: int = LEAST_TIME, series: Series = ()
     ) -> None:
         """Delete the points that the patterns match, with times from `first` to `last`, both included.
 
         A pattern without a match is ignored beside others that have one. Raises `PathNotFound` when none has.
         """
-        await self._delete([DeletePlan(last, pattern, first) for pattern in _checked(patterns)], deadline)
+        await self._delete([DeletePlan(last, pattern, first) for pattern in _checked(patterns)], deadline, series)
 
-    async def delete_series(self, patterns: Sequence[str], deadline: Deadline) -> None:
+    async def delete_series(self, patterns: Sequence[str], deadline: Deadline, series: Series = ()) -> None:
         """Delete the series that the patterns match, with their points; as `delete_points`."""
-        await self._delete([DeleteTimeseriesPlan(pattern) for pattern in _checked(patterns)], deadline)
+        await self._delete([DeleteTimeseriesPlan(pattern) for pattern in _checked(patterns)], deadline, series)
 
-    async def _delete(self, plans: Sequence[_Delete], deadline: Deadline) -> None:
+    async def _delete(self, plans: Sequence[_Delete], deadline: Deadline, series: Series = ()) -> None:
         """Bring plans over patterns to every group with a storage group that can hold a match."""
         if any(self._cluster.ready_state().storage_group_of(plan.path) is None for plan in plans):
             # It can meet several storage groups, and this node may not have heard yet of one that was written to.
             await self._cluster.catch_up(deadline)
-        storage_groups = sorted(self._cluster.ready_state().storage_groups)
-        left = dict(enumerate([part for plan in plans for part in _narrowed(plan, storage_groups)]))
-        if not left:
+        state = self._cluster.ready_state()
+        errands = [each for plan in plans for each in _narrowed(plan, state.storage_groups, series)]
+        if not errands:
             raise PathNotFound(f"{plans[0].path} matches no storage group")
-        await self._record_changes_of({each for each, _ in left.values()}, deadline)
-        missed: list[PathNotFound] = []
-        done = 0
-
-        async def attempt() -> None:
-            """Send what is left, group by group. Raises `SlotMoving` if nothing of a group was taken."""
-            nonlocal done
-            while left:
-                group_of = {at: self._cluster.group_of_storage_group(each) for at, (each, _) in left.items()}
-                group = min(group_of.values())
-                asked = [at for at in left if group_of[at] == group][:_DELETES_AT_ONCE]
-                outcomes = await self._reach.leader(group, [left[at][1] for at in asked], deadline)
-                moving = [outcome for outcome in outcomes if isinstance(outcome, SlotMoving)]
-                for at, outcome in zip(asked, outcomes, strict=True):
-                    if isinstance(outcome, SlotMoving):
-                        continue
-                    del left[at]
-                    done += 1
-                    if isinstance(outcome, PathNotFound):
-                        missed.append(outcome)
-                    elif outcome is not None:
-                        raise outcome
-                if len(moving) == len(outcomes):
-                    raise moving[0]
-
-        try:
-            await self._reach.until_open(attempt, deadline)
-        except NoLeader as refusal:
-            if done > len(missed):
-                raise _partial(refusal) from refusal
-            raise
+        # A continuous query may have results of a storage group that records no changes yet.
+        met = sorted({each.database for each in errands})
+        watched = [path for path in met if any(query.watches(path) for query in state.rollups.queries)]
+        starts = [Errand(path, encode_plan(TakeChangesPlan(path, 0))) for path in watched]
+        await self._to_regions(starts, deadline, StorageGroupUnknown)
+        outcomes = await self._to_regions(errands, deadline, PathNotFound)
         # A part without a match is no error as long as another one had a match.
-        if len(missed) == done:
-            raise missed[0]
-
-    async def _record_changes_of(self, storage_groups: set[str], deadline: Deadline) -> None:
-        """Before a delete. A continuous query may have results of a storage group that records no changes yet."""
-        queries = self._cluster.ready_state().rollups.queries
-        for each in sorted(each for each in storage_groups if any(query.watches(each) for query in queries)):
-            with suppress(StorageGroupUnknown):  # Nothing was written to it yet.
-                await self._to_owner(each, encode_plan(TakeChangesPlan(each, 0)), deadline)
+        if outcomes[0] is not None and None not in outcomes:
+            raise outcomes[0]
 
     # -- times to live -----------------------------------------------------------------------------------------------
 
@@ -259,14 +251,11 @@ class Writes:
         await self._record_expiry(deadline)
         await self.execute(PlanKind.SET_TTL, path, encode_plan(SetTtlPlan(path, ttl_ms)), deadline)
         for each in filter(None, (after.storage_group_of(above), *after.storage_groups_below(above))):
-            expire = encode_plan(expire_plan(each, expiry_of(after, time_ns)))
-            try:
-                await self.execute(PlanKind.EXPIRE, each, expire, deadline)
-            except StorageGroupUnknown:
+            expire = [Errand(each, encode_plan(expire_plan(each, expiry_of(after, time_ns))))]
+            if any(await self._to_regions(expire, deadline, StorageGroupUnknown)) and ttl_ms is not None:
                 # Nothing was written to it yet. Its first rows must not be older than its time to live, either.
-                if ttl_ms is not None:
-                    await self._to_owner(each, encode_plan(CreateSeriesPlan(each, (each,), ())), deadline)
-                    await self.execute(PlanKind.EXPIRE, each, expire, deadline)
+                await self._to_regions([Errand(each, encode_plan(CreateSeriesPlan(each, (each,), ())))], deadline)
+                await self._to_regions(expire, deadline)
 
     async def _record_expiry(self, deadline: Deadline) -> None:
         """Before a time to live ends. Continuous queries must not compute windows from what it has left of them."""
@@ -302,17 +291,10 @@ def _checked(patterns: Sequence[str]) -> Sequence[str]:
     return patterns
 
 
-def _partial(refusal: NoLeader) -> OutcomeUnknown:
-    """The error for a change of which only a part has taken effect.
-
-    A caller that is told "no effect" repeats the whole change, and that would overwrite newer values.
-    """
-    return OutcomeUnknown(f"carried out in part: {refusal.message}")
-
-
-def _narrowed(plan: _Delete, storage_groups: Sequence[str]) -> Iterator[tuple[str, bytes]]:
+def _narrowed(plan: _Delete, storage_groups: Sequence[str], series: Series) -> Iterator[Errand]:
     """A delete for each storage group that can hold a match, so that each data group can repeat its own part."""
     pattern, nodes = paths.Pattern.parse(plan.path), paths.nodes_of(plan.path)
+    device = paths.split_series(plan.path)[0] if plan.path in series else None
     for each in storage_groups:
         if pattern.may_match_below(own := paths.nodes_of(each)):
-            yield each, encode_plan(replace(plan, path=".".join((each, *nodes[len(own) :]))))
+            yield Errand(each, encode_plan(replace(plan, path=".".join((each, *nodes[len(own) :])))), device)

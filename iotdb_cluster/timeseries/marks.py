@@ -32,6 +32,13 @@ class Marks:
         changes = self.changes if number else Backlog(waiting=(ALL_TIMES,))
         return replace(self, changes=changes.after_step(ALL_TIMES.last + 1, takes=True))
 
+    def with_moved(self, moved: "Marks") -> "Marks":
+        """After more buckets have come. Unless both parts record their changes, anything may have changed."""
+        own, other = self.changes, moved.changes
+        spans = [*other.taken, *other.waiting, *([] if own.round and other.round else [ALL_TIMES])]
+        changes = own._replace(round=own.round or other.round).with_changes(spans) if own.round or other.round else own
+        return Marks(changes, self.expired if self.expired == moved.expired else {})
+
     def after_change(self, *spans: Span) -> "Marks":
         return replace(self, changes=self.changes.with_changes(spans)) if self.changes.round else self
 
@@ -48,15 +55,16 @@ class Marks:
         cuts = np.sort(np.argsort(np.diff(times).view(np.uint64), kind="stable")[-_GAPS_MAX:])
         return self.after_change(*map(Span, [first, *times[cuts + 1].tolist()], [*times[cuts].tolist(), last]))
 
-    def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> list[str]:
-        """The patterns of deletions for the devices of a rule. `devices` are those at and below its path."""
+    def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> dict[str, str]:
+        """The patterns of deletions for a rule, each with its device. `devices` are those at and below its path."""
         path, until = rule.removesuffix(BELOW), self.expired[rule]
         if path != rule and all(time >= until for other, time in self.expired.items() if is_prefix(path, other)):
-            return [f"{path}.*.*"]
+            return {f"{path}.*.*": path}
         # A deletion also affects all devices below its path.
-        known, found = dict(devices), []
+        known, found = dict(devices), dict[str, str]()
         parents = {device[:at] for device in known for at, sign in enumerate(device) if sign == "."}
         for device, names in known.items():
             if rule_for(device, self.expired) == rule:
-                found += [series_path(device, name) for name in names] if device in parents else [device]
+                paths = [series_path(device, name) for name in names] if device in parents else [device]
+                found |= dict.fromkeys(paths, device)
         return found

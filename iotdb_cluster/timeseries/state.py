@@ -43,6 +43,7 @@ from iotdb_cluster.timeseries.schema.shapes import (
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block, must_be_divided, storage_group_runs
+from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.node_patterns import BELOW, expired_for
 from iotdb_cluster.types.paths import (
     ROOT,
@@ -112,8 +113,11 @@ class Content:
             self.next_deletion = manifest.next_deletion
             self.active_bytes = self.frozen_bytes = self.deletes = self.removable_bytes = 0
 
-    def apply(self, plan: Plan) -> None:
-        """Apply a plan. After `RowsNotWritten` the other rows are written; after other errors nothing has changed."""
+    def apply(self, plan: Plan, buckets: Buckets | None = None) -> None:
+        """Apply a plan. After `RowsNotWritten` the other rows are written; after other errors nothing has changed.
+
+        A delete affects only the devices of `buckets`.
+        """
         match plan:
             case InsertPlan():
                 self._insert(plan)
@@ -121,7 +125,7 @@ class Content:
                 # Only logs of earlier releases have tablets. They have no gaps, so a wrong type refuses all rows.
                 self._insert_block(BlockPlan(self._device(plan).storage_group, block_of_tablet(plan)))
             case DeletePlan():
-                for owner in self._delete(plan):
+                for owner in self._delete(plan, buckets):
                     owner.marks = owner.marks.after_change(Span(plan.first, plan.time, plan.path))
                 self.deletes += 1
             case BlockPlan():
@@ -144,7 +148,7 @@ class Content:
                     self.schema.change_properties(plan.path, plan.after)
                     self.journal.properties_changed(plan.path, plan.after)
             case DeleteTimeseriesPlan():
-                self._delete_series(plan)
+                self._delete_series(plan, buckets)
                 self.deletes += 1
             case DeleteStorageGroupPlan():
                 if plan.path not in self.groups:
@@ -161,11 +165,17 @@ class Content:
                 assert_never(plan)
 
     def install(self, move: TranslatedMove, indexed: Mapping[str, Indexed]) -> None:
-        """Add the storage groups of a move. `indexed` maps the paths of their files to their indexes."""
+        """Add the storage groups of a move, or more buckets of them. `indexed` has their files by path."""
         with self.lock:
             for group in move.storage_groups:
                 files = tuple(indexed[file.folder_path] for file in group.files)
-                self._add_storage_group(StorageGroup(group.path, files, expired=group.expired, marks=group.marks))
+                if (here := self.groups.get(group.path)) is None:
+                    self._add_storage_group(StorageGroup(group.path, files, expired=group.expired, marks=group.marks))
+                else:
+                    self.active_bytes += here.active.settle()  # the moved deletions must not affect later rows
+                    here.replace_files((), files)
+                    # The next expiry makes both parts equal. Until then, none loses a point by the other's time.
+                    here.expired, here.marks = min(here.expired, group.expired), here.marks.with_moved(group.marks)
                 for each in sorted(group.series, key=lambda each: each.created):
                     device, _ = split_series(each.schema.path)
                     self._add_series(group.path, device, (measurement_of(each.schema),), each.created)
@@ -379,36 +389,36 @@ class Content:
         for rule, time in plan.devices:
             if time > plan.until:
                 devices = self.schema.matching(Pattern.parse(rule.removesuffix(BELOW)))
-                for path in group.marks.expired_paths(rule, ((each.path, names) for each, names in devices)):
-                    self._delete(DeletePlan(time, path))
+                found = group.marks.expired_paths(rule, ((each.path, names) for each, names in devices))
+                for path, device in found.items():
+                    own = frozenset({bucket_of(device)}) if self.schema.is_series_and_node(path) else None
+                    self._delete(DeletePlan(time, path), own)
 
-    def _delete(self, plan: DeletePlan) -> list[StorageGroup]:
+    def _delete(self, plan: DeletePlan, buckets: Buckets | None = None) -> list[StorageGroup]:
         pattern = Pattern.parse(plan.path)
         with self.lock:
-            return self._delete_points(pattern, plan.first, plan.time)
+            return self._delete_points(pattern, plan.first, plan.time, buckets)
 
-    def _delete_series(self, plan: DeleteTimeseriesPlan) -> None:
+    def _delete_series(self, plan: DeleteTimeseriesPlan, buckets: Buckets | None) -> None:
         pattern = Pattern.parse(plan.path)
-        targets = list(self.schema.matching(pattern))
+        targets = list(self.schema.matching(pattern, buckets))
         if not targets:
             return
         with self.lock:
-            self._delete_points(pattern, LEAST_TIME, GREATEST_TIME)
-            for device, measurements in targets:
-                for measurement in measurements:
-                    self.schema.remove_series(device, measurement)
-            self.journal.series_removed(plan.path)
+            self._delete_points(pattern, LEAST_TIME, GREATEST_TIME, buckets)
+            self.schema.remove_series(targets)
+            self.journal.series_removed(plan.path, buckets)
 
-    def _delete_points(self, pattern: Pattern, since: int, until: int) -> list[StorageGroup]:
+    def _delete_points(self, pattern: Pattern, since: int, until: int, buckets: Buckets | None) -> list[StorageGroup]:
         """Add a deletion, which is applied when points are read, joined or sealed. Returns the affected groups."""
         groups = [group for path, group in self.groups.items() if pattern.may_match_below(nodes_of(path))]
         for group in groups:
             # All waiting rows share the number of the last deletion before them, so they must not span this one.
             self.active_bytes += group.active.settle()
-            if is_prefix(pattern.path, group.path):
+            if is_prefix(pattern.path, group.path) and buckets is None:
                 self.removable_bytes += group.file_bytes_within(since, until)
         if any(group.has_points(until, since) for group in groups):
-            self.deletions.add(Deletion(self.next_deletion, pattern.path, until, since))
+            self.deletions.add(Deletion(self.next_deletion, pattern.path, until, since, buckets))
             self.next_deletion += 1
         return groups
 

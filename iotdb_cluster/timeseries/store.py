@@ -1,23 +1,23 @@
 """The points and series of one data group, in memory and on disk."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from math import inf
 
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
-from iotdb_cluster.timeseries.jobs.choice import Chooser
+from iotdb_cluster.timeseries.jobs.choice import Chooser, next_cut
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.timeseries.jobs.leftovers import STAGED_FOLDER, remove_leftovers
 from iotdb_cluster.timeseries.jobs.migration import migrate
-from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.timeseries.jobs.seal import GroupToSeal, Job, SealJob, SealTask, StoreFolder
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
 from iotdb_cluster.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
-from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, load_manifest
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, load_manifest
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import (
     WAY_OUT,
@@ -32,11 +32,12 @@ from iotdb_cluster.timeseries.schema.file import load_schema, series_of
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves
 from iotdb_cluster.timeseries.store_reads import StoreReads
+from iotdb_cluster.types.buckets import Buckets, Cut
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import is_prefix
-from iotdb_cluster.types.plans import Plan
+from iotdb_cluster.types.plans import DeleteTimeseriesPlan, Plan
 
 Submit = Callable[[Callable[[], None]], None]
 
@@ -135,10 +136,10 @@ class GroupStore(StoreReads):
         is_worth = is_worth or (worth_bytes == 0 and content.deletes > 0)
         return self._job is None and (full or (has_time and (is_worth or self._is_seal_requested)))
 
-    def apply(self, entry_id: EntryId, plan: Plan) -> None:
-        """Apply a plan of the group's log. A `RequestError` is its outcome."""
+    def apply(self, entry_id: EntryId, plan: Plan, buckets: Buckets | None = None) -> None:
+        """Apply a plan of the group's log. A `RequestError` is its outcome. A delete affects only `buckets`."""
         self._applied = entry_id
-        self._content.apply(plan)
+        self._content.apply(plan, buckets)
 
     def close_file(self, entry_id: EntryId, storage_group: str) -> None:
         """Apply a CLOSE_FILE entry, which requests a seal. Raise `StorageGroupUnknown` if the group is not here."""
@@ -185,6 +186,16 @@ class GroupStore(StoreReads):
         if is_new := number != self._place.settings.format:
             self._place = replace(self._place, settings=replace(self._place.settings, format=number))
         return is_new
+
+    def use_cuts(self, cuts: Mapping[str, Cut]) -> bool:
+        """Divide all files like this from now on. True if that is new."""
+        if is_new := cuts != self._place.cuts:
+            self._place = replace(self._place, cuts=cuts)
+        return is_new
+
+    @property
+    def has_cuts(self) -> bool:
+        return bool(self._place.cuts)
 
     def begin_seal(self, covered: EntryId, context: bytes) -> SealJob:
         """Begin to write everything applied so far to files. New points go to new memory tables.
@@ -237,37 +248,45 @@ class GroupStore(StoreReads):
         assert task.manifest is not None
         content = self._content
         with content.lock:
-            for path, group in owners.items():
-                group.files = task.files[path]
-                group.frozen = MemoryTable()
+            for sealed in task.groups:
+                owners[sealed.path].replace_files(sealed.files, task.files[sealed.path])
+                owners[sealed.path].frozen = MemoryTable()
             content.frozen_bytes = 0
             self._keep_needed_deletions(task.manifest)
         self._adopt(task.manifest, {entry[0].folder_path: entry for files in task.files.values() for entry in files})
         self._submit(task.forget_memory)
 
     def begin_compaction(
-        self, most_bytes: float = inf, should_stop: Callable[[], bool] = lambda: False, *, may_fold: bool = False
+        self,
+        most_bytes: float = inf,
+        should_stop: Callable[[], bool] = lambda: False,
+        *,
+        may_fold: bool = False,
+        only_cuts: bool = False,
     ) -> CompactionJob | None:
         """Begin to merge files or to drop deleted points. None if it is not worth the work; see `Chooser`.
 
         Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
-        job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit. Raise `Busy` if
-        another job runs.
+        job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit; for a cut, four
+        times. Raise `Busy` if another job runs.
         """
         self._check_idle()
         content = self._content
         groups = {path: self._readable(group.files) for path, group in content.groups.items()}
         settings, deletions = self._place.settings, self._manifest.deletions
-        choice = self._chooser.choose(groups, settings, deletions, most_bytes, may_fold=may_fold)
+        if only_cuts:
+            choice = next_cut(groups, self._place.cuts, most_bytes)
+        else:
+            choice = self._chooser.choose(groups, settings, deletions, most_bytes, self._place.cuts, may_fold=may_fold)
         if choice is None:
             return None
         owner = content.groups[choice.storage_group]
         task = CompactionTask(self._manifest, choice)
-        most_bytes = 2 * self.memtable_limit_bytes
+        most_bytes, before = (4 if choice.is_cut else 2) * self.memtable_limit_bytes, owner.files
         job = CompactionJob(
             self._place,
             task,
-            on_finish=lambda: self._finish_compaction(task, owner),
+            on_finish=lambda: self._finish_compaction(task, owner, before),
             on_end=self._end_job,
             should_stop=lambda: content.active_bytes > most_bytes or should_stop(),
         )
@@ -285,7 +304,7 @@ class GroupStore(StoreReads):
         newest = max((file.version for file, _ in files if file.folder_path in damaged), default=None)
         return files if newest is None else tuple(entry for entry in files if entry[0].version > newest)
 
-    def _finish_compaction(self, task: CompactionTask, owner: StorageGroup) -> None:
+    def _finish_compaction(self, task: CompactionTask, owner: StorageGroup, before: tuple[Indexed, ...]) -> None:
         if task.manifest is None:
             is_memory_full = self._content.active_bytes > self.memtable_limit_bytes
             self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)
@@ -294,7 +313,7 @@ class GroupStore(StoreReads):
         written = {file.folder_path: (file, index) for file, index in task.written}
         with self._content.lock:
             known = {file.folder_path: (file, index) for file, index in owner.files} | written
-            owner.files = tuple(known[each.folder_path] for each in task.files)
+            owner.replace_files(before, [known[each.folder_path] for each in task.files])
             self._keep_needed_deletions(task.manifest)
         self._adopt(task.manifest, written)
 
@@ -408,14 +427,26 @@ class GroupStore(StoreReads):
 
     # -- moves
 
-    def offer_move(self, storage_groups: Iterable[str]) -> MoveOffer:
-        """The state of storage groups at `covered`, with their files, which stay until `release(offer.snapshot)`.
+    def check_cut(self, parts: Mapping[str, Buckets | None]) -> None:
+        """Raise `Busy` while these buckets of storage groups share files with others. For any thread."""
+        if any(parts.values()):
+            _own_files(self._indexed.values(), parts)
+
+    def offer_move(self, parts: Mapping[str, Buckets | None]) -> MoveOffer:
+        """Storage groups, or buckets of them, at `covered`. Their files stay until `release(offer.snapshot)`.
 
         Once `covered` has reached the fence, this is the final state. An earlier offer may be outdated when it arrives,
         but unchanged files keep their MD5, so they are not pulled again.
         """
-        snapshot = self.snapshot(storage_groups)
-        return MoveOffer(move_content_of(snapshot.manifest, snapshot.storage_groups), snapshot)
+        snapshot = self.snapshot(parts)
+        try:
+            own = _own_files([(each.file, each.index) for each in snapshot.files], parts)
+        except Busy:
+            self.release(snapshot)
+            raise
+        content = of_buckets(move_content_of(snapshot.manifest, snapshot.storage_groups), parts)
+        groups = [replace(each, files=tuple(filter(own.__contains__, each.files))) for each in content.storage_groups]
+        return MoveOffer(replace(content, storage_groups=tuple(groups)), snapshot)
 
     def staging(self, move: int) -> MoveStaging:
         """The staged files of a move, including those from earlier starts."""
@@ -432,14 +463,15 @@ class GroupStore(StoreReads):
         """
         self._moves.prepare(move, content)
 
-    def install_move(self, entry_id: EntryId, move: int, content: MoveContent) -> None:
-        """Apply an install entry: add the storage groups of a move. Those that are here already stay as they are.
+    def install_move(self, entry_id: EntryId, move: int, content: MoveContent, spread: Collection[str] = ()) -> None:
+        """Apply an install entry: add the storage groups of a move. Of those here, only `spread` ones get more.
 
         The first manifest that covers this entry names the files. Until then, a replay of the entry finds them again.
         Raise `Corruption` if a file is missing.
         """
         self._applied = entry_id
-        new = tuple(group for group in content.storage_groups if group.path not in self._content.groups)
+        here = self._content.groups.keys() - spread
+        new = tuple(group for group in content.storage_groups if group.path not in here)
         paths = {group.path for group in new}
         deletions = tuple(d for d in content.deletions if any(is_prefix(path, d.path) for path in paths))
         content = replace(content, storage_groups=new, deletions=deletions)
@@ -457,6 +489,11 @@ class GroupStore(StoreReads):
             if path in self._content.groups:
                 self._content.drop(path)
                 self._is_seal_requested = True
+
+    def release_buckets(self, entry_id: EntryId, storage_group: str, buckets: Buckets) -> None:
+        """Like `release_storage_groups`, for the devices of some buckets."""
+        self.apply(entry_id, DeleteTimeseriesPlan(storage_group), buckets)
+        self._is_seal_requested = True
 
     def end_move(self, entry_id: EntryId, move: int) -> None:
         """A move has ended. Its staged files that are not part of the store are no longer needed.
@@ -483,6 +520,18 @@ class GroupStore(StoreReads):
         self._indexed = indexed
         # Only a seal counts deleted rows, which decides what is compacted.
         self._is_seal_requested = bool(manifest.deletions)
+
+
+def _own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None]) -> set[SealedFile]:
+    """The files of some buckets of storage groups. Raise `Busy` if one of them has other buckets, too."""
+    found = set()
+    for file, index in files:
+        buckets = parts.get(file.storage_group, frozenset())
+        if index.lies_in(buckets):
+            found.add(file)
+        elif buckets and not buckets.isdisjoint(index.buckets):
+            raise Busy(f"the files of {file.storage_group} are still being divided for the move")
+    return found
 
 
 def _paths_of(manifest: Manifest) -> list[str]:

@@ -13,7 +13,7 @@ from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.timeseries.read.group_reader import GroupReader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader
-from iotdb_cluster.timeseries.read.storage_group import SeriesView
+from iotdb_cluster.timeseries.read.storage_group import SeriesView, StorageGroup
 from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.timeseries.state import Content
@@ -55,6 +55,11 @@ class StoreReads:
             return group.expired != NOTHING_DELETED
         # An unnecessary entry costs less than a search in memory.
         return group.has_points(until)
+
+    def size_of(self, storage_group: str) -> tuple[list[int], int]:
+        """The bytes of a storage group in files, by bucket, and the number of its points in memory."""
+        group = self._content.groups.get(storage_group) or StorageGroup(storage_group)
+        return group.bytes_by_bucket(), group.frozen.points + group.active.points
 
     def storage_groups(self) -> list[str]:
         """The storage groups of this data group, sorted."""

@@ -49,6 +49,8 @@ class PlanKind(IntEnum):
     """Data group, format 4. Like EXPIRE, then `i32 n | (str device or pattern, i64 time)[n]`."""
     TAKE_CHANGES = 81
     """Data group, format 4. `str path | i64 round`: a step of the backlog of a storage group."""
+    IN_SLOTS = 82
+    """Data group, format 4. `slots | plan`: a plan for some buckets of spread databases."""
 
 
 @value

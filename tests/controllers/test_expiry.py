@@ -30,7 +30,7 @@ def agreed_ms(*others: int | None, joining: int = 0) -> int:
     )
     members = NODES[: 1 + len(others)]
     state = SimpleNamespace(table=SimpleNamespace(nodes=members), nodes=NODES[: len(members) + joining])
-    cluster: Any = SimpleNamespace(state=state, ready_state=lambda: state)
+    cluster: Any = SimpleNamespace(state=state, ready_table=lambda: state.table)
     return drive(agreed_time_ns(context, cluster), HandClock()) // 1_000_000
 
 

@@ -373,5 +373,5 @@ def test_files_with_equal_rows_can_be_moved():
         bench.seal()
     bench.store.use_format(FORMAT_4)
     fold(bench)
-    content = bench.store.offer_move(["root.sg"]).content
+    content = bench.store.offer_move({"root.sg": None}).content
     assert 2 == len(MoveContent.decode(content.encode()).files)

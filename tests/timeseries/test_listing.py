@@ -33,9 +33,7 @@ def tree_after(steps):
     for creates, path in steps:
         device, name = split_series(path)
         if not creates:
-            for each, names in list(tree.matching(Pattern.parse(path))):
-                for name in names:
-                    tree.remove_series(each, name)
+            tree.remove_series(list(tree.matching(Pattern.parse(path))))
             series = [each for each in series if not Pattern.parse(path).matches(each)]
         elif new := tree.missing(DATABASE, device, [Measurement(name, DataType.INT32)]):
             tree.add_series(DATABASE, device, new)

@@ -155,7 +155,7 @@ def ending(store: GroupStore, entry_id: EntryId) -> None:
 def offered(source: Side, *paths: str) -> MoveContent:
     """What a source gives behind the fence; as it is read by the target, and let go of at once."""
     source.seal()
-    offer = source.store.offer_move(paths)
+    offer = source.store.offer_move(dict.fromkeys(paths))
     source.store.release(offer.snapshot)
     assert offer.content == MoveContent.decode(offer.content.encode())
     return offer.content
@@ -278,7 +278,7 @@ def test_a_file_is_pulled_further_behind_a_restart_and_a_damaged_part_from_its_b
 
 def test_the_files_on_offer_outlive_compactions_and_the_release_until_the_offer_ends(source: Side) -> None:
     source.seal()
-    offer = source.store.offer_move(["root.a", "root.b"])
+    offer = source.store.offer_move({"root.a": None, "root.b": None})
     reader = source.store.open_series("root.a.d.s")
     expected = comparable(sorted(source.model.points["root.a.d.s"].items()))
     source.enter(releasing(offer.content.paths))

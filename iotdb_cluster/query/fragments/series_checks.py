@@ -3,10 +3,10 @@
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError, UnknownGroup
-from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
+from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, slot_here
 from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 
@@ -39,14 +39,14 @@ class SeriesChecks:
         """Raise `SlotMoving` if the slot was released during the read, because then the result may be incomplete."""
         storage_group = self._owner(member, path)
         if storage_group is not None:
-            check_held(member, (slot_of(storage_group),))
+            check_held(member, (slot_here(member, storage_group, path),))
 
     async def _check_slot(self, member: DataGroupMember, path: str, deadline: Deadline) -> None:
         """Raise `SlotMoving` if the slot cannot be read here. A fenced slot can be read while its move continues."""
         storage_group = self._owner(member, path)
         if storage_group is None:
             return
-        slot = slot_of(storage_group)
+        slot = slot_here(member, storage_group, path)
         if member.slots.states.state_of(slot).step is not None:
             await check_readable(self._node, member, (slot,), deadline)
 
@@ -59,8 +59,6 @@ class SeriesChecks:
         if self._node.cluster.state.storage_group_of(path) is None:
             # Another node may have created the storage group just now. Only the newest meta log can tell.
             await self._node.cluster.catch_up(deadline)
-        storage_group = self._node.cluster.state.storage_group_of(path)
-        if storage_group is not None:
-            owner = self._node.cluster.group_of_storage_group(storage_group)
-            if owner != group:
-                raise UnknownGroup(f"{path} is not held by the data group of header {group} but by that of {owner}")
+        owner = self._node.cluster.group_of(split_series(path)[0])
+        if owner not in (None, group):
+            raise UnknownGroup(f"{path} is not held by the data group of header {group} but by that of {owner}")

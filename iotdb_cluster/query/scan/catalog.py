@@ -11,7 +11,6 @@ from typing import TypeVar
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import PathIllegal, RequestError, StatusCode
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.schemas import decode_schemas
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.context import QueryContext
@@ -19,7 +18,14 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import SeriesRequest
 from iotdb_cluster.query.remote.listing_bytes import decode_rows, encode_listing
 from iotdb_cluster.query.scan.local_members import LocalMembers
-from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, only_owned, owner_of, storage_groups_met
+from iotdb_cluster.query.scan.slot_checks import (
+    check_held,
+    check_readable,
+    only_owned,
+    owner_of,
+    regions_of,
+    storage_groups_met,
+)
 from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries
 from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, listed, total
@@ -27,7 +33,7 @@ from iotdb_cluster.timeseries.schema.tree import SchemaTree, measurement_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.hash_order import tree_order
-from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
 from iotdb_cluster.types.node_patterns import NodePattern
 from iotdb_cluster.types.paths import Pattern, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
@@ -68,12 +74,12 @@ class _Routes:
         slots: dict[GroupId, set[Slot]] = {}
         for path in patterns:
             pattern = _parsed(path)
-            owners = {each: owner_of(state, each) for each in storage_groups_met(state, pattern)}
-            for group in sorted(set(owners.values())):
+            regions = [region for each in storage_groups_met(state, pattern) for region in regions_of(state, each)]
+            for group in sorted({region.group for region in regions}):
                 self.patterns.setdefault(group, []).append(path)
-            for storage_group, group in owners.items():
-                slots.setdefault(group, set()).add(slot_of(storage_group))
-            if len(owners) > 1:
+            for group, own in regions:
+                slots.setdefault(group, set()).update(own)
+            if len(regions) > 1:
                 self.in_several.add(path)
             self.need_meta = self.need_meta or pattern.has_wildcard or state.storage_group_of(pattern.path) is None
         self.slots = {group: sorted(found) for group, found in slots.items()}
@@ -133,7 +139,7 @@ class CatalogReader:
             if _HAD_FEW.put(listing, len(catalog[pattern]) <= PART_SERIES):
                 return [catalog]
         rows, state = await self.listed(listing, iter), self._node.cluster.ready_state()
-        group_of = lru_cache(1)(lambda device: owner_of(state, state.storage_group_of(device) or device))
+        group_of = lru_cache(1)(lambda device: owner_of(state, device) or META_GROUP)
         series = (KnownSeries(row.schema, group_of(split_series(row.path)[0])) for row in rows if row.schema)
         return ({pattern: part} for part in iter(lambda: list(islice(series, PART_SERIES)), []))
 
@@ -246,28 +252,33 @@ class CatalogReader:
         """The rows of all databases, one after the other."""
         wide, context = _node_pattern(listing.pattern).wide, self._context
         routes = await self._level_routes((wide,))
-        owners = {each: owner_of(routes.state, each) for each in storage_groups_met(routes.state, _parsed(wide))}
+        owners = {
+            each: dict(regions_of(routes.state, each)) for each in storage_groups_met(routes.state, _parsed(wide))
+        }
         rows: dict[str, Iterable[Listed]] = {}
+
+        def add(found: Mapping[str, Iterable[Listed]]) -> None:
+            rows.update({each: chain(rows.get(each, ()), found[each]) for each in found})
 
         def held(member: DataGroupMember, database: str) -> Iterator[Listed]:
             for row in member.store.listed(database, listing):
                 context.check()
                 yield row
-            check_held(member, [slot_of(database)])
+            check_held(member, owners[database][member.group])
 
         async def ask(group: GroupId) -> None:
             member, slots = self.members.find(group), routes.slots[group]
-            databases = [each for each, owner in owners.items() if owner == group]
+            databases = [each for each, owner in owners.items() if group in owner]
             if member is not None:
                 await check_readable(self._node, member, slots, context.deadline, is_strong=context.is_strong)
-                rows.update({each: held(member, each) for each in databases})
+                add({each: held(member, each) for each in databases})
             elif routes.state.format >= FORMAT_4:
                 answers = await self._ask_remote_member(group, databases, slots, encode_listing(listing))
-                rows.update({each: decode_rows(answer) for each, answer in answers.items()})
+                add({each: decode_rows(answer) for each, answer in answers.items()})
             else:
                 answers = await self._ask_remote_member(group, [wide], slots)
                 tree = _tree_of(routes.state, decode_schemas(answers[wide]))
-                rows.update({each: listed(tree, nullcontext(), each, listing) for each in databases})
+                add({each: listed(tree, nullcontext(), each, listing) for each in databases})
 
         await gather([ask(group) for group in routes.slots])
         paths = sorted(rows)

@@ -9,10 +9,10 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import SlotMoving, UnknownGroup
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.table import Region
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.types.identity import GroupId, Slot
-from iotdb_cluster.types.paths import Pattern, nodes_of
+from iotdb_cluster.types.paths import Pattern, nodes_of, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 
@@ -52,10 +52,20 @@ def storage_groups_met(state: MetaState, pattern: Pattern) -> Sequence[str]:
     return [path for path in state.storage_groups if pattern.may_match_below(nodes_of(path))]
 
 
-def owner_of(state: MetaState, storage_group: str) -> GroupId:
-    """The data group to which the partition table assigns a storage group."""
+def owner_of(state: MetaState, device: str) -> GroupId | None:
+    """The data group to which the partition table assigns a device. None if it has no storage group."""
+    database = state.storage_group_of(device)
+    return None if database is None or state.table is None else state.table.region_of(database, device).group
+
+
+def regions_of(state: MetaState, database: str) -> Sequence[Region]:
     assert state.table is not None, "a node that serves series has a partition table"
-    return GroupId(state.table.header_of(slot_of(storage_group)))
+    return state.table.regions_of(database)
+
+
+def slot_here(member: DataGroupMember, database: str, series: str) -> Slot:
+    """The slot of a series according to the log of its data group, which may know more than this node's meta log."""
+    return member.slots.states.names.slot_of(database, split_series(series)[0])
 
 
 def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchema]) -> Sequence[TimeseriesSchema]:
@@ -66,9 +76,9 @@ def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchem
     """
     if state.moves.newest == 0 and not state.backups.restores:
         return found
-    databases = [state.storage_group_of(schema.path) for schema in found]
-    owned = {each for each in set(databases) if each is not None and owner_of(state, each) == group}
-    return [schema for schema, database in zip(found, databases, strict=True) if database in owned]
+    devices = [split_series(schema.path)[0] for schema in found]
+    owned = {device for device in set(devices) if owner_of(state, device) == group}
+    return [schema for schema, device in zip(found, devices, strict=True) if device in owned]
 
 
 async def series_of_group(
@@ -86,10 +96,10 @@ async def series_of_group(
     state = node.cluster.state
     pattern = Pattern.parse(path)
     storage_groups = storage_groups_met(state, pattern)
-    owned = [each for each in storage_groups if owner_of(state, each) == member.group]
-    if state.storage_group_of(path) in set(storage_groups).difference(owned):
+    regions = [region for each in storage_groups for region in regions_of(state, each)]
+    slots = sorted({slot for region in regions if region.group == member.group for slot in region.slots})
+    if state.storage_group_of(path) and not slots:
         raise UnknownGroup(f"{path} is not held by the data group of header {member.group}")
-    slots = sorted({slot_of(each) for each in owned})
     await member.catch_up(deadline)
     await check_readable(node, member, slots, deadline)
     found = member.store.series(path)

@@ -6,7 +6,6 @@ from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import SlotMoving
-from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.predicates import Predicate
@@ -14,7 +13,7 @@ from iotdb_cluster.query.remote.calls import RowsPage, RowsRequest
 from iotdb_cluster.query.result_bytes import unpacked_rows
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.local_members import LocalMembers
-from iotdb_cluster.query.scan.slot_checks import check_held
+from iotdb_cluster.query.scan.slot_checks import check_held, slot_here
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.timeseries.read.group_reader import GroupReader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
@@ -141,7 +140,10 @@ class Sources:
                 member = self._member(group)
                 readers = member.store.open_devices(members, count)
                 found += readers
-                check_held(member, {slot_of(reader.storage_group) for reader in readers})
+                names = member.slots.states.names
+                for reader in readers:
+                    devices = reader.devices if names.is_spread(reader.storage_group) else reader.devices[:1]
+                    check_held(member, {names.slot_of(reader.storage_group, device) for device in devices})
                 for device in set(members).difference(*[reader.devices for reader in readers]):
                     self._check_held(member, members[device])
         except BaseException:
@@ -173,4 +175,4 @@ class Sources:
         """Raise `SlotMoving` if the slot of the series has moved away since the series was found."""
         storage_group = self.node.cluster.state.storage_group_of(series.path)
         if storage_group is not None:
-            check_held(member, (slot_of(storage_group),))
+            check_held(member, (slot_here(member, storage_group, series.path),))

@@ -1,6 +1,7 @@
-"""Brings rows to the data groups of their storage groups, and creates the storage groups that they need."""
+"""Brings rows to the data groups of their devices, and creates the storage groups that they need."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import numpy as np
 
@@ -17,6 +18,8 @@ from iotdb_cluster.errors import (
     StorageGroupUnknown,
 )
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import gather
 from iotdb_cluster.replication.context import Context
@@ -26,13 +29,38 @@ from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, storage_group_runs
+from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.formats import FORMAT_4
-from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.precision import Precision
 
 Refused = dict[int, RequestError]
 """Why rows were not written, by their position in the request."""
+
+Places = Mapping[str, Sequence[int]]
+"""For each storage group, the positions of its devices in a block."""
+
+_ROUNDS_MAX = 3
+"""Rows are routed again so often if a group does not know their storage group: after a DROP, or to divide a block."""
+
+
+class _Part(NamedTuple):
+    """The rows of a block for one data group. They may be of more storage groups than the one that is named."""
+
+    group: GroupId
+    storage_group: str
+    slots: Sequence[Slot]
+    rows: PlacedBlock
+
+    @property
+    def is_spanning(self) -> bool:
+        return not are_inside(self.rows.block.devices, self.storage_group)
+
+    @property
+    def plan(self) -> bytes:
+        path = paths.ROOT if self.is_spanning else self.storage_group
+        return in_slots(self.slots, encode_plan(BlockPlan(path, self.rows.block)))
 
 
 def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
@@ -68,20 +96,26 @@ class Router:
 
     async def insert_plan(self, device: str, plan: bytes, deadline: Deadline) -> None:
         """The shortcut for a row or tablet of 2020, which has one device and goes as it is. Raises what refuses it."""
-
-        async def attempt() -> None:
-            await self._reach.one(await self.group_of(device, deadline, made_for=plan), plan, deadline)
-
         try:
-            await self._reach.until_open(attempt, deadline)
+            await self.to_device(device, plan, deadline, may_create=True)
         except StorageGroupUnknown:
             # It was deleted, and this node had not heard of that.
             await self._cluster.catch_up(deadline)
-            await self._reach.until_open(attempt, deadline)
+            await self.to_device(device, plan, deadline, may_create=True)
         except RequestError as error:
             state = self._cluster.ready_state()
             refusal = with_ttl(error, state.storage_group_of(device) or "", state)
             raise refusal or error from error
+
+    async def to_device(self, device: str, plan: bytes, deadline: Deadline, *, may_create: bool) -> None:
+        """Bring a plan to the group of its device. With `may_create`, a missing storage group is created for it."""
+
+        async def attempt() -> None:
+            storage_group = await self.storage_group_of(device, deadline, made_for=plan if may_create else None)
+            group, slots = self._cluster.ready_table().region_of(storage_group, device)
+            await self._reach.one(group, in_slots(slots, plan), deadline)
+
+        await self._reach.until_open(attempt, deadline)
 
     async def insert(self, rows: RowBlocks, deadline: Deadline) -> Refused:
         """Write the rows of a request; returns by position why rows were not written, empty when all were.
@@ -94,47 +128,55 @@ class Router:
         # A block for several storage groups may have to be sent again, which must not change the order of a device.
         devices = [device for each in rows.blocks for device in each.block.devices] if len(rows.blocks) > 1 else ()
         may_span = self._cluster.ready_state().format >= FORMAT_4 and len(set(devices)) == len(devices)
-        await self._insert_blocks(rows.blocks, refused, deadline, may_span=may_span)
+        left, moving, rounds = rows.blocks, None, 0
+
+        async def attempt() -> None:
+            """Raises `SlotMoving` while some rows have to wait. These had no effect, and are routed again."""
+            nonlocal left, moving, rounds
+            parts = await self._parts(left, refused, deadline, may_span=may_span and moving is None and not rounds)
+            outcomes = await self._send(parts, deadline)
+            unknown = [part for part, outcome in outcomes if isinstance(outcome, StorageGroupUnknown)]
+            rounds += bool(unknown)
+            again = (SlotMoving, StorageGroupUnknown) if rounds <= _ROUNDS_MAX else SlotMoving
+            left = [part.rows for part, outcome in outcomes if isinstance(outcome, again)]
+            for part, outcome in outcomes:
+                if outcome is not None and not isinstance(outcome, again):
+                    refused.update(self._refused(part, outcome))
+            if not all(part.is_spanning for part in unknown):
+                await self._cluster.catch_up(deadline)
+            if moving := next((outcome for _, outcome in outcomes if isinstance(outcome, SlotMoving)), None):
+                raise moving
+
+        try:
+            while left:
+                await self._reach.until_open(attempt, deadline)
+        except RequestError as failure:
+            refused |= {row: failure for each in left for row in each.rows.tolist()}
         return refused
 
-    async def _insert_blocks(
-        self, blocks: Sequence[PlacedBlock], refused: Refused, deadline: Deadline, *, may_span: bool
-    ) -> None:
-        """Write blocks, and add what refuses their rows."""
-        parts: list[tuple[str, PlacedBlock]] = []
-        for each in blocks:
-            try:
-                parts += await self._divided(each, refused, deadline, may_span=may_span)
-            except RequestError as refusal:
-                refused |= dict.fromkeys(each.rows.tolist(), refusal)
-        outcomes = await self._insert_parts(parts, refused, deadline)
-        state = self._cluster.ready_state()
-        for (storage_group, each), found in zip(parts, outcomes, strict=True):
-            outcome = with_ttl(found, storage_group, state)
-            if isinstance(outcome, RowsNotWritten):
-                for error, positions in outcome.refusals:
-                    refused |= dict.fromkeys(each.rows[positions].tolist(), error)
-            elif outcome is not None:
-                refused |= dict.fromkeys(each.rows.tolist(), outcome)
+    def _refused(self, part: _Part, found: RequestError) -> Iterator[tuple[int, RequestError]]:
+        outcome = with_ttl(found, part.storage_group, self._cluster.ready_state()) or found
+        if not isinstance(outcome, RowsNotWritten):
+            return ((row, outcome) for row in part.rows.rows.tolist())
+        return ((row, error) for error, positions in outcome.refusals for row in part.rows.rows[positions].tolist())
 
-    async def group_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> GroupId:
-        """The data group that owns the storage group of `path`.
+    async def storage_group_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> str:
+        """The storage group that contains `path`.
 
-        A missing storage group is created at level 2 for the plan `made_for`, unless that plan would be refused there.
-        Without a plan, `StorageGroupUnknown` is raised.
+        A missing one is created at level 2 for the plan `made_for`, unless that plan would be refused there. Without a
+        plan, `StorageGroupUnknown` is raised.
         """
-        group = self._cluster.group_of(path)
-        if group is None:
+        found = self._cluster.ready_state().storage_group_of(path)
+        if found is None:
             # It may have been created by another node, or by this one, before the entry was applied here. To create one
             # at level 2 would then be refused for lying above it, and "unknown" would be wrong.
             await self._cluster.catch_up(deadline)
-            group = self._cluster.group_of(path)
-        if group is None:
-            if made_for is None:
-                raise StorageGroupUnknown(f"no storage group is a prefix of {path}")
-            storage_group = await self._create_storage_group(path, made_for, deadline)
-            group = self._cluster.group_of_storage_group(storage_group)
-        return group
+            found = self._cluster.ready_state().storage_group_of(path)
+        if found is not None:
+            return found
+        if made_for is None:
+            raise StorageGroupUnknown(f"no storage group is a prefix of {path}")
+        return await self._create_storage_group(path, made_for, deadline)
 
     async def _create_storage_group(self, path: str, plan: bytes, deadline: Deadline) -> str:
         if not self._context.settings.enable_auto_create_schema:
@@ -147,17 +189,28 @@ class Router:
         await self._set_storage_group(storage_group, deadline)
         return storage_group
 
-    async def _divided(
-        self, given: PlacedBlock, refused: Refused, deadline: Deadline, *, may_span: bool
-    ) -> list[tuple[str, PlacedBlock]]:
-        """A block divided by storage groups, or by data groups; adds what refuses rows that have no storage group.
+    async def _parts(
+        self, blocks: Sequence[PlacedBlock], refused: Refused, deadline: Deadline, *, may_span: bool
+    ) -> list[_Part]:
+        """Divide blocks among the data groups; adds what refuses rows that have no storage group."""
+        known = self._cluster.ready_state().storage_groups
+        found: list[tuple[PlacedBlock, Places]] = []
+        for each in blocks:
+            try:
+                found.append((each, await self._places(each, refused, deadline)))
+            except RequestError as refusal:
+                refused |= dict.fromkeys(each.rows.tolist(), refusal)
+        # One table for all blocks. Otherwise a later row of a device could be accepted, but not an earlier one.
+        state, table = self._cluster.ready_state(), self._cluster.ready_table()
+        may_span = may_span and state.storage_groups is known
+        return [part for each, places in found for part in _divided(each, places, table, may_span=may_span)]
 
-        Each part comes with one of its storage groups.
-        """
+    async def _places(self, given: PlacedBlock, refused: Refused, deadline: Deadline) -> Places:
+        """Find or create the storage groups of a block."""
         state, devices = self._cluster.ready_state(), given.block.devices
         owner = state.storage_group_of(devices[0])
         if owner is not None and are_inside(devices, owner):
-            return [(owner, given)]
+            return {owner: range(len(devices))}
         places: dict[str, list[int]] = {}
         unknown: list[int] = []
         for owner, low, high in storage_group_runs(devices, state.storage_group_of):
@@ -180,74 +233,46 @@ class Router:
                 places[await self._create_storage_group(path, plan, deadline)] = members
             except RequestError as refusal:
                 refused |= dict.fromkeys(part.rows.tolist(), refusal)
-        if may_span and not unknown:
-            first_of: dict[GroupId, str] = {}
-            for owner in list(places):
-                first = first_of.setdefault(self._cluster.group_of_storage_group(owner), owner)
-                if first != owner:
-                    places[first] += places.pop(owner)
-        return [(owner, given.of_devices(sorted(members))) for owner, members in places.items()]
+        return places
 
-    async def _insert_parts(
-        self, parts: Sequence[tuple[str, PlacedBlock]], refused: Refused, deadline: Deadline
-    ) -> list[Outcome]:
-        """Write rows of storage groups; an outcome for each.
+    async def _send(self, parts: Sequence[_Part], deadline: Deadline) -> list[tuple[_Part, Outcome]]:
+        """Write to all groups at once. The parts of a group travel together, so that its log is synced once."""
 
-        The parts of a data group travel together, so that its log is synced once for all of them.
-        """
-        outcomes: list[Outcome] = [None] * len(parts)
-
-        async def send(group: GroupId, members: Sequence[int]) -> None:
+        async def send(group: GroupId, own: Sequence[_Part]) -> list[tuple[_Part, Outcome]]:
             try:
-                found = await self._reach.leader(group, [_plan(*parts[at]) for at in members], deadline)
+                return list(
+                    zip(own, await self._reach.leader(group, [each.plan for each in own], deadline), strict=True)
+                )
             except RequestError as failure:
-                found = [failure] * len(members)
-            for at, outcome in zip(members, found, strict=True):
-                outcomes[at] = outcome
+                return [(each, failure) for each in own]
 
-        async def send_again(members: Sequence[int]) -> None:
-            # One after the other, because they may have rows of the same device.
-            for at in members:
-                try:
-                    outcomes[at] = await self._insert_again(*parts[at], refused, deadline)
-                except RequestError as failure:
-                    outcomes[at] = failure
-
-        by_group: dict[GroupId, list[int]] = {}
-        for at, (storage_group, _) in enumerate(parts):
-            by_group.setdefault(self._cluster.group_of_storage_group(storage_group), []).append(at)
-        await gather([send(group, members) for group, members in by_group.items()])
-        # These had no effect: the slot moves, the storage group was deleted, or a block must be divided further.
-        again: dict[str, list[int]] = {}
-        for at, outcome in enumerate(outcomes):
-            if isinstance(outcome, SlotMoving | StorageGroupUnknown):
-                again.setdefault(parts[at][0], []).append(at)
-        await gather([send_again(members) for members in again.values()])
-        return outcomes
-
-    async def _insert_again(
-        self, storage_group: str, rows: PlacedBlock, refused: Refused, deadline: Deadline
-    ) -> Outcome:
-        """Write rows of one storage group once its slot is served. Others are routed again, and add to `refused`."""
-
-        async def attempt() -> Outcome:
-            group = self._cluster.group_of_storage_group(storage_group)
-            (outcome,) = await self._reach.leader(group, (_plan(storage_group, rows),), deadline)
-            if isinstance(outcome, SlotMoving):
-                raise outcome
-            return outcome
-
-        if are_inside(rows.block.devices, storage_group):
-            outcome = await self._reach.until_open(attempt, deadline)
-            if not isinstance(outcome, StorageGroupUnknown):
-                return outcome
-            await self._cluster.catch_up(deadline)
-            if storage_group in self._cluster.ready_state().storage_groups:
-                return await self._reach.until_open(attempt, deadline)
-        await self._insert_blocks([rows], refused, deadline, may_span=False)
-        return None
+        by_group: dict[GroupId, list[_Part]] = {}
+        for part in parts:
+            by_group.setdefault(part.group, []).append(part)
+        return [pair for found in await gather([send(*each) for each in by_group.items()]) for pair in found]
 
 
-def _plan(storage_group: str, rows: PlacedBlock) -> bytes:
-    is_alone = are_inside(rows.block.devices, storage_group)
-    return encode_plan(BlockPlan(storage_group if is_alone else paths.ROOT, rows.block))
+def _divided(given: PlacedBlock, places: Places, table: PartitionTable, *, may_span: bool) -> list[_Part]:
+    """A part for each data group; unless `may_span`, for each of its storage groups.
+
+    A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
+    """
+    found: dict[tuple[GroupId, str], tuple[str, list[Slot], list[int]]] = {}
+    for storage_group, own in places.items():
+        regions = table.regions_of(storage_group)
+        by_group: dict[int, list[int]] = {region.group: [] for region in regions}
+        if len(regions) == 1:
+            by_group[regions[0].group] += own
+        else:
+            slots = table.names.slots_of(storage_group)
+            owners, devices = table.owners[slots.start : slots.stop], given.block.devices
+            for place in own:
+                by_group[owners[bucket_of(devices[place])]].append(place)
+        for group, owned in (region for region in regions if by_group[region.group]):
+            _, named, members = found.setdefault((group, "" if may_span else storage_group), (storage_group, [], []))
+            named += owned
+            members += by_group[group]
+    return [
+        _Part(group, storage_group, named, given.of_devices(sorted(members)))
+        for (group, _), (storage_group, named, members) in found.items()
+    ]

@@ -77,13 +77,15 @@ class Change:
     ) -> None:
         self.id = context.id
         self._node = node
-        self._writes = writes
+        self._writes = writes.of(session)
         self._session = session
         self._rules = session.rules
         self._running = running
         self._permissions = Permissions(node, session)
         self._finder = CatalogReader(node, context)
         self._deadline = node.context.write_deadline()
+        self._series: set[str] = set()
+        """The results of `_targets` that mean one series."""
         self.has_begun = False
         """False while the statement is checked. Clients of 2020 get no id with such a refusal."""
 
@@ -211,7 +213,8 @@ class Change:
             return
         targets = [target for each in statement.patterns for target in await self._targets(each)]
         if targets:
-            await self._writes.delete_points(targets, statement.last, self._deadline, first=statement.first)
+            first, last = statement.first, statement.last
+            await self._writes.delete_points(targets, last, self._deadline, first=first, series=self._series)
         elif self._rules.needs_match:
             raise PathNotFound(f"{statement.patterns[0]} matches no time series")
 
@@ -228,7 +231,7 @@ class Change:
             raise PathNotFound(
                 f"Timeseries [{', '.join(patterns)}] does not exist or is represented by device template"
             )
-        await self._writes.delete_series(distinct, self._deadline)
+        await self._writes.delete_series(distinct, self._deadline, self._series)
 
     async def _targets(self, pattern: str) -> Sequence[str]:
         """A pattern as patterns for `Writes`, which match all series below them, and have no `**`."""
@@ -237,7 +240,10 @@ class Change:
         wide, matches = NodePattern.parse(pattern).wide, self._rules.matcher(pattern)
         below = (await self._finder.find([wide]))[wide]
         series = [known.path for known in below if matches(known.named_as(pattern))]
-        return [wide] if series and len(series) == len(below) and all(map(matches, series)) else series
+        if wide not in series and series and len(series) == len(below) and all(map(matches, series)):
+            return [wide]
+        self._series.update(series)
+        return series
 
     async def _delete_databases(self, patterns: Sequence[str]) -> None:
         """Delete databases with everything in them. If the rules need a match, each must be named, and must exist."""
@@ -306,7 +312,8 @@ class Change:
                 raise RequestError(f"{path} is not a storage group", code=StatusCode.NOT_STORAGE_GROUP_ERROR)
         by_group: dict[GroupId, list[bytes]] = {}
         for path in storage_groups or state.storage_groups:
-            by_group.setdefault(self._node.cluster.group_of_storage_group(path), []).append(_close_file(path))
+            for region in self._node.cluster.ready_table().regions_of(path):
+                by_group.setdefault(region.group, []).append(_close_file(path))
         for group, plans in sorted(by_group.items()):
             for outcome in await self._node.reach.leader(group, plans, self._deadline):
                 # A data group learns of a storage group with its first series. Without series, there is nothing to

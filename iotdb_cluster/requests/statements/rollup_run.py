@@ -209,7 +209,8 @@ class RollupRun:
         """One DELETE for each run of lost results."""
         for low, high in np.flatnonzero(np.diff(lost, prepend=False, append=False)).reshape(-1, 2):
             first, last = int(times[low]), int(times[high - 1])
-            await self._writes.delete_points([copy.path], last, self._node.context.write_deadline(), first=first)
+            deadline = self._node.context.write_deadline()
+            await self._writes.delete_points([copy.path], last, deadline, first=first, series=[copy.path])
 
 
 def _items(patterns: Sequence[str], function: str | None) -> tuple[Item, ...]:

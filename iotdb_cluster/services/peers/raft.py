@@ -199,7 +199,7 @@ class RaftService:
         check_target(kind, path)
         change = decode_plan(plan) if kind in _AUDITED_PLANS else None
         with audited(type(change).__name__, change, None, host_of(caller.name)) if change else nullcontext():
-            await self._parts.writes.execute(kind, path, plan, self._write_deadline())
+            await self._parts.writes.plain.execute(kind, path, plan, self._write_deadline())
         return status()
 
     async def propose(self, request: structs.ProposeRequest, caller: Caller) -> structs.ProposeAnswer:

@@ -121,7 +121,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         """Create a storage group; 200 also when it exists already."""
         path = self._permitted(session, SET_STORAGE_GROUP, path)
         paths.check_storage_group(path)
-        await self._writes.set_storage_group(path, self._deadline())
+        await self._writes.of(session).set_storage_group(path, self._deadline())
         return self._done
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
@@ -180,7 +180,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         device = self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
         if session.rules.rounds_integers or not any(map(is_large_integer, request.values)):
-            await self._writes.execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
+            await self._writes.of(session).execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
         elif refused := await self._clients.insert_rows(blocks_of_plans([plan]), session):
             raise refused[0]  # Only a block has rules that refuse rounding.
         return self._done
@@ -197,7 +197,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
         codes = [int(StatusCode.SUCCESS_STATUS)] * rows
         try:
             if rows:
-                await self._writes.execute(PlanKind.BATCHINSERT, device, encode_plan(plan), self._deadline())
+                await self._writes.of(session).execute(
+                    PlanKind.BATCHINSERT, device, encode_plan(plan), self._deadline()
+                )
         except RowsNotWritten as partly:
             for error, positions in partly.refusals:
                 if error.code != StatusCode.OUT_OF_TTL_ERROR:

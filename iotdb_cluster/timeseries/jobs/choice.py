@@ -13,6 +13,7 @@ from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, Span
 from iotdb_cluster.timeseries.read.storage_group import Indexed
 from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.formats import FORMAT_4
 
 _EDGE = 64
@@ -28,6 +29,8 @@ class Choice:
     spans: tuple[Span, ...]
     seals: int
     """The number of versions among the files."""
+    is_cut: bool = False
+    """True if a move waits for it."""
 
 
 @dataclass(slots=True)
@@ -133,14 +136,16 @@ class Chooser:
         settings: StoreSettings,
         deletions: Sequence[Deletion],
         most_bytes: float,
+        cuts: Mapping[str, Cut],
         *,
         may_fold: bool,
     ) -> Choice | None:
-        """First choice is the longest merge, then the rewrite that has waited longest, then any fold."""
+        """First choice is the longest merge, then a cut, then the rewrite that has waited longest, then any fold."""
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
         found = [_Candidates(path, groups[path], settings) for path in sorted(groups)]
         best = max((choice for each in found for choice in each.merges()), key=lambda each: each.seals, default=None)
+        best = best or next_cut(groups, cuts, most_bytes)
         if best is None and not self._seals_until_rewrite:
             rewrites = (choice for each in found for choice in each.rewrites(most_bytes))
             best = min(rewrites, key=lambda choice: min(file.clean for file, _ in choice.files), default=None)
@@ -168,6 +173,15 @@ class Chooser:
 
     def _allow_larger_merges(self) -> None:
         self._merge_cells = min(2 * self._merge_cells, self._most_cells)
+
+
+def next_cut(groups: Mapping[str, Sequence[Indexed]], cuts: Mapping[str, Cut], most_bytes: float) -> Choice | None:
+    """The newest file with buckets that are about to part."""
+    for path in sorted(cuts):
+        for file, index in reversed(groups.get(path, ())):
+            if file.size <= most_bytes and len({cuts[path][bucket] for bucket in index.buckets}) > 1:
+                return Choice(path, ((file, index),), ((file.min_time, file.max_time),), 1, is_cut=True)
+    return None
 
 
 def _span_of(files: Sequence[Indexed]) -> Span:

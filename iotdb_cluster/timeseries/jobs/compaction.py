@@ -9,8 +9,14 @@ from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.timeseries.jobs.choice import Choice
 from iotdb_cluster.timeseries.jobs.seal import Job, StoreFolder, file_name, needed_deletions
-from iotdb_cluster.timeseries.memory.deletions import Deletion, Span, spans_left, without_deleted
-from iotdb_cluster.timeseries.parquet.file_layout import devices_by_file, fits_one_file, select_devices
+from iotdb_cluster.timeseries.memory.deletions import Deletion, DeletionList, Span, spans_left, without_deleted
+from iotdb_cluster.timeseries.parquet.file_layout import (
+    Layout,
+    cut_layout,
+    devices_by_file,
+    fits_one_file,
+    select_devices,
+)
 from iotdb_cluster.timeseries.parquet.format import Signature
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, save_manifest
 from iotdb_cluster.timeseries.parquet.merging import Piece, merged, regrouped, rows_within
@@ -18,7 +24,7 @@ from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, verify_file
 from iotdb_cluster.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_sealed
 from iotdb_cluster.timeseries.read.storage_group import Indexed
-from iotdb_cluster.types.paths import Pattern, series_path
+from iotdb_cluster.types.paths import series_path
 
 _MAPPED_BYTES, _FOOTERS_BYTES = 2 << 20, 64 << 20
 """What was read of an open file counts as memory, so it is closed now and then. Each opening parses its footer."""
@@ -66,8 +72,12 @@ class CompactionJob(Job):
         task = self._task
         if not all(self._is_intact(file) for file, _ in task.choice.files):
             return
+        sources, cut = (
+            [index.devices for _, index in task.choice.files],
+            self._place.cuts.get(task.choice.storage_group),
+        )
         try:
-            for (signature, devices), span in product(self._outputs(), task.choice.spans):
+            for (signature, devices), span in product(cut_layout(self._outputs(), sources, cut), task.choice.spans):
                 found = self._write(signature, devices, span)
                 if found is not None:
                     task.written.append(found)
@@ -87,22 +97,21 @@ class CompactionJob(Job):
             return False
         return True
 
-    def _outputs(self) -> list[tuple[Signature, frozenset[str] | None]]:
-        """The columns and devices of each file to be written. None means all devices."""
+    def _outputs(self) -> Layout:
         inputs = self._task.choice.files
         keys = {(name, data_type) for _, index in inputs for name, (_, data_type) in index.columns.items()}
         if fits_one_file(keys):
             return [(tuple(sorted(keys)), None)]
         found: dict[str, set[ColumnKey]] = {}
         for file, index in inputs:
-            late = [deletion for deletion in self._task.base.deletions if deletion.number > file.clean]
+            late = DeletionList(deletion for deletion in self._task.base.deletions if deletion.number > file.clean)
             for device, names in index.measurements_by_device():
                 for name in names:
                     # A series that was deleted may exist again with another type.
-                    own = [each for each in late if Pattern.parse(each.path).matches(series_path(device, name))]
+                    own = late.for_series(series_path(device, name))
                     if not own or spans_left(own, file.clean):
                         found.setdefault(device, set()).add((name, index.columns[name][1]))
-        return list(devices_by_file(found))
+        return devices_by_file(found)
 
     def _write(self, signature: Signature, devices: frozenset[str] | None, span: Span) -> Indexed | None:
         task = self._task

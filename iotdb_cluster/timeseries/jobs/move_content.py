@@ -6,15 +6,16 @@ creation are valid in one store only, so `translated` adapts them.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns
 from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent
 from iotdb_cluster.timeseries.schema.tree import Series
+from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.identity import EntryId
-from iotdb_cluster.types.paths import is_prefix, nodes_of
+from iotdb_cluster.types.paths import is_prefix, nodes_of, split_series
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +72,21 @@ def move_content_of(manifest: Manifest, storage_groups: Iterable[str]) -> MoveCo
         if concerns(deletion, group.path)
     )
     return MoveContent(manifest.covered, groups, deletions)
+
+
+def of_buckets(content: MoveContent, buckets: Mapping[str, Buckets | None]) -> MoveContent:
+    """Keep only the series and deletions of some buckets of each storage group. Its files stay as they are."""
+    groups: list[StorageGroupContent] = []
+    deletions: list[Deletion] = []
+    for group in content.storage_groups:
+        kept = buckets[group.path]
+        series = tuple(each for each in group.series if is_in(split_series(each.schema.path)[0], kept))
+        groups.append(replace(group, series=series))
+        for each in (each for each in content.deletions if is_prefix(group.path, each.path)):
+            common = each.buckets if kept is None else kept if each.buckets is None else kept & each.buckets
+            deletions += [] if common == frozenset() else [replace(each, buckets=common)]
+    deletions.sort(key=lambda deletion: deletion.number)
+    return replace(content, storage_groups=tuple(groups), deletions=tuple(deletions))
 
 
 def narrowed(pattern: str, storage_group: str) -> str:

@@ -4,7 +4,7 @@ The runtime's thread begins and finishes a job; any thread may run it. A job rea
 writes new files. It takes effect when its manifest is durable. If the node crashes before, a start removes the files.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
@@ -15,7 +15,9 @@ from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, withou
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.timeseries.parquet.file_layout import (
+    Layout,
     columns_by_device,
+    cut_layout,
     devices_by_file,
     fits_one_file,
     joined_by_kind,
@@ -37,6 +39,7 @@ from iotdb_cluster.timeseries.schema.file import (
     write_schema,
 )
 from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.disk import Disk
 
 
@@ -48,6 +51,8 @@ class StoreFolder:
     folder: str
     settings: StoreSettings
     health: FileHealth = field(default_factory=FileHealth)
+    cuts: Mapping[str, Cut] = field(default_factory=dict)
+    """For the storage groups of which some buckets are about to move."""
 
     def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
         """A new file of a storage group. It will be written without the points that `base` has deleted."""
@@ -175,11 +180,11 @@ class SealJob(Job):
         by_kind = joined_by_kind([rows for rows in blocks if len(rows)])
         for parts in _by_partition(by_kind, group.files, self._place.settings):
             keys = sorted({key for part in parts for key in part.columns})
-            if fits_one_file(keys):
-                yield from self._write_file(group.path, tuple(keys), parts)
-                continue
-            for signature, devices in devices_by_file(columns_by_device(parts)):
-                yield from self._write_file(group.path, signature, [select_devices(part, devices) for part in parts])
+            files: Layout = [(tuple(keys), None)] if fits_one_file(keys) else devices_by_file(columns_by_device(parts))
+            cut = self._place.cuts.get(group.path)
+            for signature, devices in cut_layout(files, [part.devices for part in parts], cut):
+                own = parts if devices is None else [select_devices(part, devices) for part in parts]
+                yield from self._write_file(group.path, signature, own)
 
     def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[Indexed]:
         plan = self._place.plan(path, self._next_file, self._task.version, self._task.base, signature)

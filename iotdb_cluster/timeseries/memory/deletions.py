@@ -11,6 +11,7 @@ from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times
+from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import WILDCARD, Pattern, nodes_of, split_series
 
 LEAST_TIME, GREATEST_TIME = -(1 << 63), (1 << 63) - 1
@@ -31,14 +32,17 @@ class Deletion:
     path: str
     until: int
     since: int = LEAST_TIME
+    buckets: Buckets | None = None
+    """It affects only the devices of these buckets. Other parts of a spread database have deletions of their own."""
 
     def hides_in(self, clean: int, first: int, last: int) -> bool:
         """True if a file with this `clean`, and with times from `first` to `last`, may contain deleted points."""
         return clean < self.number and self.since <= last and first <= self.until
 
     def covers(self, other: "Deletion") -> bool:
-        """True if it deletes every time that the other one deletes."""
-        return self.since <= other.since and other.until <= self.until
+        """True if it deletes every time and bucket that the other one deletes."""
+        has_buckets = self.buckets is None or (other.buckets is not None and other.buckets <= self.buckets)
+        return has_buckets and self.since <= other.since and other.until <= self.until
 
 
 class DeletionList:
@@ -72,7 +76,7 @@ class DeletionList:
             nodes = nodes_of(path)
             for level in range(1, len(nodes) + 1):
                 found.extend(self._exact.get(".".join(nodes[:level]), ()))
-        return tuple(found)
+        return tuple([deletion for deletion in found if is_in(split_series(path)[0], deletion.buckets)])
 
     def all(self) -> tuple[Deletion, ...]:
         """All deletions, sorted by number."""
@@ -132,7 +136,7 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
     for deletion in later:
         if not deletion.hides_in(clean, first, last):
             continue
-        for begin, end, measurement in matching_devices(rows.devices, Pattern.parse(deletion.path)):
+        for begin, end, measurement in deleted_devices(rows.devices, deletion):
             low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
             times = rows.times[low:high]
             if (is_gone := (times >= deletion.since) & (times <= deletion.until)).any():
@@ -149,6 +153,15 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
                 valid[low : low + len(is_gone)] &= ~is_gone
             columns[key] = Column(column.values, valid)
     return replace(rows, columns=columns).with_values()
+
+
+def deleted_devices(devices: Sequence[str], deletion: Deletion) -> Iterator[tuple[int, int, str]]:
+    """Like `matching_devices`, for the path and the buckets of a deletion."""
+    for low, high, measurement in matching_devices(devices, Pattern.parse(deletion.path)):
+        if deletion.buckets is None:
+            yield low, high, measurement
+        else:
+            yield from ((at, at + 1, measurement) for at in range(low, high) if is_in(devices[at], deletion.buckets))
 
 
 def matching_devices(devices: Sequence[str], pattern: Pattern) -> Iterator[tuple[int, int, str]]:

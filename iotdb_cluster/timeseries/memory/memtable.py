@@ -172,6 +172,10 @@ class MemoryTable:
     def __bool__(self) -> bool:
         return bool(self.blocks or self.rows)
 
+    @property
+    def points(self) -> int:
+        return sum([block.points for block in self.blocks]) + sum([len(row[3]) for row in self.rows])
+
     def add_row(self, row: Row, clean: int) -> int:
         """Add one row. Return by how many bytes the memory grew."""
         self.rows.append(row)

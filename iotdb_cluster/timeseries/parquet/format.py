@@ -20,11 +20,13 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
+from numpy.typing import NDArray
 
 from iotdb_cluster.columns.arrow_arrays import ARROW, CELL_FIELDS, time_type
 from iotdb_cluster.columns.compact_ints import CompactInts
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
+from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
@@ -103,12 +105,23 @@ class FileIndex:
     """For each row group: the position of its first part, the end of its parts, and their first and last time."""
     fills: tuple[str, ...]
     """Fill patterns. Each has a `Fill` for each measurement's column."""
+    bucket_rows: CompactInts
+    """The rows of each bucket."""
     is_sparse: bool = False
     """True if the file has a column for each type. Then the positions in `columns` only number the measurements."""
     statistics_rows: int | None = None
     """Parts with at least so many rows have statistics. None for a file from before format 4."""
     deleted: dict[int, float] = field(default_factory=dict, compare=False)
     """About how many rows are deleted, by the numbers of the deletions. The last seal has counted them."""
+
+    @property
+    def buckets(self) -> list[int]:
+        """The buckets that have rows here."""
+        found: list[int] = np.flatnonzero(self.bucket_rows[:]).tolist()
+        return found
+
+    def lies_in(self, buckets: Buckets | None) -> bool:
+        return buckets is None or buckets.issuperset(self.buckets)
 
     def extent_of(self, row_group: int) -> tuple[int, int, int]:
         """How many parts a row group has, and their first and last time."""
@@ -278,6 +291,7 @@ def make_index(
         row_groups=tuple(row_groups),
         extents=np.column_stack((begins, ends, np.minimum.reduceat(first, begins), np.maximum.reduceat(last, begins))),
         fills=_shared_names(fills),
+        bucket_rows=CompactInts.of(np.bincount(_buckets_of(names)[device_of], rows, BUCKETS).astype(TIME)),
     )
 
 
@@ -293,6 +307,11 @@ def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
 @lru_cache(_SHARED_MAX)
 def _first_equal(names: tuple[str, ...]) -> tuple[str, ...]:
     return names
+
+
+@lru_cache(_SHARED_MAX)
+def _buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
+    return np.array([bucket_of(device) for device in devices], np.uint8)
 
 
 @lru_cache(_SHARED_MAX)

@@ -259,13 +259,17 @@ def _schema(entry: list[Any]) -> SchemaMark:
 
 def _deletion_json(deletion: Deletion) -> list[Any]:
     entry: list[Any] = [deletion.number, deletion.path, deletion.until]
+    if deletion.buckets is not None:
+        return [*entry, deletion.since, sorted(deletion.buckets)]
     return entry if deletion.since == LEAST_TIME else [*entry, deletion.since]
 
 
 def _deletion(entry: list[Any], version: int) -> Deletion:
-    number, path, until, *since = entry
+    number, path, until, *more = entry
     check_pattern(respelled(_text(path)) if version == 1 else _text(path))
-    return Deletion(_number(number), path, _number(until), *map(_number, since))
+    buckets = frozenset(map(_number, more.pop())) if len(more) == 2 else None
+    (since,) = more or [LEAST_TIME]
+    return Deletion(_number(number), path, _number(until), _number(since), buckets)
 
 
 def _file(group: str, entry: list[Any]) -> SealedFile:

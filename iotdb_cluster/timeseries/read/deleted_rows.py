@@ -12,6 +12,7 @@ from iotdb_cluster.columns.values import Times
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, matching_devices, spans_left
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import WILDCARD, Pattern, is_prefix, nodes_of
 
 _EXPIRED_WEIGHT = 1 / 3
@@ -31,7 +32,7 @@ def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Index
     late = [each for each in deletions if each.hides_in(file.clean, file.min_time, file.max_time)]
     if not late:
         return source
-    of_all = [each for each in late if is_prefix(each.path, file.storage_group)]
+    of_all = [each for each in late if is_prefix(each.path, file.storage_group) and index.lies_in(each.buckets)]
     if not spans_left(of_all, file.clean, file.min_time, file.max_time):
         return None
     known = index.deleted.copy()
@@ -47,7 +48,7 @@ def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Index
 def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
     """About how many rows a deletion removes. Zero is exact. A row counts in part if it keeps other values."""
     parts, count = index.parts, 0.0
-    for is_matching, measurement in matches(index.devices, Pattern.parse(deletion.path)):
+    for is_matching, measurement in matches(index.devices, Pattern.parse(deletion.path), deletion.buckets):
         own = np.flatnonzero(np.repeat(is_matching, np.diff(index.part_starts[:])))
         # As floats, because the difference of two times may exceed 64 bits.
         first, last = parts.min_time[own].astype(float), parts.max_time[own].astype(float)
@@ -60,8 +61,11 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
 
 
 @lru_cache(64)
-def matches(devices: tuple[str, ...], pattern: Pattern) -> tuple[tuple[Mask, str], ...]:
+def matches(devices: tuple[str, ...], pattern: Pattern, buckets: Buckets | None) -> tuple[tuple[Mask, str], ...]:
     """The devices that match a pattern, for each matching measurement. Most files of a storage group have the same."""
+    if buckets is not None:
+        is_inside = np.array([is_in(device, buckets) for device in devices], np.bool_)
+        return tuple((is_matching & is_inside, name) for is_matching, name in matches(devices, pattern, None))
     if pattern.has_wildcard:
         found = np.array([_measurement_of(pattern, device) for device in devices], object)
         return tuple((found == name, name) for name in {*found} if name is not None)

@@ -119,7 +119,7 @@ class GroupReader:
         """The deletions that may affect a source, each with a mask of the devices, and their measurement."""
         for deletion in self._deletions:
             if deletion.hides_in(source.clean, source.min_time, source.max_time):
-                for is_matching, measurement in matches(self.devices, Pattern.parse(deletion.path)):
+                for is_matching, measurement in matches(self.devices, Pattern.parse(deletion.path), deletion.buckets):
                     yield deletion, is_matching, measurement
 
     def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:

@@ -1,6 +1,9 @@
 """One storage group: its files and points in memory, and consistent views of them for readers."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
+
+import numpy as np
 
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.timeseries.marks import Marks
@@ -8,6 +11,7 @@ from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETE
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable, Row, SeriesMemory
 from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 Indexed = tuple[SealedFile, FileIndex]
@@ -27,6 +31,20 @@ class StorageGroup:
     expired: int = NOTHING_DELETED
     """Points up to this time have expired: existing ones are deleted, and new ones are refused."""
     marks: Marks = field(default_factory=Marks)
+    _sizes: tuple[tuple[Indexed, ...], list[int]] | None = None
+
+    def replace_files(self, before: Iterable[Indexed], after: Iterable[Indexed]) -> None:
+        """The result of a job. Files that a move has added since it began stay."""
+        known = {file.name for file, _ in before}
+        added = [each for each in self.files if each[0].name not in known]
+        self.files = tuple(sorted([*after, *added], key=lambda each: each[0].version))
+
+    def bytes_by_bucket(self) -> list[int]:
+        """How the bytes of the files are divided among the buckets, judged by their rows."""
+        if self._sizes is None or self._sizes[0] is not self.files:
+            sizes = [index.bucket_rows[:] * file.size // file.rows for file, index in self.files]
+            self._sizes = self.files, sum(sizes, np.zeros(BUCKETS, np.int64)).tolist()
+        return self._sizes[1]
 
     def has_points(self, until: int, since: int = LEAST_TIME) -> bool:
         """True if there may be points from `since` to `until`."""

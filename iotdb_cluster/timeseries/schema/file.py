@@ -4,7 +4,7 @@ Every line is a JSON array:
     ["group", path]                                   creates a storage group
     ["drop", path]                                    deletes a storage group with its series
     ["series", group, created, measurements, devices] adds the measurements to each device
-    ["remove", pattern]                               deletes series
+    ["remove", pattern, bucket...]                    deletes series, of these buckets if there are any
     ["properties", path, pairs]                       replaces the properties of a series
 `created` is the position of the first series in the order of creation. The others follow, device by device. A
 measurement is [name, type, encoding, compression], followed by a list of pairs if it has properties.
@@ -20,6 +20,7 @@ from typing import Any
 
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
 from iotdb_cluster.timeseries.schema.tree import SchemaTree, Series, measurement_of
+from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.paths import Pattern, check_device, check_series, check_storage_group, is_prefix, split_series
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
@@ -63,8 +64,8 @@ class SchemaJournal:
     def group_dropped(self, path: str) -> None:
         self._add(("drop", path))
 
-    def series_removed(self, pattern: str) -> None:
-        self._add(("remove", pattern))
+    def series_removed(self, pattern: str, buckets: Buckets | None) -> None:
+        self._add(("remove", pattern, *sorted(buckets or ())))
 
     def properties_changed(self, path: str, props: Properties) -> None:
         self._add(("properties", path, props))
@@ -121,10 +122,8 @@ def apply_change(tree: SchemaTree, change: Any) -> None:
             tree.add_storage_group(path)
         case ["drop", str(path)]:
             tree.remove_storage_group(path)
-        case ["remove", str(pattern)]:
-            for device, names in list(tree.matching(Pattern.parse(pattern))):
-                for name in names:
-                    tree.remove_series(device, name)
+        case ["remove", str(pattern), *buckets]:
+            tree.remove_series(list(tree.matching(Pattern.parse(pattern), frozenset(buckets) or None)))
         case ["properties", str(path), [*pairs]]:
             tree.change_properties(path, _properties(pairs))
         case ["series", str(group), int(created), [*measurements], [*devices]]:

@@ -15,6 +15,7 @@ from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import (
     WILDCARD,
     Pattern,
@@ -248,7 +249,7 @@ class CheckedLayout(NamedTuple):
 
 
 class SchemaTree:
-    """Storage groups, devices, series. Invariants: storage groups do not nest; nothing lies below a series."""
+    """Storage groups, devices, series. Storage groups do not nest, and nothing is created below a series."""
 
     def __init__(self) -> None:
         self.storage_groups: dict[str, dict[str, Device]] = {}
@@ -321,9 +322,9 @@ class SchemaTree:
         return group
 
     def _check_place(self, group: str, device: str) -> None:
-        """Raise `PathExists` if the device would lie below a series."""
+        """Raise `PathExists` if a new device would lie below a series. One that another group has created may."""
         above = device
-        while len(above) > len(group):
+        while len(above) > len(group) and device not in self.devices:
             above, last = split_series(above)
             other = self.devices.get(above)
             if other is not None and last in other.template.measurements:
@@ -401,13 +402,17 @@ class SchemaTree:
         here.replace(replace(here.template.measurements[name], props=props))
         self._end_change()
 
-    def remove_series(self, device: Device, measurement: str) -> None:
-        """Remove a series. If it is the last one of its device, remove the device, too."""
-        device.remove(measurement)
-        if not device.template.measurements:
-            del self.devices[device.path]
-            del self.storage_groups[device.storage_group][device.path]
-        self._count_off(device.path, 1)
+    def remove_series(self, found: Iterable[tuple[Device, Sequence[str]]]) -> None:
+        """Remove series of devices, and the devices that lose all of them."""
+        for device, names in found:
+            if len(names) == len(device.created):
+                del self.devices[device.path]
+                del self.storage_groups[device.storage_group][device.path]
+                device.template, device.created = NO_MEASUREMENTS, ()
+            else:
+                for name in names:
+                    device.remove(name)
+            self._count_off(device.path, len(names))
         self._end_change()
 
     def remove_storage_group(self, path: str) -> None:
@@ -422,10 +427,14 @@ class SchemaTree:
         found = self.devices.get(device)
         return found.series(measurement) if found and measurement in found.template.measurements else None
 
-    def matching(self, pattern: Pattern) -> Iterator[tuple[Device, list[str]]]:
+    def is_series_and_node(self, path: str) -> bool:
+        """True for a series with devices at or below its path. Only different parts of a spread database make both."""
+        return self._has_node(path) and self.find(path) is not None
+
+    def matching(self, pattern: Pattern, buckets: Buckets | None = None) -> Iterator[tuple[Device, list[str]]]:
         """Devices with their matching series, sorted by storage group and device."""
         for device in self.candidate_devices(pattern):
-            if found := device.matching(pattern):
+            if is_in(device.path, buckets) and (found := device.matching(pattern)):
                 yield device, found
 
     def candidate_devices(self, pattern: Pattern) -> list[Device]:

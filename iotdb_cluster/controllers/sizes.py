@@ -1,0 +1,27 @@
+"""Finds the sizes that the leader of a data group should report to the meta log, where moves are planned by them."""
+
+from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.partition.placement import Sizes
+
+_CHANGE, _LEAST_BYTES = 10, 4_096
+"""A size is reported when it has changed by a tenth, and by so many bytes. So a growing database needs few entries."""
+
+_POINT_BYTES = 4
+"""What a point in memory is assumed to need in a file."""
+
+
+def changed_sizes(state: MetaState, member: DataGroupMember) -> Sizes:
+    slots, placement = member.slots.states, state.placement
+    found: dict[str, dict[int, int]] = {}
+    for database in sorted({*member.store.storage_groups(), *placement.sizes}):
+        own, served = slots.names.slots_of(database), slots.served(database)
+        if not served or state.storage_group_of(database) != database or own != state.names.slots_of(database):
+            continue
+        by_bucket, points = member.store.size_of(database)
+        in_files = by_bucket if len(own) > 1 else [sum(by_bucket)]
+        sizes = {slot: in_files[slot - own.start] + points * _POINT_BYTES // len(served) for slot in served}
+        known = placement.bytes_in(database, served)
+        if placement.awaits_sizes(database) or abs(sum(sizes.values()) - known) > max(known // _CHANGE, _LEAST_BYTES):
+            found[database] = sizes
+    return found

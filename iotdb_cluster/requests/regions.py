@@ -1,0 +1,75 @@
+"""Brings plans that concern a whole database to all data groups that have a part of it."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError, SlotMoving
+from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.payloads.moves import in_slots
+from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.types.identity import GroupId, Slot
+
+_PLANS_AT_ONCE = 1_000
+
+
+class Errand(NamedTuple):
+    """A plan for a database. If that is spread, it is only for the bucket of `device` or for `slots`, if given."""
+
+    database: str
+    plan: bytes
+    device: str | None = None
+    slots: tuple[Slot, ...] = ()
+
+    def by_group(self, table: PartitionTable) -> list[tuple[GroupId, "Errand"]]:
+        regions = table.regions_of(self.database)
+        if not table.names.is_spread(self.database):
+            return [(regions[0].group, self)]
+        if self.device is not None:
+            regions = (table.region_of(self.database, self.device),)
+        found = [(group, tuple(slot for slot in slots if slot in (self.slots or slots))) for group, slots in regions]
+        return [(group, self._replace(slots=slots)) for group, slots in found if slots]
+
+
+async def to_regions(
+    cluster: ClusterView,
+    reach: Reach,
+    errands: Sequence[Errand],
+    deadline: Deadline,
+    no_match: type[RequestError] | tuple[()] = (),
+) -> list[RequestError | None]:
+    """Carry out each plan once for each slot, group by group. Returns None or a `no_match` error for each part."""
+    left, done = list(errands), list[RequestError | None]()
+
+    async def attempt() -> None:
+        """Send what is left. Raises `SlotMoving` if nothing of a group was taken."""
+        nonlocal left
+        while left:
+            table = cluster.ready_table()
+            parts = sorted([part for each in left for part in each.by_group(table)], key=lambda part: part[0])
+            asked = [each for group, each in parts[:_PLANS_AT_ONCE] if group == parts[0][0]]
+            outcomes = await reach.leader(parts[0][0], [in_slots(each.slots, each.plan) for each in asked], deadline)
+            moving = [each for each, outcome in zip(asked, outcomes, strict=True) if isinstance(outcome, SlotMoving)]
+            left = moving + [each for _, each in parts[len(asked) :]]
+            for outcome in outcomes:
+                if outcome is None or isinstance(outcome, no_match):
+                    done.append(outcome)
+                elif not isinstance(outcome, SlotMoving) or len(moving) == len(asked):
+                    raise outcome
+
+    try:
+        await reach.until_open(attempt, deadline)
+    except NoLeader as refusal:
+        if None in done:
+            raise in_part(refusal) from refusal
+        raise
+    return done
+
+
+def in_part(refusal: NoLeader) -> OutcomeUnknown:
+    """The error for a change of which only a part has taken effect.
+
+    A caller that is told "no effect" repeats the whole change, and that would overwrite newer values.
+    """
+    return OutcomeUnknown(f"carried out in part: {refusal.message}")
