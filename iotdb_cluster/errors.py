@@ -7,6 +7,9 @@ import errno
 from collections.abc import Sequence
 from enum import IntEnum
 
+WARNING = "warning: "
+"""Begins the message of a status that reports success, if the user should see it."""
+
 
 class StatusCode(IntEnum):
     """Codes of `TSStatusType.code` in the mirrored interface."""

@@ -23,7 +23,7 @@ from iotdb_cluster.client.tables.arrow import Table, arrow_table, is_table, time
 from iotdb_cluster.client.tables.blocks import blocks_of
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
 from iotdb_cluster.client.values import packed_column, text_of, time_of, type_of
-from iotdb_cluster.errors import RemoteError, ValueRefused
+from iotdb_cluster.errors import WARNING, RemoteError, ValueRefused
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.paths import ROOT
@@ -107,6 +107,8 @@ class Session:
         self._account.tls = tls_for(addresses[0], mode, ca_file, cert_file, key_file) if addresses else None
         self._logins = Logins(addresses, self._account, timeout_ms, direct=direct and len(addresses) > 1)
         self._rows = RowCalls(self._logins, repeatable=repeatable)
+        self.warning: str | None = None
+        """The warning of the node, if any, about the last statement of `execute`."""
         self._sql = SqlCalls(self._logins, timeout_ms)
         self._repeatable = repeatable
 
@@ -364,10 +366,12 @@ class Session:
         A statement that may have had an effect is never retried, not even with `repeatable`: `INSERT ... VALUES(now(),
         ...)` would write a second row.
         """
-        words = first_words(sql)
+        words, self.warning = first_words(sql), None
         if words[0] in READING:
             return self.query(sql, fetch_size=fetch_size)
         started = self._sql.start(sql, fetch_size, is_query=False, repeatable=False)
+        if (message := started.first.answer.status.statusType.message).startswith(WARNING):
+            self.warning = message
         if started.first.answer.columns is None:
             if words == ("SET", "TIME_ZONE"):
                 self._account.time_zone = self.get_time_zone()

@@ -124,7 +124,7 @@ class Permissions:
                 self.require(DELETE_TIMESERIES, [each for each in patterns if not may_write(each)])
             case sql.DeleteTimeseries(patterns):
                 self.require(DELETE_TIMESERIES, patterns)
-            case sql.SetStorageGroup(path) | sql.SetTtl(path) | sql.UnsetTtl(path):
+            case sql.SetStorageGroup(path) | sql.AlterDatabase(path) | sql.SetTtl(path) | sql.UnsetTtl(path):
                 self.require(SET_STORAGE_GROUP, [path])
             case sql.DeleteStorageGroups(storage_groups):
                 self.require(SET_STORAGE_GROUP, storage_groups)

@@ -1,10 +1,11 @@
 """The handlers that both client interfaces share. Only the struct of their status differs."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeVar
 
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Caller, Session
+from iotdb_cluster.requests.statements.changes import Change
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types.paths import stored_path
 
@@ -16,11 +17,11 @@ def stored(given: Sequence[str]) -> tuple[str, ...]:
 
 
 class ClientCalls(Generic[Status]):
-    def __init__(self, clients: Clients, success: Status, done: Status) -> None:
-        """`done` answers a change of data, and `success` all other calls."""
+    def __init__(self, clients: Clients, success: Status, done: Status, saying: Callable[..., Status]) -> None:
+        """`done` answers a change of data, and `success` all other calls. `saying` is success with a `message`."""
         self.sessions = clients.sessions
         self._clients, self._node, self._statements = clients, clients.node, clients.statements
-        self._success, self._done = success, done
+        self._success, self._done, self._saying = success, done, saying
 
     def close_session(self, request: object, session: Session) -> Status:
         self.sessions.close(session.id)
@@ -42,5 +43,9 @@ class ClientCalls(Generic[Status]):
         return await self._carry_out(sql.DeleteStorageGroups(stored(storage_groups)), session)
 
     async def _carry_out(self, statement: sql.Statement, session: Session) -> Status:
-        await self._statements.change(session).carry_out(statement)
-        return self._done
+        change = self._statements.change(session)
+        await change.carry_out(statement)
+        return self._status_after(change)
+
+    def _status_after(self, change: Change) -> Status:
+        return self._saying(message=change.warning) if change.warning else self._done

@@ -61,7 +61,16 @@ class DeleteData(Statement):
 
 @dataclass(frozen=True, slots=True)
 class SetStorageGroup(Statement):
+    """CREATE DATABASE, spread over at most `groups` data groups. None leaves that to the cluster."""
+
     storage_group: str
+    groups: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class AlterDatabase(Statement):
+    storage_group: str
+    groups: int
 
 
 @dataclass(frozen=True, slots=True)

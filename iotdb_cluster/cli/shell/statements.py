@@ -108,6 +108,8 @@ class Statements:
         result = self._session.execute(sql)
         if result is None:
             self._tell("done", begun)
+            if self._session.warning:
+                print(self._session.warning, file=sys.stderr)
             return None, None
         self._last_query = sql
         with result, self._cancelled_when_interrupted():

@@ -47,7 +47,9 @@ def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> d
             raise
         raise RequestError("\n".join([error.message, *hints]), code=error.code) from error
     is_empty = not any(found["columns"]) if found else question is not None
-    return {**found, "hints": hints_for(session, sql, found_nothing=is_empty, columns=len(found.get("names", ())))}
+    hints = [session.warning] if session.warning else []
+    hints += hints_for(session, sql, found_nothing=is_empty, columns=len(found.get("names", ())))
+    return {**found, "hints": hints}
 
 
 def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:

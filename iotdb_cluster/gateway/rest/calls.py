@@ -103,7 +103,7 @@ class Rest:
                 return ErrorResponse({"code": CODES[error.code], "message": error.message})
             if result is not None:
                 result.close()
-        return JSONResponse(SUCCESS)
+            return JSONResponse({**SUCCESS, "message": session.warning} if session.warning else SUCCESS)
 
     def insert_tablet(self, call: Call) -> Response:
         """POST `insertTablet`: rows of one device, by column. An invalid tablet is refused as a whole."""

@@ -5,8 +5,11 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import TypeVar
 
+import structlog
+
 from iotdb_cluster.columns.values import is_large_integer
 from iotdb_cluster.errors import (
+    WARNING,
     AliasExists,
     MetadataRefused,
     PathIllegal,
@@ -41,6 +44,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQuery
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
+from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern, check_rule
 from iotdb_cluster.types.plans import (
@@ -53,12 +57,16 @@ from iotdb_cluster.types.plans import (
 from iotdb_cluster.types.schema import ALIAS, TimeseriesSchema
 from iotdb_cluster.types.time_zones import normalised
 
+log = structlog.get_logger()
+
 Row = TypeVar("Row")
 
 _AUDITED = (
     account_sql.AccountChange
     | sql.DeleteData
     | sql.DeleteTimeseries
+    | sql.SetStorageGroup
+    | sql.AlterDatabase
     | sql.DeleteStorageGroups
     | sql.SetTtl
     | sql.UnsetTtl
@@ -88,6 +96,8 @@ class Change:
         """The results of `_targets` that mean one series."""
         self.has_begun = False
         """False while the statement is checked. Clients of 2020 get no id with such a refusal."""
+        self.warning = ""
+        """What the user should know about a statement that has succeeded."""
 
     async def carry_out(self, statement: sql.Statement) -> None:
         """Execute a statement. Raises `NotPermitted`, and `Unsupported` for an unknown one."""
@@ -119,8 +129,10 @@ class Change:
                 await self._insert_one(statement)
             case sql.DeleteData():
                 await self._delete_points(statement)
-            case sql.SetStorageGroup(path):
-                await self._create_database(path)
+            case sql.SetStorageGroup(path, groups):
+                await self._create_database(path, groups)
+            case sql.AlterDatabase(path, groups):
+                await self._spread(path, groups)
             case sql.SetTtl(path, ttl_ms):
                 await self._set_ttl(path, ttl_ms)
             case sql.UnsetTtl(path):
@@ -265,11 +277,33 @@ class Change:
 
     # ---- databases
 
-    async def _create_database(self, path: str) -> None:
+    async def _create_database(self, path: str, groups: int | None) -> None:
         if self._rules.refuses_existing:
             await self._check_new_database(path)
         paths.check_storage_group(path)
-        await self._writes.set_storage_group(path, self._deadline)
+        if groups is not None:
+            state = await self._finder.level_with_meta()
+            if path in state.storage_groups:
+                self._warn(f"{path} exists already and stays as it is: ALTER DATABASE changes its data groups")
+            elif state.format < FORMAT_4 and groups > 1:
+                self._warn(f"{path} is not spread, because the upgrade is not finished: run ALTER DATABASE afterwards")
+                groups = None
+        await self._writes.set_storage_group(path, self._deadline, groups)
+
+    async def _spread(self, path: str, groups: int) -> None:
+        state = await self._finder.level_with_meta()
+        if path not in state.storage_groups:
+            raise PathNotFound(f"{path} is not a database: SHOW DATABASES lists them")
+        await self._writes.spread(path, groups, self._deadline)
+        if groups > 1 and state.placement.limits.get(path, 1) == 1:
+            self._warn(
+                f"clients of 2020 that compute the slot of {path} from its name no longer find all of its series "
+                "there; DATA_REGION_GROUP_NUM=1 brings them back. Other clients need no change"
+            )
+
+    def _warn(self, text: str) -> None:
+        self.warning = WARNING + text
+        log.warning(text, user=self._session.user)
 
     async def _check_new_database(self, path: str) -> None:
         if len(path) > _LONGEST_DATABASE:

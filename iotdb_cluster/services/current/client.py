@@ -6,6 +6,7 @@ A session belongs to its connection. The session id in a request is ignored, bec
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import zip_longest
 from typing import Any
 
@@ -65,7 +66,8 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
 
     def __init__(self, clients: Clients, dialect: Dialect, *, as_blocks: bool) -> None:
         self.statuses = Statuses(dialect)
-        super().__init__(clients, self.statuses.success, self.statuses.success)
+        success = self.statuses.success
+        super().__init__(clients, success, success, partial(structs.TSStatus, code=success.code))
         self._dialect, self._as_blocks = dialect, as_blocks
 
     # -- sessions ----------------------------------------------------------------------------------------------------

@@ -56,7 +56,7 @@ class WrongStatementKind(RequestError):
 
 class ClientService(ClientCalls[structs.TSStatus]):
     def __init__(self, clients: Clients, own: OwnNode) -> None:
-        super().__init__(clients, status(), status(message="Execute successfully"))
+        super().__init__(clients, status(), status(message="Execute successfully"), status)
         self._writes, self._deadline, self._own = clients.writes, clients.node.context.write_deadline, own
 
     # -- sessions ----------------------------------------------------------------------------------------------------
@@ -319,7 +319,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 status=status_of(error), queryId=query_id if change.has_begun else None
             )
             raise PartsRefused([error], answer) from error
-        return structs.TSExecuteStatementResp(status=self._done, queryId=query_id)
+        return structs.TSExecuteStatementResp(status=self._status_after(change), queryId=query_id)
 
     # -- open queries ------------------------------------------------------------------------------------------------
 

@@ -5,6 +5,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.parse_error import shown
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.statements import Alteration, AlterTimeseries, StatementSequence
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.paths import node_of, series_path
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import Precision
@@ -33,6 +34,7 @@ _ENCODINGS = {
 _ABANDONED = frozenset({"BITMAP", "DIFF", "FREQ", "GORILLA_V1", "REGULAR"})
 """Encodings that Apache IoTDB still knows. It allows them for no type, or hardly any."""
 _DEFAULT_ENCODING = {"BOOLEAN": "RLE", "FLOAT": "GORILLA", "DOUBLE": "GORILLA"}
+_GROUPS = "DATA_REGION_GROUP_NUM"
 _LABELS = {"TAGS": TAG, "ATTRIBUTES": ATTRIBUTE}
 _SHOWN_AS = {"DICTIONARY": "PLAIN_DICTIONARY", "CAMEL": "GORILLA"}
 _ENCODINGS_2020 = ("PLAIN", "PLAIN_DICTIONARY", "RLE", "DIFF", "TS_2DIFF", "GORILLA", "REGULAR")
@@ -41,17 +43,32 @@ _ENCODINGS_2020 = ("PLAIN", "PLAIN_DICTIONARY", "RLE", "DIFF", "TS_2DIFF", "GORI
 def create_database(reader: Reader) -> sql.Statement:
     """CREATE DATABASE, or SET STORAGE GROUP TO."""
     path = reader.pattern()
+    options = _database_options(reader) if reader.accept_new("WITH") else {}
+    return _with_ttl(sql.SetStorageGroup(path, options.get(_GROUPS)), options)
+
+
+def alter_database(reader: Reader) -> sql.Statement:
+    path = reader.pattern()
+    reader.expect("WITH")
+    token, options = reader.next, _database_options(reader)
+    if _GROUPS not in options:
+        reader.invalid(token, f"ALTER DATABASE needs {_GROUPS}=number; SET TTL changes the time to live")
+    return _with_ttl(sql.AlterDatabase(path, options[_GROUPS]), options)
+
+
+def _database_options(reader: Reader) -> dict[str, int]:
+    """Only TTL and the number of data groups have an effect. The cluster decides the rest itself."""
     options: dict[str, int] = {}
-    if reader.accept_new("WITH"):
-        while reader.next.kind == "word":
-            key = reader.name()
-            reader.expect("=")
-            options[key.upper()] = reader.integer(key)
-            reader.accept(",")
-    if "TTL" in options:
-        return StatementSequence((sql.SetStorageGroup(path), sql.SetTtl(path, options["TTL"])))
-    # The other options say how to partition a database. The cluster decides that itself.
-    return sql.SetStorageGroup(path)
+    while reader.next.kind == "word":
+        key = reader.name().upper().removeprefix("MAX_")
+        reader.expect("=")
+        options[key] = min(reader.integer(key, least=1), BUCKETS) if key == _GROUPS else reader.integer(key)
+        reader.accept(",")
+    return options
+
+
+def _with_ttl(first: sql.SetStorageGroup | sql.AlterDatabase, options: dict[str, int]) -> sql.Statement:
+    return StatementSequence((first, sql.SetTtl(first.storage_group, options["TTL"]))) if "TTL" in options else first
 
 
 def create_series(reader: Reader) -> sql.Statement:

@@ -177,6 +177,7 @@ _ALL = _OF_2020 + _table({
     "DROP TIMESERIES": schema.delete_series,
     "DROP DATABASE": schema.delete_databases,
     "DROP STORAGE GROUP": schema.delete_databases,
+    **dict.fromkeys(("ALTER DATABASE", "ALTER STORAGE GROUP"), schema.alter_database),
     "ALTER TIMESERIES": schema.alter,
     "UNSET TTL FROM": schema.unset_ttl,
     **dict.fromkeys(("CREATE CONTINUOUS QUERY", "CREATE CQ"), continuous.create),
