@@ -23,6 +23,9 @@ FIRST_CONTACT_S = 2.5
 SLOW_S = 2.5
 """If a patient call loses its answer after this time, the node may be busy with it rather than dead."""
 
+EARLY_S = 0.01
+"""Timeouts are rounded down, so an attempt may time out this much before the deadline."""
+
 Address = tuple[str, int]
 
 
@@ -104,6 +107,7 @@ class Failover(Generic[C]):
         ends_at_s = begun_s + (self._timeout_ms if timeout_ms is None else timeout_ms) / 1000
         failures = 0
         slow_at: set[Address] = set()
+        cause: RequestError | None = None
         while True:
             asked, asked_at_s = self.address, self._now_s()
             left_ms = int((ends_at_s - asked_at_s) * 1000)
@@ -120,13 +124,18 @@ class Failover(Generic[C]):
                 pause_s = self._pause_after(failures)
                 if patient and isinstance(error, OutcomeUnknown) and self._now_s() - asked_at_s >= SLOW_S:
                     slow_at.add(asked)
+                # An attempt that had only a moment, and used it up, says less than the one before it.
+                if cause is None or left_ms >= CONNECT_TIMEOUT_MS or self._now_s() < ends_at_s - EARLY_S:
+                    cause = error
+                elif not had_no_effect(error):
+                    error.message += f"; before that: {cause.message}"
+                    raise
                 if not may_repeat or self.address in slow_at:
                     raise
                 if self._now_s() + pause_s >= ends_at_s:
                     if failures > 1 and self._has_met_one:
-                        # The last attempt alone may have had only a moment.
-                        error.message += f" (attempt {failures} in {self._now_s() - begun_s:.1f} s)"
-                    raise
+                        cause.message += f" (attempt {failures} in {self._now_s() - begun_s:.1f} s)"
+                    raise cause from cause.__cause__
             if pause_s:
                 self._pause(pause_s)
 
