@@ -97,6 +97,7 @@ struct FindSeriesRequest {
   4: required i64 deadline_ms  // the time that is left
   5: optional list<i32> slots  // every slot that the group is asked for
   6: optional binary listing  // since format 4: the patterns are databases, and the answer has the rows of this listing
+  7: optional i32 slot_count  // since format 4: how many slots the caller knows, if a database is spread
 }
 
 struct FindSeriesAnswer {

@@ -5,11 +5,11 @@ import threading
 from abc import ABC, abstractmethod
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
+from typing import Protocol
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.columns.values import Times, Values
 from iotdb_cluster.errors import Busy, RequestError
-from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.schema import DataType
 
@@ -31,6 +31,14 @@ class RemoteReader(ABC):
         """Release files and memory now, or when the current call ends. Never blocks."""
 
 
+class PointSource(Protocol):
+    def next_batch(self, max_rows: int, /) -> tuple[Times, Values]:
+        """The next points; none at the end."""
+
+    def close(self) -> None:
+        """Free files and memory."""
+
+
 class OpenReader(RemoteReader):
     """A reader of one series, opened by `querySingleSeries`. Without `source`, it serves single values by time."""
 
@@ -41,7 +49,7 @@ class OpenReader(RemoteReader):
         query_id: int,
         path: str,
         data_type: DataType,
-        source: SeriesReader | None,
+        source: PointSource | None,
     ) -> None:
         super().__init__(group, requester, query_id)
         self.path = path

@@ -45,6 +45,11 @@ class ClusterView:
         storage_group = self.ready_state().storage_group_of(device)
         return None if storage_group is None else self.ready_table().region_of(storage_group, device).group
 
+    def is_spread(self, path: str) -> bool:
+        """True if a path lies in a spread database."""
+        state = self.state
+        return state.names.is_spread(state.storage_group_of(path) or "")
+
     def group_of_storage_group(self, storage_group: str) -> GroupId:
         """The data group that owns the slot of a name. A spread database is not there."""
         return GroupId(self.ready_table().header_of(slot_of(storage_group)))

@@ -12,9 +12,6 @@ _LEAST_SIZE = 16
 _NAMES_KEPT = 1 << 16
 _UINT32 = 0xFFFF_FFFF
 
-_Tree = dict[str, "_Tree | int"]
-"""Nodes by name. A number is the position of a series."""
-
 
 @lru_cache(_NAMES_KEPT)
 def _hash(name: str) -> int:
@@ -54,28 +51,20 @@ def lists_in_hash_order(lists: Collection[tuple[str | None, ...]]) -> list[tuple
 
 
 def tree_order(paths: Sequence[str]) -> list[int]:
-    """The positions of different series in a walk through their tree, if each node lists its children in hash order."""
-    root: _Tree = {}
-    devices: dict[str, _Tree] = {"": root}
-
-    def below(device: str) -> _Tree:
-        found = devices.get(device)
-        if found is None:
-            above, name = split_series(device)
-            found = devices[device] = {}
-            below(above)[name] = found
-        return found
-
+    """The positions of paths in a walk through their tree, if each node lists its children in hash order."""
+    positions: dict[str, list[int]] = {}
+    children: dict[str, dict[str, str]] = {}
     for position, path in enumerate(paths):
-        device, name = split_series(path)
-        below(device)[name] = position
+        positions.setdefault(path, []).append(position)
+        child = path
+        while child:
+            above, name = split_series(child)
+            siblings = children.setdefault(above, {})
+            siblings[name], child = child, "" if siblings else above
     order: list[int] = []
-    waiting: list[_Tree | int] = [root]
+    waiting = [""]
     while waiting:
-        node = waiting.pop()
-        if isinstance(node, int):
-            order.append(node)
-        else:
-            waiting += [node[name] for name in reversed(in_hash_order(node))]
-    assert len(order) == len(paths), "no series lies below another one"
+        order += positions.get(node := waiting.pop(), ())
+        if below := children.get(node):
+            waiting += [below[name] for name in reversed(in_hash_order(below))]
     return order

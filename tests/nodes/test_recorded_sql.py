@@ -9,7 +9,7 @@ import pytest
 from iotdb_cluster.query.scan import reverse_scan, sources
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import FOLDER, REFUSED, answer_of, comparable, recorded
-from tests.nodes.rig import one_node
+from tests.nodes.rig import CALM, new_nodes, one_node, running
 
 DIFFERENCES = FOLDER / "differences.md"
 FILES = sorted(FOLDER.glob("*.txt"))
@@ -34,6 +34,13 @@ def today(tmp_path_factory):
     """A session on a node of its own: some statements are about everything there is."""
     with one_node(tmp_path_factory.mktemp("today")) as node, current_session(node, zoneId="UTC") as session:
         yield session
+
+
+@pytest.fixture(scope="module")
+def spread(tmp_path_factory):
+    """A session on each node of a cluster with more nodes than replicas, which spreads all new databases."""
+    with running(new_nodes(tmp_path_factory.mktemp("spread"), 3, replica_num=1, **CALM)) as nodes, ExitStack() as stack:
+        yield [stack.enter_context(current_session(node, zoneId="UTC")) for node in nodes]
 
 
 def listed():
@@ -75,6 +82,18 @@ def test_answers_do_not_depend_on_data_groups_or_batch_sizes(trio, name, monkeyp
         for session, (statement, expected) in zip(cycle(sessions), statements, strict=False):
             answer = answer_of(session, statement)
             assert comparable(statement, expected) == comparable(statement, answer), statement
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
+def test_answers_are_the_same_if_all_databases_are_spread(spread, file):
+    left_out = listed()
+    differing = []
+    for session, (statement, expected) in zip(cycle(spread), recorded(file), strict=False):
+        answer = answer_of(session, statement)
+        if statement not in left_out and comparable(statement, expected) != comparable(statement, answer):
+            differing.append((statement, expected, answer))
+    assert [] == differing
 
 
 def test_there_are_enough_statements():

@@ -3,6 +3,7 @@
 import struct
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from itertools import count
 from pathlib import Path
 from typing import Any, Self
 
@@ -52,6 +53,7 @@ class Cluster:
         self._local = LocalCluster.open(folder, node_count=NODES, settings=SETTINGS)
         self._connections: dict[int, tuple[ExitStack, LoggedIn]] = {}
         self._sessions: dict[tuple[int, str], Session] = {}
+        self._used: set[str] = set()
 
     def __enter__(self) -> Self:
         self._local.start()
@@ -68,12 +70,16 @@ class Cluster:
         return len(self._local.nodes) > NODES
 
     def storage_groups(self) -> tuple[str, ...]:
-        """A name for each data group: where a name falls depends on the ports, so they are looked for."""
+        """A name for each data group: where a name falls depends on the ports, so they are looked for.
+
+        The names are new, because one that was spread stays so after it is dropped.
+        """
         owners = owners_of_slots(self._local)
         found = []
         for letter, owner in zip("abc", sorted(set(owners.values())), strict=True):
-            numbers = range(1, 1_000)
-            found.append(next(f"root.{letter}{at}" for at in numbers if owners[slot_of(f"root.{letter}{at}")] == owner))
+            names = (f"root.{letter}{at}" for at in count(1))
+            found.append(next(name for name in names if name not in self._used and owners[slot_of(name)] == owner))
+        self._used.update(found)
         return tuple(found)
 
     def clear(self, storage_groups: tuple[str, ...]) -> None:
@@ -132,6 +138,12 @@ class Cluster:
         local.process.wait()
         self._local.start_node(local)
         self._local.wait_until_ready()
+
+    def spread(self, statement: str) -> None:
+        try:
+            self.session(0, "current").execute(statement)
+        except RequestError as error:
+            raise Refused(f"{statement}: {error}") from None
 
     def grow(self) -> None:
         self._local.add_node()

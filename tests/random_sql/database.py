@@ -35,12 +35,16 @@ class Database:
         self.series: dict[str, Series] = {}
         self.expired: dict[str, int | None] = dict.fromkeys(storage_groups)
         """For each storage group the last time that has outlived its time to live."""
+        self.spread: set[str] = set()
 
     def storage_group_of(self, path: str) -> str:
         return next(group for group in self.expired if is_at_or_below(path, group))
 
     def matching(self, pattern: str) -> list[Series]:
-        """By storage group, then by creation. `*` is one node; a pattern that ends above a series means all below."""
+        """By storage group, by device if that is spread, then by creation.
+
+        `*` is one node; a pattern that ends above a series means all below.
+        """
         wanted = pattern.split(".")
         found = [
             series
@@ -48,7 +52,11 @@ class Database:
             if len(wanted) <= path.count(".") + 1
             and all(node in ("*", name) for node, name in zip(wanted, path.split("."), strict=False))
         ]
-        return sorted(found, key=lambda series: self.storage_group_of(series.path))
+        return sorted(found, key=self._place)
+
+    def _place(self, series: Series) -> tuple[str, list[str]]:
+        group = self.storage_group_of(series.path)
+        return group, series.device.split(".") if group in self.spread else []
 
     def create(self, path: str, data_type: str) -> None:
         if any(is_at_or_below(path, other) or is_at_or_below(other, path) for other in self.series):

@@ -22,6 +22,7 @@ from tests.random_sql.steps import (
     Restart,
     Sentence,
     Show,
+    Spread,
     Step,
     Write,
 )
@@ -66,8 +67,12 @@ class _Scenario:
         self._has_extremes = self._draw.random() < 0.2
         self._bulk = self._draw.choice((*[0] * 28, 5_000, 70_000))
         """Rows of one large write: more than a batch or a row group takes."""
+        self._spreads = random.Random(f"{seed}/spread")
+        self._is_spread = seed % 2 == 0
 
     def steps(self) -> Iterator[Step]:
+        if self._is_spread:
+            yield self._applied(Spread(self._groups[0], NODES))
         for step in self._series():
             yield self._applied(step)
         for number in range(CHANGES):
@@ -114,6 +119,9 @@ class _Scenario:
                 yield Restart(draw.randrange(NODES))
             elif self._has_event > 0.95:
                 yield Grow()
+        # After a node was added, the slot of a name may be moving, and then ALTER is refused.
+        if self._is_spread and self._spreads.random() < 0.4 and (self._has_event <= 0.95 or number < CHANGES // 2):
+            yield Spread(self._spreads.choice(self._groups), self._spreads.randint(1, NODES))
         kind = draw.random()
         if number < 2 or kind < 0.6:
             for _ in range(draw.randint(1, 4)):

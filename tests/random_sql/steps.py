@@ -172,6 +172,25 @@ class Grow:
 
 
 @dataclass(frozen=True)
+class Spread:
+    """A storage group gets another number of data groups; its buckets move while the next steps are under way."""
+
+    storage_group: str
+    groups: int
+
+    def __str__(self) -> str:
+        return f"ALTER DATABASE {self.storage_group} WITH DATA_REGION_GROUP_NUM={self.groups}"
+
+    def apply(self, database: Database) -> None:
+        if self.groups == 1 and self.storage_group not in database.spread:
+            raise Mistake(f"{self.storage_group} is in one group already")
+        database.spread.add(self.storage_group)
+
+    def play(self, cluster: Cluster, database: Database) -> None:
+        cluster.spread(str(self))
+
+
+@dataclass(frozen=True)
 class Ask:
     """A SELECT at one of the nodes, in pages of `fetch_size` rows, compared with the oracle."""
 

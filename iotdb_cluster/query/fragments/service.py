@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from functools import partial, reduce
-from itertools import islice
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
@@ -25,8 +24,9 @@ from iotdb_cluster.query.remote import calls
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
 from iotdb_cluster.query.remote.listing_bytes import decode_listing, encode_rows
 from iotdb_cluster.query.result_bytes import packed_rows
+from iotdb_cluster.query.scan.listings import held_rows
 from iotdb_cluster.query.scan.row_scan import skip_unmatched
-from iotdb_cluster.query.scan.slot_checks import check_held, check_readable
+from iotdb_cluster.query.scan.slot_checks import check_held, check_known, check_readable
 from iotdb_cluster.query.scan.sources import LocalRows, batch_rows
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.sql.statements import ConsistencyLevel
@@ -53,13 +53,15 @@ class Fragments:
         """The matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
         for pattern in request.patterns:
             paths.check_pattern(pattern)
-        member = await self._level(request, self._deadline(request.timeout_ms), request.slots)
-        store, patterns = member.store, request.patterns
+        context = self._context(request)
+        member = await self._level(request, context.deadline, request.slots)
+        store, patterns, slots = member.store, request.patterns, set(request.slots)
         if request.listing is None:
             found = [encode_schemas(store.series(each, in_creation_order=True, by_alias=True)) for each in patterns]
         else:
             listing = decode_listing(request.listing)
-            found = [encode_rows(islice(store.listed(each, listing), listing.limit)) for each in patterns]
+            found = [encode_rows(await held_rows(member, each, listing, slots, context)) for each in patterns]
+        check_known(member, slots, request.slot_count)
         check_held(member, request.slots)
         return found
 
@@ -90,7 +92,10 @@ class Fragments:
         for path, _, _ in request.reads:
             paths.check_series(path)
         member = await self._level(request, self._deadline(request.timeout_ms))
-        return extent_of_reads(member.store, request.reads)
+        found = extent_of_reads(member.store, request.reads)
+        for path, _, _ in request.reads:
+            self._held.check_still(member, path)
+        return found
 
     async def open_rows(self, request: calls.RowsRequest) -> calls.RowsPage:
         """Open a reader and return its first page. The condition and the limit are applied here, to send fewer rows."""

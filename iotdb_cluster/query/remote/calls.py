@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.predicates import Predicate
@@ -34,6 +35,8 @@ class SeriesRequest(ReadRequest):
     slots: Sequence[Slot]
     listing: bytes | None = None
     """With it, the patterns are databases in which this is listed (`query/remote/listing_bytes.py`)."""
+    slot_count: int = SLOT_COUNT
+    """How many slots the caller knows, and so which spread databases."""
 
 
 @value

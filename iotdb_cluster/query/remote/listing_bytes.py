@@ -18,8 +18,8 @@ def encode_listing(listing: Listing) -> bytes:
 def decode_listing(data: bytes) -> Listing:
     def read(reader: PayloadReader) -> Listing:
         pattern, (below, kind, in_order, level, limit) = reader.text(), reader.i64s(5)
-        level_and_limit = [None if each < 0 else each for each in (level, limit)]
-        return Listing(pattern, bool(below), reader.ordinal(Kind, kind), bool(in_order), *level_and_limit)
+        summed_level, most = [None if each < 0 else each for each in (level, limit)]
+        return Listing(pattern, bool(below), reader.ordinal(Kind, kind), bool(in_order), summed_level, most)
 
     return read_all(read, "listing", data)
 

@@ -8,8 +8,7 @@ from functools import lru_cache, partial
 from itertools import chain, islice
 from typing import TypeVar
 
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import PathIllegal, RequestError, StatusCode
+from iotdb_cluster.errors import PathExists, PathIllegal, RequestError, StatusCode
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.payloads.schemas import decode_schemas
 from iotdb_cluster.pending import gather
@@ -17,13 +16,14 @@ from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import SeriesRequest
 from iotdb_cluster.query.remote.listing_bytes import decode_rows, encode_listing
+from iotdb_cluster.query.scan.listings import held_rows, joined
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import (
     check_held,
+    check_known,
     check_readable,
     only_owned,
     owner_of,
-    regions_of,
     storage_groups_met,
 )
 from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries
@@ -34,8 +34,8 @@ from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
-from iotdb_cluster.types.node_patterns import NodePattern
-from iotdb_cluster.types.paths import Pattern, split_series
+from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
+from iotdb_cluster.types.paths import WILDCARD, Pattern, nodes_of, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 PART_SERIES = 5_000
@@ -61,32 +61,40 @@ class _Matches:
 
 
 class _Routes:
-    """Where the matches of some patterns can be, according to one state of the meta group."""
+    """Where the matches of some patterns can be, according to one state of the meta group.
 
-    def __init__(self, state: MetaState, patterns: tuple[str, ...]) -> None:
-        self.state = state
+    For the `narrow` patterns, only the series of the device before their last node are needed.
+    """
+
+    def __init__(self, state: MetaState, patterns: tuple[str, ...], narrow: frozenset[str]) -> None:
+        assert state.table is not None, "a node that serves series has a partition table"
+        self.state, self.table = state, state.table
         self.patterns: dict[GroupId, list[str]] = {}
         """The data groups that can have matches, each with its patterns."""
-        self.in_several: set[str] = set()
-        """The patterns that can have matches in several storage groups."""
+        self.unsorted: set[str] = set()
+        """The patterns that can have matches in several storage groups, or in several devices of a spread one."""
         self.need_meta = False
         """False if all patterns lie in known storage groups. Storage groups do not nest, so no others can match."""
         slots: dict[GroupId, set[Slot]] = {}
         for path in patterns:
             pattern = _parsed(path)
-            regions = [region for each in storage_groups_met(state, pattern) for region in regions_of(state, each)]
+            databases = storage_groups_met(state, pattern)
+            if path in narrow:
+                regions = [self.table.region_of(each, split_series(path)[0]) for each in databases]
+            else:
+                regions = [region for each in databases for region in self.table.regions_of(each)]
             for group in sorted({region.group for region in regions}):
                 self.patterns.setdefault(group, []).append(path)
             for group, own in regions:
                 slots.setdefault(group, set()).update(own)
-            if len(regions) > 1:
-                self.in_several.add(path)
+            if sum(len(region.slots) for region in regions) > 1:
+                self.unsorted.add(path)
             self.need_meta = self.need_meta or pattern.has_wildcard or state.storage_group_of(pattern.path) is None
         self.slots = {group: sorted(found) for group, found in slots.items()}
         """The slots of each data group that can have matches."""
 
 
-_ROUTES: BoundedCache[tuple[str, ...], _Routes] = BoundedCache(BOUND_MATCHES)
+_ROUTES: BoundedCache[tuple[tuple[str, ...], frozenset[str]], _Routes] = BoundedCache(BOUND_MATCHES)
 _ROUTES_LEAST_SIZE = BOUND_MATCHES // 64
 """Routes keep their state alive, so there are only a few of them."""
 
@@ -111,12 +119,33 @@ class CatalogReader:
         """Read the found series from these members."""
         self._meta_is_level = False
 
-    async def find(self, patterns: Iterable[str]) -> Catalog:
-        """The series of each pattern, sorted by storage group, then in the order of creation.
+    async def find(self, patterns: Iterable[str], narrow: frozenset[str] = frozenset()) -> Catalog:
+        """The series of each pattern, sorted by storage group, by device if that is spread, then by creation.
 
         If a device has no series of a name, its series with this alias is found. Raises 401 for an invalid pattern.
+        A `narrow` pattern needs only the group of the device before its last node, and may lack other devices.
         """
-        return await self._until_open(partial(self._found, tuple(dict.fromkeys(patterns))))
+        return await self._until_open(partial(self._found, tuple(dict.fromkeys(patterns)), narrow))
+
+    async def spread_series(self, paths: Iterable[str]) -> Catalog:
+        """Those of the paths that are series of spread databases, each with itself as its only match."""
+        wanted = [path for path in paths if self._node.cluster.is_spread(path) and WILDCARD not in nodes_of(path)]
+        catalog = await self.find(wanted, frozenset(wanted)) if wanted else {}
+        return {path: (each,) for path, found in catalog.items() for each in found if each.path == path}
+
+    async def check_place(self, path: str) -> None:
+        """Raise `PathExists` if a spread database has a series above a new one, or devices below it, in any group."""
+        if not self._node.cluster.is_spread(path):
+            return
+        await self.members.catch_up_again()  # The same request may have created series.
+        await self.level_with_meta()
+        nodes = nodes_of(path)
+        above = frozenset(".".join(nodes[:length]) for length in range(3, len(nodes)))
+        found = await self.find([*sorted(above), path], above)
+        if series := next((each for each in sorted(above) if each in [known.path for known in found[each]]), None):
+            raise PathExists(f"device {split_series(path)[0]}: lies below the series {series}")
+        if any(len(nodes_of(known.path)) > len(nodes) for known in found[path]):
+            raise PathExists(f"series {path}: the path has series below it or is a storage group")
 
     async def listed(self, listing: Listing, take: Callable[[Iterator[Listed]], T]) -> T:
         """What `take` makes of the rows of a listing. It is called again if they end with `SlotMoving`."""
@@ -133,6 +162,8 @@ class CatalogReader:
 
     async def in_parts(self, pattern: str, rules: Rules) -> Iterable[Catalog]:
         """The matches of a pattern, at most `PART_SERIES` at a time."""
+        if rules.matches_below and (found := await self.spread_series([pattern])):
+            return [found]
         listing = Listing(pattern, rules.matches_below, Kind.SERIES, rules.in_creation_order)
         if _HAD_FEW.get(listing) or await self.listed(replace(listing, summed_level=0), total) <= PART_SERIES:
             catalog = await self.matching([pattern], rules)
@@ -159,13 +190,21 @@ class CatalogReader:
         return await self._node.reach.until_open(attempt, self._context.deadline)
 
     async def matching(self, patterns: Sequence[str], rules: Rules) -> Catalog:
-        """The series that match patterns with any wildcards, in the order of the rules."""
+        """The series that match patterns with any wildcards, in the order of the rules.
+
+        In a spread database, the path of a series means only that series. Otherwise all groups would be needed.
+        """
         exact = [each for each in patterns if not rules.matches_below or _NEWER_WILDCARD.search(each)]
-        if not exact:
-            return await self.find(patterns)
         wide = {pattern: _node_pattern(pattern).wide for pattern in exact}
-        catalog = await self.find([wide.get(pattern, pattern) for pattern in patterns])
-        found = {pattern: catalog[wide.get(pattern, pattern)] for pattern in patterns}
+        series: Catalog = {}
+        narrow = frozenset[str]()
+        if self._node.cluster.state.names.spread and rules.matches_below:
+            series = await self.spread_series([each for each in patterns if each not in wide])
+        elif self._node.cluster.state.names.spread:
+            narrow = frozenset(wide.values()) - {wide[each] for each in exact if not _names_device(each)}
+        others = [wide.get(each, each) for each in patterns if each not in series]
+        catalog = await self.find(others, narrow) if others else {}
+        found = {each: series.get(each) or catalog[wide.get(each, each)] for each in patterns}
         for pattern in exact:
             select = _matched_known if len(found[pattern]) <= BOUND_MATCHES else _matched
             found[pattern] = select(pattern, _Matches(found[pattern]), rules)
@@ -175,16 +214,16 @@ class CatalogReader:
         """The series that match patterns exactly, as in the current dialect."""
         return await self.matching(patterns, CURRENT)
 
-    async def _found(self, patterns: tuple[str, ...]) -> Catalog:
-        routes = await self._level_routes(patterns)
+    async def _found(self, patterns: tuple[str, ...], narrow: frozenset[str]) -> Catalog:
+        routes = await self._level_routes(patterns, narrow)
         found = await self._ask(routes)
         if len(found) < len(patterns) and self._context.is_strong and not self._meta_is_level:
             # This node's copy of the meta log may be old: a storage group may be new, or may be in another group now.
             await self._catch_up((), with_meta=True)
-            missed = self._routes(tuple([path for path in patterns if path not in found]))
+            missed = self._routes(tuple([path for path in patterns if path not in found]), narrow)
             await self._catch_up(missed.patterns, with_meta=False)
             found |= await self._ask(missed)
-            routes = self._routes(patterns)
+            routes = self._routes(patterns, narrow)
         return {path: _ordered(routes, path, found[path]) if path in found else () for path in patterns}
 
     async def level_with_meta(self) -> MetaState:
@@ -194,21 +233,21 @@ class CatalogReader:
 
     # -- which groups ------------------------------------------------------------------------------------------------
 
-    def _routes(self, patterns: tuple[str, ...]) -> _Routes:
+    def _routes(self, patterns: tuple[str, ...], narrow: frozenset[str]) -> _Routes:
         state = self._node.cluster.ready_state()
-        routes = _ROUTES.get(patterns)
+        routes = _ROUTES.get((patterns, narrow))
         if routes is None or routes.state is not state:
-            routes = _Routes(state, patterns)
+            routes = _Routes(state, patterns, narrow)
             if len(patterns) <= BOUND_MATCHES:
-                _ROUTES.put(patterns, routes, max(len(patterns), _ROUTES_LEAST_SIZE))
+                _ROUTES.put((patterns, narrow), routes, max(len(patterns), _ROUTES_LEAST_SIZE))
         return routes
 
-    async def _level_routes(self, patterns: tuple[str, ...]) -> _Routes:
-        routes = self._routes(patterns)
+    async def _level_routes(self, patterns: tuple[str, ...], narrow: frozenset[str]) -> _Routes:
+        routes = self._routes(patterns, narrow)
         if routes.need_meta:
             await self._catch_up(routes.patterns, with_meta=True)
             # The catch-up may have brought new storage groups, and with them other data groups.
-            routes = self._routes(patterns)
+            routes = self._routes(patterns, narrow)
         await self._catch_up(routes.patterns, with_meta=False)
         return routes
 
@@ -242,7 +281,8 @@ class CatalogReader:
                 context.check()
                 add(pattern, group, member.store.series(pattern, in_creation_order=True, by_alias=True))
             check_held(member, slots)
-        asked = [self._ask_remote_member(group, routes.patterns[group], routes.slots[group]) for group in remote]
+            check_known(member, slots, routes.state.names.slot_count)
+        asked = [self._ask_remote_member(routes, each, routes.patterns[each], routes.slots[each]) for each in remote]
         for group, answer in zip(remote, await gather(asked), strict=True):
             for pattern, schemas in answer.items():
                 add(pattern, group, decode_schemas(schemas))
@@ -251,45 +291,40 @@ class CatalogReader:
     async def _rows(self, listing: Listing) -> Iterator[Listed]:
         """The rows of all databases, one after the other."""
         wide, context = _node_pattern(listing.pattern).wide, self._context
-        routes = await self._level_routes((wide,))
-        owners = {
-            each: dict(regions_of(routes.state, each)) for each in storage_groups_met(routes.state, _parsed(wide))
-        }
-        rows: dict[str, Iterable[Listed]] = {}
+        is_narrow = listing.kind is Kind.SERIES and not listing.matches_below and _names_device(listing.pattern)
+        routes = await self._level_routes((wide,), frozenset([wide] if is_narrow else ()))
+        state, rows = routes.state, dict[str, list[Iterable[Listed]]]()
+        owners = {each: dict(routes.table.regions_of(each)) for each in storage_groups_met(state, _parsed(wide))}
 
-        def add(found: Mapping[str, Iterable[Listed]]) -> None:
-            rows.update({each: chain(rows.get(each, ()), found[each]) for each in found})
-
-        def held(member: DataGroupMember, database: str) -> Iterator[Listed]:
-            for row in member.store.listed(database, listing):
-                context.check()
-                yield row
-            check_held(member, owners[database][member.group])
-
-        async def ask(group: GroupId) -> None:
-            member, slots = self.members.find(group), routes.slots[group]
+        async def ask(group: GroupId) -> dict[str, Iterable[Listed]]:
             databases = [each for each, owner in owners.items() if group in owner]
-            if member is not None:
+            slots = {slot for each in databases for slot in owners[each][group]}
+            if (member := self.members.find(group)) is not None:
                 await check_readable(self._node, member, slots, context.deadline, is_strong=context.is_strong)
-                add({each: held(member, each) for each in databases})
-            elif routes.state.format >= FORMAT_4:
-                answers = await self._ask_remote_member(group, databases, slots, encode_listing(listing))
-                add({each: decode_rows(answer) for each, answer in answers.items()})
-            else:
-                answers = await self._ask_remote_member(group, [wide], slots)
-                tree = _tree_of(routes.state, decode_schemas(answers[wide]))
-                add({each: listed(tree, nullcontext(), each, listing) for each in databases})
+                found = [await held_rows(member, each, listing, slots, context) for each in databases]
+                check_known(member, slots, state.names.slot_count)
+                return dict(zip(databases, found, strict=True))
+            if state.format >= FORMAT_4:
+                answers = await self._ask_remote_member(routes, group, databases, slots, encode_listing(listing))
+                return {each: decode_rows(answer) for each, answer in answers.items()}
+            tree = _tree_of(state, decode_schemas((await self._ask_remote_member(routes, group, [wide], slots))[wide]))
+            return {each: listed(tree, nullcontext(), each, listing) for each in databases}
 
-        await gather([ask(group) for group in routes.slots])
+        for answer in await gather([ask(group) for group in routes.slots]):
+            for database, region in answer.items():
+                rows.setdefault(database, []).append(region)
         paths = sorted(rows)
-        order = range(len(paths)) if listing.in_creation_order else tree_order(paths)
-        return chain.from_iterable([rows[paths[at]] for at in order])
+        order = paths if listing.in_creation_order else [paths[at] for at in tree_order(paths)]
+        is_spread = state.names.is_spread
+        return chain.from_iterable(
+            [joined(rows[each], listing) if is_spread(each) else rows[each][0] for each in order]
+        )
 
     async def _ask_remote_member(
-        self, group: GroupId, patterns: Sequence[str], slots: Sequence[Slot], listing: bytes | None = None
+        self, routes: _Routes, group: GroupId, patterns: list[str], slots: Iterable[Slot], listing: bytes | None = None
     ) -> dict[str, bytes]:
-        context = self._context
-        request = SeriesRequest(group, context.consistency, context.left_ms, patterns, slots, listing)
+        context, known = self._context, routes.state.names.slot_count
+        request = SeriesRequest(group, context.consistency, context.left_ms, patterns, sorted(slots), listing, known)
         _, found = await self._node.ask_remote_member(self._node.calls.find_series, request, context)
         return dict(zip(patterns, found, strict=True))
 
@@ -315,16 +350,25 @@ def _known(pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) ->
 
 
 def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[KnownSeries]]) -> Sequence[KnownSeries]:
-    """The matches of a pattern in all data groups, sorted by storage group."""
-    if len(groups) == 1 and pattern not in routes.in_several:
+    """The matches of a pattern in all data groups, in the order of `find`."""
+    if len(groups) == 1 and pattern not in routes.unsorted:
         (found,) = groups.values()
         return found
-    series = [each for group in sorted(groups) for each in groups[group]]
-    devices = {split_series(each.path)[0] for each in series}
-    owners = {device: routes.state.storage_group_of(device) or "" for device in devices}
-    if len(set(owners.values())) == 1:
-        return series
-    return sorted(series, key=lambda each: owners[split_series(each.path)[0]])
+    devices: dict[str, tuple[str, tuple[str, ...]]] = {}
+
+    def place(series: KnownSeries) -> tuple[str, tuple[str, ...]]:
+        if (device := split_series(series.path)[0]) not in devices:
+            database = routes.state.storage_group_of(device) or ""
+            devices[device] = database, nodes_of(device) if routes.state.names.is_spread(database) else ()
+        return devices[device]
+
+    return sorted([each for group in sorted(groups) for each in groups[group]], key=place)
+
+
+def _names_device(pattern: str) -> bool:
+    """True if all series that a pattern matches exactly belong to one device."""
+    device, last = split_series(pattern)
+    return "*" not in device and last != ANY_NODES
 
 
 def _matched(pattern: str, found: _Matches, rules: Rules) -> Sequence[KnownSeries]:

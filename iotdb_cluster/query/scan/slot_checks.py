@@ -3,14 +3,15 @@
 While a slot moves, a member may lack some of its series. Then a read must fail instead of returning too little.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import SlotMoving, UnknownGroup
+from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.partition.table import Region
+from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.paths import Pattern, nodes_of, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
@@ -44,6 +45,16 @@ def check_held(member: DataGroupMember, slots: Iterable[Slot]) -> None:
             raise SlotMoving(f"slot {slot} has left the data group of header {member.group}")
 
 
+def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int) -> None:
+    """Raise `SlotMoving` if a reader that knows so many slots expects a spread database in the slot of its name.
+
+    It would get only a part of the series. Call this after the read: the group may adopt the database meanwhile.
+    """
+    for database in member.slots.states.names.spread[(slot_count - SLOT_COUNT) // BUCKETS :]:
+        if slot_of(database) in slots:
+            raise SlotMoving(f"{database} was spread, and the node that reads it does not know that yet")
+
+
 def storage_groups_met(state: MetaState, pattern: Pattern) -> Sequence[str]:
     """The storage groups that can have matches."""
     if not pattern.has_wildcard:
@@ -58,11 +69,6 @@ def owner_of(state: MetaState, device: str) -> GroupId | None:
     return None if database is None or state.table is None else state.table.region_of(database, device).group
 
 
-def regions_of(state: MetaState, database: str) -> Sequence[Region]:
-    assert state.table is not None, "a node that serves series has a partition table"
-    return state.table.regions_of(database)
-
-
 def slot_here(member: DataGroupMember, database: str, series: str) -> Slot:
     """The slot of a series according to the log of its data group, which may know more than this node's meta log."""
     return member.slots.states.names.slot_of(database, split_series(series)[0])
@@ -74,34 +80,8 @@ def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchem
     During a move, two groups store the same series. Only the owner may return them, or they would appear twice. A
     database that is being restored has no owner yet.
     """
-    if state.moves.newest == 0 and not state.backups.restores:
+    if not (state.moves.newest or state.backups.restores or state.names.spread):
         return found
     devices = [split_series(schema.path)[0] for schema in found]
     owned = {device for device in set(devices) if owner_of(state, device) == group}
     return [schema for schema, device in zip(found, devices, strict=True) if device in owned]
-
-
-async def series_of_group(
-    node: NodeParts, member: DataGroupMember, path: str, deadline: Deadline
-) -> Sequence[TimeseriesSchema]:
-    """The series of a data group that match a pattern, sorted.
-
-    Raises `SlotMoving` if one of the group's slots cannot be read here. Raises `UnknownGroup` if the pattern lies in a
-    storage group of another group.
-    """
-    await member.catch_up(deadline)
-    if node.cluster.state.moves.newest == 0 and member.slots.is_untouched:
-        return only_owned(node.cluster.state, member.group, member.store.series(path))
-    await node.cluster.catch_up(deadline)
-    state = node.cluster.state
-    pattern = Pattern.parse(path)
-    storage_groups = storage_groups_met(state, pattern)
-    regions = [region for each in storage_groups for region in regions_of(state, each)]
-    slots = sorted({slot for region in regions if region.group == member.group for slot in region.slots})
-    if state.storage_group_of(path) and not slots:
-        raise UnknownGroup(f"{path} is not held by the data group of header {member.group}")
-    await member.catch_up(deadline)
-    await check_readable(node, member, slots, deadline)
-    found = member.store.series(path)
-    check_held(member, slots)
-    return only_owned(state, member.group, found)

@@ -244,7 +244,9 @@ class SchemaListing:
 
     async def _tree(self, listing: Listing) -> dict[tuple[str, ...], str]:
         """The type of each listed node, and of all databases and their parents."""
-        kinds = await self._listed(listing, lambda rows: {nodes_of(row.path): _TYPES[row.kind] for row in rows})
+        # A device of one data group may be an inner node in another one. The greater kind counts.
+        rows = await self._listed(listing, lambda rows: sorted(rows, key=lambda row: row.kind))
+        kinds = {nodes_of(row.path): _TYPES[row.kind] for row in rows}
         for path in filter(self._sees, (await self._catalog.level_with_meta()).storage_groups):
             nodes = nodes_of(path)
             kinds[nodes] = "DATABASE"

@@ -116,7 +116,8 @@ class Change:
         statement = sql.DeleteData(patterns, last=last)
         with self._audit(statement):
             self._permissions.check(statement)
-            await self._writes.delete_points(patterns, last, self._deadline)
+            series = await self._finder.spread_series(patterns)
+            await self._writes.delete_points(patterns, last, self._deadline, series=series)
 
     def _audit(self, statement: sql.Statement) -> AbstractContextManager[None]:
         if not isinstance(statement, _AUDITED):
@@ -248,6 +249,7 @@ class Change:
     async def _targets(self, pattern: str) -> Sequence[str]:
         """A pattern as patterns for `Writes`, which match all series below them, and have no `**`."""
         if self._session.is_strict or (self._rules.matches_below and ANY_NODES not in pattern):
+            self._series.update(await self._finder.spread_series([pattern]))
             return [pattern]
         wide, matches = NodePattern.parse(pattern).wide, self._rules.matcher(pattern)
         below = (await self._finder.find([wide]))[wide]
@@ -368,6 +370,7 @@ class Change:
             self._node.cluster.check_free(schema.path)
             paths.check_series(schema.path)
             await self._check_database_of(schema.path)
+            await self._finder.check_place(schema.path)
             if schema.props:
                 await self._check_alias(schema, "Alias [{}] for Path [{}] already exist")
                 await self._writes.create_series(schema, self._deadline)

@@ -90,10 +90,19 @@ class Statements:
         context.is_abandoned = session.is_abandoned
         query = OpenQuery(context, session.id, statement_id, session.user, self._running.begun(context.id, text))
         self.queries.add(query)
+
+        async def begin() -> tuple[int, Answer, Sequence[Rows]]:
+            # Other nodes may get a call to close readers late. So those of a failed attempt end with the query.
+            for pages in query.answer.pages if query.answer else ():
+                pages.close()
+            answer = query.answer = await self._answer(statement, context, session)
+            return query.id, answer, await query.page(fetch_size or 0, self._node.page_max_bytes)
+
         try:
             with query.using():
-                answer = query.answer = await self._answer(statement, context, session)
-                return query.id, answer, await query.page(fetch_size or 0, self._node.page_max_bytes)
+                # A slot may move between the search for series and their first rows.
+                is_read = isinstance(statement, Query) and not statement.into
+                return await (self._node.reach.until_open(begin, context.deadline) if is_read else begin())
         except BaseException:
             self.queries.end(query, "it failed")
             raise

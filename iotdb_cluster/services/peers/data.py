@@ -1,25 +1,24 @@
 """`TSDataService`: reads, paths and snapshots on the data port (interface page CLUSTER)."""
 
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Sequence
+from contextlib import closing
 from typing import Any
 
+from iotdb_cluster.columns.filters import time_bounds
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.datagroup.readers import OpenReader
-from iotdb_cluster.errors import RequestError, UnknownGroup
-from iotdb_cluster.partition.slots import SLOT_COUNT
+from iotdb_cluster.datagroup.readers import OpenReader, PointSource
+from iotdb_cluster.errors import RequestError, UnknownGroup, Unsupported
+from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.payloads.batches import NO_MORE, encode_batch
 from iotdb_cluster.payloads.filters import decode_filter
 from iotdb_cluster.payloads.scalars import encode_value
 from iotdb_cluster.query.fragments.series_checks import SeriesChecks
-from iotdb_cluster.query.scan.slot_checks import series_of_group
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.convert import ordinal
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.schema import DataType
@@ -33,16 +32,22 @@ class DataService(RaftService):
 
     async def query_single_series(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
         condition = None if request.filterBytes is None else decode_filter(request.filterBytes)
-        member, reader = await self._reader_for(request)
+        member, data_type = await self._member_of_series(request)
+        if member is None:
+            return self._open(
+                request, await self._mirrored.open(request.path, data_type, time_bounds(condition), condition)
+            )
         # A series that does not exist has an empty reader (interface page).
         source = member.store.open_series(request.path, condition)
         self._held.check_still(member, request.path)
-        return self._node.readers.open(reader(source))
+        return self._open(request, source)
 
     async def query_single_series_by_timestamp(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
         """Open a reader for single values. A filter is ignored, as in the original."""
-        _, reader = await self._reader_for(request)
-        return self._node.readers.open(reader(None))
+        member, data_type = await self._member_of_series(request)
+        if member is None:
+            (await self._mirrored.open(request.path, data_type, (0, 0))).close()  # It checks the type.
+        return self._open(request, None)
 
     def fetch_single_series(self, header: structs.Node, reader_id: int, caller: Caller) -> bytes:
         reader = self._reader(header, reader_id, for_batches=True)
@@ -53,11 +58,14 @@ class DataService(RaftService):
             return NO_MORE
         return encode_batch(reader.data_type, times, values)
 
-    def fetch_single_series_by_timestamp(
+    async def fetch_single_series_by_timestamp(
         self, header: structs.Node, reader_id: int, timestamp: int, caller: Caller
     ) -> bytes:
         """The value at one time; empty if there is none. Times may come in any order."""
         reader = self._reader(header, reader_id, for_batches=False)
+        if self._node.cluster.is_spread(reader.path):
+            with closing(await self._mirrored.open(reader.path, reader.data_type, (timestamp, timestamp))) as points:
+                return b"".join([encode_value(reader.data_type, value) for value in points.next_batch(1)[1]])
         member = self._member_here(header)
         self._held.check_type(member.store.find(reader.path), reader.data_type)
         value = member.store.value_at(reader.path, timestamp)
@@ -68,14 +76,7 @@ class DataService(RaftService):
         self._node.readers.end_query(NodeId(requester.nodeIdentifier), query_id)
 
     async def get_all_paths(self, header: structs.Node, path: str, caller: Caller) -> Sequence[str]:
-        """Full paths of the group's series that match, sorted."""
-        path = paths.stored_path(path)
-        paths.check_pattern(path)
-        member = self._data_member(header)
-        if member is None:
-            found: Sequence[str] = await self._forward(header, "getAllPaths", (header, path), caller)
-            return found
-        return [schema.path for schema in await series_of_group(self._node, member, path, self._read_deadline())]
+        return [schema.path for schema in await self._series(header, path)]
 
     async def pull_snapshot(self, request: structs.PullSnapshotRequest, caller: Caller) -> structs.PullSnapshotResp:
         member = self._data_member(request.header)
@@ -84,6 +85,13 @@ class DataService(RaftService):
             return answer
         slots = [slot for slot in sorted(set(request.requiredSlots)) if 0 <= slot < SLOT_COUNT]
         snapshots = await member.slots_snapshot(slots, self._read_deadline())
+        await self._node.cluster.catch_up(self._read_deadline())
+        state = self._node.cluster.state
+        for path in filter(state.names.is_spread, state.storage_groups):
+            if slot_of(path) in slots and member.slots.states.state_of(slot_of(path)).is_held:
+                raise Unsupported(
+                    f"{path} is spread, so its files are not in slot {slot_of(path)}: use querySingleSeries"
+                )
         return structs.PullSnapshotResp(snapshotBytes=snapshots or None)
 
     async def offer_store(self, header: structs.Node, at_least: int, caller: Caller) -> bytes:
@@ -114,18 +122,27 @@ class DataService(RaftService):
         timeout_ms = self._node.context.settings.connection_time_out_ms
         return await self._parts.peers.transport.call(leader, Port.DATA, "pullSnapshot", (request,), timeout_ms)
 
-    async def _reader_for(
+    async def _member_of_series(
         self, request: structs.SingleSeriesQueryRequest
-    ) -> tuple[DataGroupMember, Callable[[SeriesReader | None], OpenReader]]:
-        """The member that holds a series, after it has caught up with its leader, and what makes the reader."""
-        data_type = ordinal(DataType, request.dataTypeOrdinal, "dataTypeOrdinal")
+    ) -> tuple[DataGroupMember | None, DataType]:
+        """The member that holds a series, after it has caught up with its leader. None if the database is spread."""
+        data_type, cluster = ordinal(DataType, request.dataTypeOrdinal, "dataTypeOrdinal"), self._node.cluster
         request.path = paths.stored_path(request.path)
         paths.check_series(request.path)
+        self._data_member(request.header)
+        if cluster.state.storage_group_of(request.path) is None:
+            await cluster.catch_up(self._read_deadline())
+        if cluster.is_spread(request.path):
+            return None, data_type
         member = self._member_here(request.header)
         await member.catch_up(self._read_deadline())
         await self._held.check(member, request.path, data_type, self._read_deadline())
-        requester = NodeId(request.requester.nodeIdentifier)
-        return member, partial(OpenReader, member.group, requester, request.queryId, request.path, data_type)
+        return member, data_type
+
+    def _open(self, request: structs.SingleSeriesQueryRequest, source: PointSource | None) -> int:
+        group, requester = convert.group_of(request.header), NodeId(request.requester.nodeIdentifier)
+        data_type = DataType(request.dataTypeOrdinal)
+        return self._node.readers.open(OpenReader(group, requester, request.queryId, request.path, data_type, source))
 
     def _reader(self, header: structs.Node, reader_id: int, *, for_batches: bool) -> OpenReader:
         reader = self._node.readers.find(convert.group_of(header), reader_id)

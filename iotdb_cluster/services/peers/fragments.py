@@ -5,6 +5,7 @@ from dataclasses import asdict
 from typing import Any
 
 from iotdb_cluster.errors import MalformedInput, SlotMoving
+from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.query.cursors import OpenQueries
 from iotdb_cluster.query.fragments.service import Fragments
@@ -48,6 +49,7 @@ class RemoteFragments:
             deadline_ms=request.timeout_ms,
             slots=request.slots,
             listing=request.listing,
+            slot_count=request.slot_count if request.slot_count > SLOT_COUNT else None,
         )
         answer: structs.FindSeriesAnswer = await self._call(at, "findSeries", struct, request.timeout_ms)
         if answer.is_moving:
@@ -132,7 +134,8 @@ class FragmentService:
         self._open_queries = open_queries
 
     async def find_series(self, request: structs.FindSeriesRequest, caller: Caller) -> structs.FindSeriesAnswer:
-        asked = SeriesRequest(*_read(request), request.patterns, request.slots or (), request.listing)
+        slot_count = max(request.slot_count or 0, SLOT_COUNT)
+        asked = SeriesRequest(*_read(request), request.patterns, request.slots or (), request.listing, slot_count)
         try:
             found = await self._fragments.find_series(asked)
         except SlotMoving:

@@ -23,8 +23,8 @@ from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.payloads.plans import decode_plan, stored_plan, target_of
 from iotdb_cluster.payloads.schemas import encode_schemas
+from iotdb_cluster.query.fragments.mirrored import MirroredReads
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.scan.slot_checks import series_of_group
 from iotdb_cluster.raft.messages import HeartbeatAnswer, Verdict
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.replication.waiting import NotLeader
@@ -42,6 +42,7 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of
 from iotdb_cluster.types.links import Links
 from iotdb_cluster.types.plans import PlanKind
+from iotdb_cluster.types.schema import TimeseriesSchema
 from iotdb_cluster.wire import structs
 
 READ_FILE_MAX_BYTES = 4 * 1024 * 1024
@@ -79,6 +80,7 @@ class RaftService:
         self._parts = parts
         self._node = parts.node
         self._port = port
+        self._mirrored = MirroredReads(parts.node)
 
     # -- the member that is called -------------------------------------------------------------------------------------
 
@@ -252,19 +254,16 @@ class RaftService:
     async def pull_time_series_schema(
         self, request: structs.PullSchemaRequest, caller: Caller
     ) -> structs.PullSchemaResp:
-        """All series of one group under a path, after catching up with the leader."""
-        request.prefixPath = paths.stored_path(request.prefixPath)
-        paths.check_pattern(request.prefixPath)
-        member = self._member(request.header)
-        if member is None:
-            answer: structs.PullSchemaResp = await self._forward(
-                request.header, "pullTimeSeriesSchema", (request,), caller
-            )
-            return answer
-        if not isinstance(member, DataGroupMember):
+        return structs.PullSchemaResp(
+            schemaBytes=encode_schemas(await self._series(request.header, request.prefixPath))
+        )
+
+    async def _series(self, header: structs.Node | None, path: str) -> Sequence[TimeseriesSchema]:
+        """The series of one group under a path, sorted."""
+        paths.check_pattern(path := paths.stored_path(path))
+        if isinstance(self._member(header), MetaGroupMember):
             raise UnknownGroup("the meta group has no series: ask on the data port, with a header")
-        schemas = await series_of_group(self._node, member, request.prefixPath, self._write_deadline())
-        return structs.PullSchemaResp(schemaBytes=encode_schemas(schemas))
+        return await self._mirrored.series_of(convert.group_of(header), path)
 
     async def read_file(
         self, path: str, offset: int, length: int, header: structs.Node | None, caller: Caller

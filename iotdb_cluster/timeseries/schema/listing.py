@@ -42,6 +42,8 @@ class Listing:
     """From this level down, one row may stand for many matches at and below its path."""
     limit: int | None = None
     """No more rows will be taken."""
+    by_path: bool = False
+    """Instead of both orders: by the nodes of the device, then by creation. Such lists of groups can be merged."""
 
 
 class Listed(NamedTuple):
@@ -104,6 +106,9 @@ class _Walk:
             since = branch.children.get(child, 0)
             return since, self.at(child, level + 1, places.after(child[len(path) + 1 :]), since)
 
+        if listing.by_path:
+            yield from chain(own, map(series, names), chain.from_iterable(below(each)[1] for each in sorted(children)))
+            return
         if listing.in_creation_order or len(created) + len(branch.children) > HASH_ORDER_MAX:
             rows = chain(own, map(series, names))
             yield from _merged(rows, map(below, children)) if children else rows
