@@ -331,10 +331,11 @@ service ClientExtension extends rpc.TSIService {
   ClaimedTagKeys claimTagKeys(1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion)
 
   // For backup, restore and publish; only for the administrator. Each one may be repeated. See services/backups.py.
+  // `bucket` and `groupLimit` are for spread databases, and may be absent.
   CatalogAnswer backupCatalog(1: i64 sessionId)
-  OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode)
+  OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket)
   binary backupRead(1: i64 sessionId, 2: i32 node, 3: string path, 4: i64 offset)
-  void backupStep(1: i64 sessionId, 2: binary step)
+  void backupStep(1: i64 sessionId, 2: binary step, 3: i32 groupLimit)
   void restorePlans(1: i64 sessionId, 2: string source, 3: list<binary> plans)
 }
 

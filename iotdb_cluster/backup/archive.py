@@ -10,22 +10,25 @@ import base64
 import hashlib
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import islice
 
+from iotdb_cluster.backup.parts import ALL_BUCKETS, Part, group_of, uncovered
 from iotdb_cluster.backup.places import Place, open_place
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, UnknownVersion
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.timeseries.parquet.reader import verify_file
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.version import VERSION
 
-FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 1
+FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 2
 FILES, GENERATIONS = "files", "generations"
 _NAME = re.compile(r"\d{6,}-\d{8}T\d{6}Z")
 _DATA_FILE = re.compile(rf"{FILES}/root\.[^/]+/[0-9a-f]{{32}}\.parquet(\.part)?")
@@ -34,26 +37,45 @@ _TIME = "%Y%m%dT%H%M%SZ"
 
 @dataclass(frozen=True, slots=True)
 class Generation:
-    """`nodes` has the replica that gave each database. `state` may name databases that were not found."""
+    """`state` may name databases that were not found."""
 
     name: str
     state: MetaState
-    databases: Mapping[str, MoveContent]
-    nodes: Mapping[str, int]
+    databases: Mapping[str, Sequence[Part]]
 
     @property
     def files(self) -> list[SealedFile]:
-        return [file for content in self.databases.values() for file in content.files]
+        return [file for parts in self.databases.values() for part in parts for file in part.content.files]
+
+    @property
+    def nodes(self) -> dict[int, int]:
+        """The replica that gave the files of each data group."""
+        found = self.databases.items()
+        return {group_of(self.state, path, min(part.buckets)): part.node for path, parts in found for part in parts}
 
     @property
     def missing(self) -> list[str]:
-        return [path for path in self.state.storage_groups if path not in self.databases]
+        """The databases and regions that were not found, in words."""
+        found = [path for path in self.state.storage_groups if path not in self.databases]
+        for path, parts in self.databases.items():
+            left = Counter(group_of(self.state, path, bucket) for bucket in sorted(uncovered(parts)))
+            for group, count in left.items():
+                where = f" (data group {group})" * self.state.names.is_spread(path)
+                found.append(f"{count} of the {BUCKETS} buckets of {path}{where}")
+        return found
 
     def encode(self) -> bytes:
-        """A line of JSON with the version and the checksum of the rest, then one JSON object."""
-        databases = {path: [self.nodes[path], each.encode().decode()] for path, each in self.databases.items()}
+        """A line of JSON with the version and the checksum of the rest, then one JSON object.
+
+        Without spread databases it has version 1, so that the earlier release can restore it during an upgrade.
+        """
+        is_spread = any(part.buckets != ALL_BUCKETS for parts in self.databases.values() for part in parts)
+        version, databases = 2 if is_spread or self.state.names.spread else 1, dict[str, object]()
+        for path, parts in self.databases.items():
+            entries = [[part.node, part.content.encode().decode(), sorted(part.buckets)] for part in parts]
+            databases[path] = entries[0][:2] if version == 1 else entries
         body = json.dumps({"state": base64.b64encode(self.state.to_snapshot()).decode(), "databases": databases})
-        head = {"format": FORMAT, "version": FORMAT_VERSION, "release": VERSION, "sha256": _digest(body.encode())}
+        head = {"format": FORMAT, "version": version, "release": VERSION, "sha256": _digest(body.encode())}
         return f"{json.dumps(head)}\n{body}".encode()
 
     @classmethod
@@ -70,13 +92,20 @@ class Generation:
                 raise MalformedInput("its checksum is wrong")
             found = json.loads(body)
             state = MetaState.from_snapshot(base64.b64decode(found["state"]))
-            databases = {path: MoveContent.decode(text.encode()) for path, (_, text) in found["databases"].items()}
-            return cls(name, state, databases, {path: node for path, (node, _) in found["databases"].items()})
+            databases = {
+                path: [_part(*entry)] if head["version"] == 1 else [_part(*each) for each in entry]
+                for path, entry in found["databases"].items()
+            }
+            return cls(name, state, databases)
         except UnknownVersion as error:
             raise release_too_old(f"{where} has {error.message}", release) from error
         except (MalformedInput, ValueError, KeyError, TypeError, AttributeError) as error:
             why = error.message if isinstance(error, MalformedInput) else "it is not a generation of a backup"
             raise Corruption(where, 0, why, "the other generations do not depend on it") from error
+
+
+def _part(node: int, content: str, buckets: Iterable[int] = ALL_BUCKETS) -> Part:
+    return Part(node, MoveContent.decode(content.encode()), frozenset(buckets))
 
 
 def _digest(body: bytes) -> str:

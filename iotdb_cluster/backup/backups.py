@@ -6,8 +6,9 @@ from datetime import datetime
 from functools import partial
 
 from iotdb_cluster.backup.archive import Archive, Generation, archived, path_of
+from iotdb_cluster.backup.parts import OfferedPart, Part
 from iotdb_cluster.backup.progress import Progress
-from iotdb_cluster.backup.sources import Database, Source
+from iotdb_cluster.backup.sources import Source
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.transfer.pull import discard_if_damaged
@@ -21,21 +22,25 @@ def back_up(
         raise CommandRefused(
             f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
         )
-    copies = (source.use(path, partial(_copy, archive, progress)) for path in source.state.storage_groups)
-    found = {each.path: each for each in copies if each is not None}
-    dropped = [path for path, each in found.items() if not each.content.storage_groups and source.has_dropped(path)]
+    copies = {path: source.use(path, partial(_copy, archive, progress, path)) for path in source.state.storage_groups}
+    found = {
+        path: [Part(part.node, archived(part.content), part.buckets) for part in parts]
+        for path, parts in copies.items()
+        if parts
+    }
+    emptied = [path for path, parts in found.items() if not all(part.content.storage_groups for part in parts)]
+    dropped = [path for path in emptied if source.has_dropped(path)]
     for path in dropped:
         progress.say(f"{path} was dropped meanwhile, so it is not in this generation")
         del found[path]
     state = replace(
         source.state, storage_groups=tuple(path for path in source.state.storage_groups if path not in dropped)
     )
-    contents = {path: archived(each.content) for path, each in found.items()}
-    for path, content in contents.items():
+    for path, parts in found.items():
         # A bucket has no lock, so another run may have pruned them.
-        if _lacking(archive, path, content.files):
+        if any(_lacking(archive, path, part.content.files) for part in parts):
             raise CommandRefused(f"files of {path} have vanished from {archive.place.name}: run one backup at a time")
-    generation = Generation(archive.next_name(now), state, contents, {path: found[path].node for path in found})
+    generation = Generation(archive.next_name(now), state, found)
     archive.save(generation)
     return generation
 
@@ -45,24 +50,23 @@ def _lacking(archive: Archive, database: str, files: tuple[SealedFile, ...]) -> 
     return {file for file in files if stored.get(path_of(file)) != file.size}
 
 
-def _copy(archive: Archive, progress: Progress, database: Database) -> Database:
-    place, copies = archive.place, archived(database.content).files
-    lacking = _lacking(archive, database.path, copies)
+def _copy(archive: Archive, progress: Progress, database: str, part: OfferedPart) -> None:
+    place, copies = archive.place, archived(part.content).files
+    lacking = _lacking(archive, database, copies)
     to_check = [] if place.checks_itself else [file for file in copies if file not in lacking]
-    progress.begin(f"checking {database.path}", sum(file.size for file in to_check))
+    progress.begin(f"checking {database}", sum(file.size for file in to_check))
     for file in to_check:
         if discard_if_damaged(place.disk, file, path_of(file)):
             progress.say(f"{place.name}/{path_of(file)} was damaged, and is copied again")
             lacking.add(file)
         progress.advance(file.size)
-    progress.begin(database.path, sum(file.size for file in lacking))
-    for file, copy in zip(database.content.files, copies, strict=True):
+    progress.begin(database, sum(file.size for file in lacking))
+    for file, copy in zip(part.content.files, copies, strict=True):
         if copy in lacking:
             place.disk.remove(path_of(copy))  # it may have been cut short
-            database.pull(file, place.disk, path_of(copy), progress.advance)
+            part.pull(file, place.disk, path_of(copy), progress.advance)
             place.store(path_of(copy))
             archive.copied_bytes += file.size
-    return database
 
 
 def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption, list[str]]]:

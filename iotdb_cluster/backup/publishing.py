@@ -17,10 +17,12 @@ from functools import partial
 from typing import Any
 
 from iotdb_cluster.backup.day_files import FIRST_DAY, LAST_DAY, DayFormat, by_day, day_of, folder_of, times_of
+from iotdb_cluster.backup.parts import OfferedPart, Part
 from iotdb_cluster.backup.places import Place
 from iotdb_cluster.backup.progress import Progress
-from iotdb_cluster.backup.rows import final_rows
-from iotdb_cluster.backup.sources import Database, Source
+from iotdb_cluster.backup.rows import final_rows, interleaved
+from iotdb_cluster.backup.sources import RunningCluster
+from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
@@ -32,17 +34,18 @@ WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""
 _PART = f"{RECORDS}/part"
 _ALL_DAYS = (FIRST_DAY, LAST_DAY)
+_Input = tuple[OfferedPart, SealedFile]
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
     """`inputs` has the days of each data file, by a digest of the file, its deletions and the schema.
 
-    `stale` has the days that a run has begun to change.
+    `stale` has the days that a run has begun to change. `nodes` has data groups, each with the replica that was read.
     """
 
     cluster: str = ""
-    node: int = 0
+    nodes: list[tuple[int, int]] = field(default_factory=list)
     inputs: dict[str, Span] = field(default_factory=dict)
     days: list[int] = field(default_factory=list)
     stale: list[Span] = field(default_factory=lambda: [_ALL_DAYS])
@@ -53,7 +56,9 @@ def read_records(place: Place) -> dict[str, Record]:
     records = {}
     for name in (name for name in place.sizes(RECORDS) if name.startswith("root.") and name.endswith(".json")):
         try:
-            record = Record(**json.loads(place.read(f"{RECORDS}/{name}")))
+            found = dict(json.loads(place.read(f"{RECORDS}/{name}")))
+            found.pop("node", None)  # earlier releases named one replica
+            record = Record(**found)
         except (ValueError, TypeError):
             record = Record()
         records[name.removesuffix(".json")] = record
@@ -62,7 +67,7 @@ def read_records(place: Place) -> dict[str, Record]:
 
 @dataclass(frozen=True, slots=True)
 class Publisher:
-    source: Source
+    source: RunningCluster
     place: Place
     records: dict[str, Record]
     scratch: RealDisk
@@ -73,7 +78,7 @@ class Publisher:
         if self.records.get(path, Record()).cluster not in ("", self._cluster):
             raise CommandRefused(f"{self.place.name}/{path} is the copy of another cluster: choose a new directory")
         changed: set[str] = set()
-        self.source.use(path, partial(self._update, changed))
+        self.source.use_together(path, partial(self._update, changed, path))
         return len(changed), len(self.records[path].days)
 
     def remove_dropped(self) -> Iterator[str]:
@@ -89,12 +94,12 @@ class Publisher:
     def _cluster(self) -> str:
         return self.source.state.cluster_id.hex()
 
-    def _update(self, changed: set[str], database: Database) -> None:
-        path, content, before = database.path, database.content, self.records.get(database.path, Record())
-        series = (one.schema for group in content.storage_groups for one in group.series)
+    def _update(self, changed: set[str], path: str, parts: Sequence[OfferedPart]) -> None:
+        before = self.records.get(path, Record())
+        series = (one.schema for part in parts for group in part.content.storage_groups for one in group.series)
         form = DayFormat(series, self.source.state.precision)
-        days_of = {file: _days_of(file, form) for file in content.files}
-        inputs = {_input_digest(file, database, form): days for file, days in days_of.items()}
+        days_of = {(part, file): _days_of(file, form) for part in parts for file in part.content.files}
+        inputs = {_input_digest(*each, form): days for each, days in days_of.items()}
         folders = {name for name in self.place.sizes(path) if name.startswith("date=")}
         present = self.place.files_below(path)
         lost = [(day, day) for day in before.days if f"{path}/{folder_of(day)}/{DAY_FILE}" not in present]
@@ -103,34 +108,39 @@ class Publisher:
         self._save(path, replace(before, cluster=self._cluster, stale=stale))
 
         windows = _windows(stale, days_of)
-        self.progress.begin(path, sum(file.rows for _, files in windows for file in files))
+        self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
         made: set[int] = set()
         self.scratch.remove_folder("files")  # another replica has other files under the same names
         for days, files in windows:
-            self._pull_only(database, files)
-            rows = final_rows(self.scratch, "files", files, content.deletions, times_of(days, form.precision))
+            streams = [
+                self._rows(part, f"files/{number}", path, files, times_of(days, form.precision))
+                for number, part in enumerate(parts)
+            ]
+            rows = streams[0] if len(streams) == 1 else interleaved(streams, form.rows_in_memory)
             for day, tables in by_day(rows, form, self.scratch.root / "spill"):
                 made.add(day)
                 if self._replace(f"{path}/{folder_of(day)}/{DAY_FILE}", form, tables):
                     changed.add(folder_of(day))
-            self.progress.advance(sum(file.rows for file in files))
+            self.progress.advance(sum(file.rows for _, file in files))
 
         kept = made | {day for day in before.days if not any(first <= day <= last for first, last in stale)}
         for name in sorted(folders - set(map(folder_of, kept))):
             self.place.remove_folder(f"{path}/{name}")
             changed.add(name)
-        self._save(path, Record(self._cluster, database.node, inputs, sorted(kept), []))
+        self._save(path, Record(self._cluster, sorted(self.source.preferred.items()), inputs, sorted(kept), []))
 
     def _save(self, path: str, record: Record) -> None:
         self.place.write(f"{RECORDS}/{path}.json", json.dumps(asdict(record)).encode())
         self.records[path] = record
 
-    def _pull_only(self, database: Database, files: Sequence[SealedFile]) -> None:
-        folder = f"files/{database.path}"
+    def _rows(self, part: OfferedPart, root: str, path: str, inputs: list[_Input], span: Span) -> Iterator[DeviceRows]:
+        """Pull the files of one part among `inputs`, and remove its other ones."""
+        folder, files = f"{root}/{path}", [file for owner, file in inputs if owner is part]
         for name in set(self.scratch.list_folder(folder)) - {file.name for file in files}:
             self.scratch.remove(f"{folder}/{name}")
         for file in files:
-            database.pull(file, self.scratch, f"{folder}/{file.name}")
+            part.pull(file, self.scratch, f"{folder}/{file.name}")
+        return final_rows(self.scratch, root, files, part.content.deletions, span, part.buckets)
 
     def _replace(self, path: str, form: DayFormat, tables: Iterable[Any]) -> bool:
         """Returns False if the day's file has these rows already."""
@@ -153,20 +163,19 @@ def _days_of(file: SealedFile, form: DayFormat) -> Span:
     return day_of(file.min_time, form.precision), day_of(file.max_time, form.precision)
 
 
-def _input_digest(file: SealedFile, database: Database, form: DayFormat) -> str:
+def _input_digest(part: Part, file: SealedFile, form: DayFormat) -> str:
     """The version is part of it, because a later file may repeat an earlier one, and overwrite others."""
-    deletions = database.content.deletions
     hiding = [
-        (each.path, each.since, each.until)
-        for each in deletions
+        (each.path, each.since, each.until, sorted(each.buckets or ()))
+        for each in part.content.deletions
         if each.hides_in(file.clean, file.min_time, file.max_time)
     ]
     return hashlib.sha256(
-        repr((file.digest, file.version, hiding, form.schema.names, form.schema.types)).encode()
+        repr((file.digest, file.version, sorted(part.buckets), hiding, form.schema.names, form.schema.types)).encode()
     ).hexdigest()[:32]
 
 
-def _windows(stale: Sequence[Span], days_of: dict[SealedFile, Span]) -> list[tuple[Span, list[SealedFile]]]:
+def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[tuple[Span, list[_Input]]]:
     """Divide the stale days into spans, each with the files that it needs."""
     windows = []
     for first, last in stale:
@@ -178,7 +187,7 @@ def _windows(stale: Sequence[Span], days_of: dict[SealedFile, Span]) -> list[tup
             if size > WINDOW_BYTES and days_of[file][0] > starts[-1]:
                 starts.append(days_of[file][0])
                 size = 0
-            size += file.size
+            size += file[1].size
         for start, end in zip(starts, [*starts[1:], last + 1], strict=True):
             needed = [file for file in files if days_of[file][0] < end and start <= days_of[file][1]]
             windows.append(((max(start, FIRST_DAY), min(end - 1, LAST_DAY)), needed))

@@ -4,12 +4,13 @@ The points are written through the log, like any others, so the number of nodes 
 with its final value only. So a call may be repeated, or arrive late, and so may the whole restore.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import groupby
+from itertools import chain, groupby
 
 from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of
+from iotdb_cluster.backup.parts import Part
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.rows import final_rows, overlapping
 from iotdb_cluster.backup.sources import Calls, state_of
@@ -91,30 +92,26 @@ class Restorer:
 
     def restore(self, path: str, *, with_ttl: bool) -> int:
         """Restore one database, which becomes visible at the end. Returns the number of its points."""
-        target, source, content = (
-            self.targets[path],
-            f"{self._origin(path)}#{self.attempt}",
-            self.generation.databases[path],
-        )
+        target, source = self.targets[path], f"{self._origin(path)}#{self.attempt}"
+        saved, parts = self.generation.state, self.generation.databases[path]
         renamed = partial(_renamed, path, target)
         send = partial(self.calls.call, "restorePlans", source)
-        self.calls.call("backupStep", encode_step(RestoreBegun(target, source)))
-        for creations in _creations(content):
+        self.calls.call("backupStep", encode_step(RestoreBegun(target, source)), saved.placement.limits.get(path))
+        for creations in chain.from_iterable(_creations(part.content) for part in parts):
             send([encode_plan(CreateSeriesPlan(target, (renamed(device),), new)) for device, new in creations])
-        self.progress.begin(target, sum(file.rows for file in content.files))
+        self.progress.begin(target, sum(file.rows for part in parts for file in part.content.files))
         points = 0
-        for rows in self._rows(content):
+        for rows in self._rows(parts):
             for plan in _blocks(target, replace(rows, devices=tuple(map(renamed, rows.devices)))):
                 send([plan])
             points += rows.points
             self.progress.advance(len(rows))
-        saved = self.generation.state
         tag_keys = TagKeys(
             tuple((renamed(each), keys) for each, keys in saved.tag_keys.entries if is_prefix(path, each))
         )
         # Continuous queries must know which points had expired, even if the times to live are not restored.
         expired = dict(saved.rollups.expired)
-        for group in content.storage_groups:
+        for group in (group for part in parts for group in part.content.storage_groups):
             last = group.marks.expired or {ROOT + BELOW: max(group.expired, LEAST_TIME)}
             expired = latest_expiry(expired, last)
         times = tuple((renamed(rule), time) for rule, time in expiry_in(path, expired).items())
@@ -123,14 +120,14 @@ class Restorer:
         if not with_ttl and rule_for(target + BELOW, state_of(self.calls).ttl_rules):
             ttl_ms = FOR_EVER
         if ttls or any(time != LEAST_TIME for _, time in times):
-            self.calls.call("backupStep", RulesAdded((), times, tuple(ttls.items()), is_restore=True).encode())
-        self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)))
+            self.calls.call("backupStep", RulesAdded((), times, tuple(ttls.items()), is_restore=True).encode(), None)
+        self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)), None)
         return points
 
     def restore_accounts(self) -> None:
         """Add the users and roles that the cluster lacks. Its administrator keeps the password."""
         accounts = replace(self.generation.state.accounts, main_secret="")
-        self.calls.call("backupStep", encode_step(AccountsRestored(accounts)))
+        self.calls.call("backupStep", encode_step(AccountsRestored(accounts)), None)
 
     def restore_rules(self, *, with_ttl: bool) -> None:
         """Add the continuous queries that the cluster lacks, and the times to live that belong to no one database."""
@@ -145,19 +142,20 @@ class Restorer:
         # The databases were copied one after the other, so results may be older than their points.
         queries = tuple(one._replace(backlog=one.backlog.with_changes([ALL_TIMES])) for one in saved.rollups.queries)
         if queries or ttls:
-            self.calls.call("backupStep", RulesAdded(queries, (), tuple(ttls), is_restore=True).encode())
+            self.calls.call("backupStep", RulesAdded(queries, (), tuple(ttls), is_restore=True).encode(), None)
 
     def _origin(self, path: str) -> str:
         return f"{self.generation.state.cluster_id.hex()} {self.generation.name} {path}"
 
-    def _rows(self, content: MoveContent, until: int = GREATEST_TIME) -> Iterator[DeviceRows]:
-        place = self.archive.place
-        for files in overlapping(file for file in content.files if file.min_time <= until):
-            for file in files:
-                self.archive.fetch(file)
-            yield from final_rows(place.disk, FILES, files, content.deletions, (LEAST_TIME, until))
-            for file in files:
-                place.release(path_of(file))
+    def _rows(self, parts: Sequence[Part], until: int = GREATEST_TIME) -> Iterator[DeviceRows]:
+        place, span = self.archive.place, (LEAST_TIME, until)
+        for part in parts:
+            for files in overlapping(file for file in part.content.files if file.min_time <= until):
+                for file in files:
+                    self.archive.fetch(file)
+                yield from final_rows(place.disk, FILES, files, part.content.deletions, span, part.buckets)
+                for file in files:
+                    place.release(path_of(file))
 
 
 def _renamed(database: str, target: str, path: str) -> str:

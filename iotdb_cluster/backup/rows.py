@@ -1,16 +1,20 @@
 """The points of a database, from its data files: each once, after overwrites and deletions."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 
+from iotdb_cluster.backup.parts import ALL_BUCKETS
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.timeseries.jobs.compaction import pieces_of
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Deletion
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
+from iotdb_cluster.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
-from iotdb_cluster.timeseries.parquet.merging import merged
+from iotdb_cluster.timeseries.parquet.merging import Piece, merged
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import load_index
 from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.disk import Disk
 
 
@@ -32,12 +36,24 @@ def final_rows(
     files: Sequence[SealedFile],
     deletions: Sequence[Deletion],
     span: tuple[int, int] = (LEAST_TIME, GREATEST_TIME),
+    buckets: Buckets = ALL_BUCKETS,
 ) -> Iterator[DeviceRows]:
-    """The rows of verified files within a span of time, sorted by device and time. Every column has a value."""
+    """The rows of verified files in a span of time and some buckets, by device and time. Each column has a value."""
     opened = OpenedFiles(disk, folder, 0, FileHealth())
     sources = [(file, load_index(disk, folder, file)) for file in sorted(files, key=lambda file: file.version)]
     widest = len({name for _, index in sources for name in index.columns})
-    pieces = [pieces_of(opened, source, deletions, span) for source in sources]
+    devices = frozenset(device for _, index in sources for device in index.devices if is_in(device, buckets))
+    own = [source for source in sources if not devices.isdisjoint(source[1].devices)]
+    pieces = [pieces_of(opened, source, deletions, span, partial(select_devices, devices=devices)) for source in own]
     for rows in merged(pieces, StoreSettings().rows_per_row_group_with(widest)):
         if len(kept := rows.with_values()):
             yield kept
+
+
+def interleaved(streams: Iterable[Iterator[DeviceRows]], row_target: int) -> Iterator[DeviceRows]:
+    """Merge the final rows of the parts of a database."""
+
+    def piece(rows: DeviceRows) -> Piece:
+        return Piece((rows.devices[0], int(rows.times[0])), lambda: rows)
+
+    return merged([map(piece, stream) for stream in streams], row_target)

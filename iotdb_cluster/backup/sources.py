@@ -6,60 +6,38 @@ from functools import partial
 from time import sleep
 from typing import Any, Protocol, TypeVar
 
+from iotdb_cluster.backup.parts import ALL_BUCKETS, OfferedPart, content_in, group_of, uncovered
 from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.client.logins import Account, Login, Logins
 from iotdb_cluster.client.statuses import is_transient
-from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.datagroup.held_slots import slots_in
 from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, StatusCode
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.moves import GroupSlots
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot
-from iotdb_cluster.pending import drive
-from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of
 from iotdb_cluster.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
-from iotdb_cluster.transfer.pull import pull_file
-from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.buckets import Buckets
 
 T = TypeVar("T")
+Work = Callable[[OfferedPart], None]
 
 CALL_TIMEOUT_MS = 60_000
 READ_TIMEOUT_MS = 10_000
 """After that time, another replica is asked."""
 ATTEMPTS = 8
-"""How often a database is offered again, because a node failed or its slot moved."""
-
-
-@dataclass(frozen=True, slots=True)
-class Database:
-    """One database after one entry of its group's log. `node` is the replica that has these files."""
-
-    path: str
-    content: MoveContent
-    node: int
-    read: Callable[[SealedFile, int], bytes]
-    """Returns some bytes of a file from an offset on."""
-
-    def pull(
-        self, file: SealedFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None
-    ) -> None:
-        """Make a verified copy of one of its files."""
-
-        async def read(offset: int) -> bytes:
-            chunk = self.read(file, offset)
-            on_bytes(len(chunk))
-            return chunk
-
-        drive(pull_file(disk, file, path, read), MonotonicClock())
+"""How often a part is offered again, because a node failed or its slot moved."""
 
 
 class Source(Protocol):
     state: MetaState
     """The databases, their times to live and tag keys, and the accounts."""
 
-    def use(self, path: str, work: Callable[[Database], T]) -> T | None:
-        """Call `work` with a database, again if its replica fails meanwhile. None if the source lacks it."""
+    def use(self, path: str, work: Work) -> list[OfferedPart]:
+        """Call `work` with each part of a database, or with another if its replica fails meanwhile.
+
+        Returns the parts for which it succeeded. They have no bucket in common, and lack those that the source lacks.
+        """
 
     def has_dropped(self, path: str) -> bool:
         """True if a database of `state` is gone by now."""
@@ -101,63 +79,99 @@ def state_of(calls: Calls) -> MetaState:
     return MetaState.from_snapshot(calls.call("backupCatalog").state)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class _Offer:
     """The store of one replica, and where its files are there."""
 
+    group: int
     node: int
     manifest: Manifest
+    slots: GroupSlots
     paths: Mapping[str, str]
-
-    def serves(self, database: str) -> bool:
-        return slots_in(self.manifest.context).state_of(slot_of(database)).is_serving
 
 
 class RunningCluster:
     """Implements `Source`. Each database has everything that was acknowledged before this object was made.
 
-    `preferred` names the replica to ask first for each database.
+    `preferred` names the replica to ask first in each data group.
     """
 
-    def __init__(self, calls: Calls, preferred: Mapping[str, int]) -> None:
+    def __init__(self, calls: Calls, preferred: Mapping[int, int]) -> None:
         self._calls = calls
-        self._preferred = dict(preferred)
+        self.preferred = dict(preferred)
         self.state = state_of(calls)
         self._offers: list[_Offer] = []
         """One offer serves all databases of its group, so that the group flushes only once."""
+        self._in_use: _Offer | None = None
 
-    def use(self, path: str, work: Callable[[Database], T]) -> T:
-        for attempt in range(1, ATTEMPTS):
-            try:
-                return work(self._database(path))
-            except RequestError as error:
-                # An offer ends with its node, or when it was not read for long.
-                is_gone = error.code in (StatusCode.PATH_NOT_EXIST_ERROR, StatusCode.STORAGE_ENGINE_ERROR)
-                if not (is_gone or is_transient(error) or isinstance(error, MalformedInput)):
-                    raise
-                for failed in [offer for offer in self._offers if offer.serves(path)]:
-                    self._offers.remove(failed)
-                    self._preferred[path] = -failed.node
-                self._calls.pause(attempt / 4)
-        return work(self._database(path))
+    def use(self, path: str, work: Work) -> list[OfferedPart]:
+        def attempt() -> OfferedPart:
+            work(part := self._part(path, uncovered(parts)))
+            return part
+
+        parts: list[OfferedPart] = []
+        while uncovered(parts):
+            parts.append(self._retried(attempt))
+        return parts
+
+    def use_together(self, path: str, work: Callable[[list[OfferedPart]], None]) -> None:
+        """Call `work` with all parts of a database, again if a replica fails meanwhile."""
+
+        def attempt() -> None:
+            parts: list[OfferedPart] = []
+            while left := uncovered(parts):
+                parts.append(self._part(path, left))
+            work(parts)
+
+        self._retried(attempt)
 
     def has_dropped(self, path: str) -> bool:
         return path not in state_of(self._calls).storage_groups
 
-    def _database(self, path: str) -> Database:
-        offer = next((each for each in self._offers if each.serves(path)), None) or self._new_offer(path)
-        if not offer.serves(path):
-            raise SlotMoving(f"{path} moves to other nodes")
-        return Database(path, move_content_of(offer.manifest, [path]), offer.node, partial(self._read, offer))
+    def _retried(self, action: Callable[[], T]) -> T:
+        for attempt in range(1, ATTEMPTS):
+            try:
+                return action()
+            except RequestError as error:
+                # An offer ends with its node, or when it was not read for long. Then the others are old, too.
+                has_ended = error.code == StatusCode.PATH_NOT_EXIST_ERROR
+                is_damaged = error.code == StatusCode.STORAGE_ENGINE_ERROR or isinstance(error, MalformedInput)
+                if not (has_ended or is_damaged or is_transient(error)):
+                    raise
+                if self._in_use is not None and not (has_ended and attempt == 1):
+                    self.preferred[self._in_use.group] = -self._in_use.node
+                self._offers = [each for each in self._offers if not has_ended and each is not self._in_use]
+                self._calls.pause(attempt / 4)
+        return action()
 
-    def _new_offer(self, path: str) -> _Offer:
-        answer = self._calls.call("backupOffer", path, self._preferred.get(path, 0))
-        image = decode_data_snapshot(answer.snapshot)
+    def _part(self, path: str, left: Buckets) -> OfferedPart:
+        """A part with some of these buckets."""
+        self._in_use = None
+        offer = next((each for each in self._offers if self._served(each, path) & left), None)
+        offer = offer or self._new_offer(path, min(left))
+        if not (buckets := self._served(offer, path) & left):
+            self._offers.remove(offer)
+            raise SlotMoving(f"{path} moves to other nodes")
+        return OfferedPart(offer.node, content_in(offer.manifest, path, buckets), buckets, partial(self._read, offer))
+
+    def _served(self, offer: _Offer, path: str) -> Buckets:
+        """The offer decides, because the database may have been spread or moved since `state`."""
+        slots = offer.slots.served(path)
+        if (buckets := offer.slots.names.buckets_in(path, slots)) is not None:
+            return buckets
+        # Other groups may have rows of a new spread database before this one has heard of it.
+        return ALL_BUCKETS if slots and not self.state.names.is_spread(path) else frozenset()
+
+    def _new_offer(self, path: str, bucket: int) -> _Offer:
+        group = group_of(self.state, path, bucket)
+        answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None)
+        image, self.preferred[group] = decode_data_snapshot(answer.snapshot), answer.node
         paths = {"/".join(file.path.split("/")[-2:]): file.path for _, slot in image.slots for file in slot.files}
-        self._offers.append(_Offer(answer.node, decode_snapshot(image.extension), paths))
+        manifest = decode_snapshot(image.extension)
+        self._offers.append(_Offer(group, answer.node, manifest, slots_in(manifest.context), paths))
         return self._offers[-1]
 
     def _read(self, offer: _Offer, file: SealedFile, offset: int) -> bytes:
-        path = offer.paths[file.folder_path]
+        path, self._in_use = offer.paths[file.folder_path], offer
         chunk: bytes = self._calls.call("backupRead", offer.node, path, offset, timeout_ms=READ_TIMEOUT_MS)
         return chunk

@@ -10,16 +10,16 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import TypeVar
 
-from iotdb_cluster.backup.sources import Database
+from iotdb_cluster.backup.parts import OfferedPart, content_in, group_of, uncovered
+from iotdb_cluster.backup.sources import Work
 from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
 from iotdb_cluster.controllers.group_maker import FOUNDING_ID, log_of, store_folder, stored_image
 from iotdb_cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.moves import Rank
 from iotdb_cluster.raft.log import RaftLog
 from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.identity import IdentityStore
@@ -30,11 +30,10 @@ from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, load
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.pull import PULL_BYTES
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FORMAT_3
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, NodeId
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -83,30 +82,48 @@ class StoppedNodes:
             raise CommandRefused(f"{directories[0]}: this node never belonged to a cluster, so it has no data")
         self._replayed: dict[_Replica, _Group | None] = {}
         self._newest = {group: each for group in sorted(self._replicas) for each in islice(self._readable(group), 1)}
+        self._names = [self.state.names, *(each.slots.states.names for each in self._newest.values())]
         # This copy of the meta log may lack databases that a data group has.
         held = {each.path for group in self._newest.values() for each in group.manifest.storage_groups}
         unknown = [path for path in held if self.state.storage_group_error(path) is None]
         self.state = replace(self.state, storage_groups=tuple(sorted({*self.state.storage_groups, *unknown})))
 
-    def use(self, path: str, work: Callable[[Database], T]) -> T | None:
-        """During a move, two groups hold a database. The one that has come further has its newest points."""
-        slot = slot_of(path)
-        states = {group: each.slots.states.state_of(slot) for group, each in self._newest.items()}
-        holders = [group for group, state in states.items() if state.is_held]
-        if not holders:
-            return None
-        group = max(holders, key=lambda each: states[each].rank)
-        if self.state.table is not None and self.state.table.header_of(slot) != NodeId(group):
-            self._say(f"{path} was moving, or had moved, to other nodes. It lacks what was written there")
-        for each in self._readable(group):
-            content = move_content_of(each.manifest, [path])
-            # An older replica that lacks the database must not make it look empty.
-            if each is self._newest[group] or content.storage_groups:
-                try:
-                    return work(Database(path, content, each.node, partial(self._read, each)))
-                except (MalformedInput, FileNotFoundError) as damage:
-                    self._say(f"{path} of node {each.node} is left out, because a file is damaged or missing: {damage}")
-        return None
+    def use(self, path: str, work: Work) -> list[OfferedPart]:
+        """During a move, two groups hold a bucket. The one that has come further has its newest points."""
+        ranks = {group: self._ranks(each, path) for group, each in self._newest.items()}
+        regions: dict[GroupId, set[int]] = {}
+        for bucket in range(BUCKETS):
+            if holders := [(own[bucket], group) for group, own in ranks.items() if bucket in own]:
+                regions.setdefault(max(holders)[1], set()).add(bucket)
+        parts: list[OfferedPart] = []
+        for group, region in regions.items():
+            is_known = self.state.names.is_spread(path) or len(region) == BUCKETS
+            if is_known and any(group_of(self.state, path, bucket) != group for bucket in region):
+                self._say(f"{path} was moving, or had moved, to other nodes. It lacks what was written there")
+            for each in self._readable(group):
+                buckets = uncovered(parts).intersection(region, self._ranks(each, path))
+                content = content_in(each.manifest, path, buckets)
+                # An older replica that lacks the database must not make it look empty.
+                if buckets and (each is self._newest[group] or content.storage_groups):
+                    try:
+                        work(part := OfferedPart(each.node, content, buckets, partial(self._read, each)))
+                        parts.append(part)
+                    except (MalformedInput, FileNotFoundError) as damage:
+                        self._say(f"{path} of node {each.node} is left out: a file is damaged or missing: {damage}")
+                if region.isdisjoint(uncovered(parts)):
+                    break
+        return parts
+
+    def _ranks(self, replica: _Group, path: str) -> dict[int, Rank]:
+        """The buckets of a database that a replica holds, and how far their moves have come there."""
+        slots, is_spread = replica.slots.states, any(each.is_spread(path) for each in self._names)
+        states = [slots.state_of(slot) for slot in slots.names.slots_of(path)]
+        if slots.names.is_spread(path):
+            return {bucket: state.rank for bucket, state in enumerate(states) if state.is_held}
+        # It stopped before the database was spread. So it has the oldest points of all buckets, or nothing at all.
+        if not states[0].is_held or (is_spread and not move_content_of(replica.manifest, [path]).storage_groups):
+            return {}
+        return dict.fromkeys(range(BUCKETS), (-1, states[0].move) if is_spread else states[0].rank)
 
     def has_dropped(self, path: str) -> bool:
         return False

@@ -77,12 +77,12 @@ def backup(
         bar.stop()
         say(f"generation {_described(made)}; {decimal(archive.copied_bytes)} copied")
         if calls is not None:
-            calls.call("backupStep", encode_step(BackupMade(0)))
+            calls.call("backupStep", encode_step(BackupMade(0)), None)
         else:
             say(OF_STOPPED_NODES)
         if made.missing:
             raise CommandRefused(
-                f"missing or damaged in these directories: {', '.join(made.missing)}. All other databases are in the "
+                f"missing or damaged in these directories: {', '.join(made.missing)}. Everything else is in the "
                 "backup. Use the directories of other nodes, or give up damaged files with 'check DIR --set-aside'"
             )
         for name in archive.prune(keep, lambda damage: complain(str(damage))) if keep else ():
@@ -183,7 +183,7 @@ def publish(
         ProgressBar() as bar,
     ):
         records = read_records(place)
-        source = RunningCluster(calls, {path: record.node for path, record in records.items()})
+        source = RunningCluster(calls, {group: node for record in records.values() for group, node in record.nodes})
         publisher = Publisher(source, place, records, scratch, bar)
         for path in _chosen(databases, source.state.storage_groups, "the cluster"):
             changed, days = publisher.publish(path)

@@ -4,7 +4,11 @@ The called node passes them on to the members of the data groups, so the command
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain
 from typing import cast
+
+import numpy as np
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import (
@@ -19,9 +23,13 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.metagroup.backups import BackupMade, BackupStep, Restore, RestoreBegun, decode_step, encode_step
 from iotdb_cluster.metagroup.member import plan_of, rollup_plan
 from iotdb_cluster.metagroup.rollups import RULES_ADDED, RulesAdded, read_rollup_step
-from iotdb_cluster.payloads.plans import target_of
+from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.payloads.moves import in_slots
+from iotdb_cluster.payloads.plans import decode_plan, encode_plan, target_of
 from iotdb_cluster.payloads.reader import read_all
+from iotdb_cluster.pending import gather
 from iotdb_cluster.requests.audit import audited
+from iotdb_cluster.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
@@ -29,7 +37,7 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
-from iotdb_cluster.types.plans import PlanKind
+from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, PlanKind
 from iotdb_cluster.wire import structs
 
 
@@ -52,18 +60,20 @@ class BackupService:
         nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
         return structs.CatalogAnswer(state=state.to_snapshot(), nodes=nodes)
 
-    async def offer(self, session_id: int, database: str, preferred: int, session: Session) -> structs.OfferAnswer:
-        """Let a member of a database's group flush everything that was acknowledged, and offer its files.
+    async def offer(
+        self, session_id: int, database: str, preferred: int, bucket: int | None, session: Session
+    ) -> structs.OfferAnswer:
+        """Let a member of a bucket's group flush everything that was acknowledged, and offer its files.
 
         Each member has other files. With those of the `preferred` one, an earlier backup has most of them already.
         A negative number names a member to ask last.
         """
         with audited("CopyDatabase", database, session.user, session.login.address):
-            return await self._first_offer(database, preferred, self._admitted(session))
+            return await self._first_offer(database, bucket or 0, preferred, self._admitted(session))
 
-    async def _first_offer(self, database: str, preferred: int, deadline: Deadline) -> structs.OfferAnswer:
+    async def _first_offer(self, database: str, bucket: int, preferred: int, deadline: Deadline) -> structs.OfferAnswer:
         await self._node.cluster.catch_up(deadline)
-        group, me = self._node.cluster.group_of_storage_group(database), self._context.me.identifier
+        group, me = self._node.cluster.ready_table().group_of_bucket(database, bucket), self._context.me.identifier
         members = sorted(
             self._node.cluster.members_of(group),
             key=lambda node: (node.identifier == -preferred, node.identifier != preferred, node.identifier != me),
@@ -111,14 +121,14 @@ class BackupService:
         left_ms = deadline.left_ms(context.clock.now_ms())
         return await context.peers.read_file(node, META_GROUP, path, offset, READ_FILE_MAX_BYTES, left_ms)
 
-    async def log_step(self, session_id: int, body: bytes, session: Session) -> None:
-        """Enter a step into the meta log. Each one may be repeated."""
+    async def log_step(self, session_id: int, body: bytes, limit: int | None, session: Session) -> None:
+        """Enter a step into the meta log. Each one may be repeated. `limit` spreads a database whose restore begins."""
         is_rules = body.startswith(RULES_ADDED)
         step = cast(RulesAdded, read_all(read_rollup_step, "ROLLUP", body)) if is_rules else decode_step(body)
         with audited(type(step).__name__, getattr(step, "path", ""), session.user, session.login.address):
-            await self._enter(step, self._admitted(session))
+            await self._enter(step, limit, self._admitted(session))
 
-    async def _enter(self, step: BackupStep | RulesAdded, deadline: Deadline) -> None:
+    async def _enter(self, step: BackupStep | RulesAdded, limit: int | None, deadline: Deadline) -> None:
         await self._node.cluster.catch_up(deadline)
         if self._node.cluster.ready_state().format < FORMAT_3:
             if isinstance(step, BackupMade):
@@ -134,6 +144,8 @@ class BackupService:
             step = BackupMade(self._context.clock.wall_ns() // 1_000_000)
         if isinstance(step, RestoreBegun):
             paths.check_storage_group(step.path)
+            for plan in self._parts.writes.spread_of_new(step.path, limit):
+                await self._node.reach.one(META_GROUP, plan, deadline)
         await self._node.reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
 
     async def restore(self, session_id: int, source: str, plans: Sequence[bytes], session: Session) -> None:
@@ -148,11 +160,28 @@ class BackupService:
             raise MetadataRefused(f"{database} was dropped while it was restored, or another restore has taken over")
 
         async def attempt() -> None:
-            group = self._node.cluster.group_of_storage_group(database)
-            for outcome in await self._node.reach.leader(group, plans, deadline):
+            parts = _by_region(self._node.cluster.ready_table(), database, plans)
+            outcomes = await gather([self._node.reach.leader(group, own, deadline) for group, own in parts.items()])
+            for outcome in chain.from_iterable(outcomes):
                 error = outcome.refusals[0][0] if isinstance(outcome, RowsNotWritten) else outcome
                 # An earlier attempt may have created the series.
                 if error is not None and (isinstance(outcome, RowsNotWritten) or error.code != PathExists.code):
                     raise error
 
         await self._node.reach.until_open(attempt, deadline)
+
+
+def _by_region(table: PartitionTable, database: str, plans: Sequence[bytes]) -> dict[GroupId, list[bytes]]:
+    """Divide series and blocks among the groups of their devices."""
+    found: dict[GroupId, list[bytes]] = {}
+    for plan in (cast(BlockPlan | CreateSeriesPlan, decode_plan(data)) for data in plans):
+        devices = plan.block.devices if isinstance(plan, BlockPlan) else plan.devices
+        groups = [table.region_of(database, device).group for device in devices]
+        for group, slots in (region for region in table.regions_of(database) if region.group in groups):
+            own, part = [place for place, each in enumerate(groups) if each == group], plan
+            if isinstance(plan, BlockPlan):
+                part = replace(plan, block=PlacedBlock(plan.block, np.arange(plan.block.rows)).of_devices(own).block)
+            else:
+                part = replace(plan, devices=tuple(devices[place] for place in own))
+            found.setdefault(group, []).append(in_slots(slots, encode_plan(part)))
+    return found

@@ -130,9 +130,12 @@ def _type(spec: Any) -> FieldType:
 
 
 def _method(service: Any, name: str) -> Method:
-    """Thrift has no required arguments. Here only `header` may be absent, which means the meta group."""
+    """Thrift has no required arguments. Here only a few may be absent: without `header`, the meta group is meant."""
+    optional = ("header", "bucket", "groupLimit")
     args, result = (
-        tuple(replace(field, required=field.name != "header") for field in _fields(getattr(service, f"{name}_{part}")))
+        tuple(
+            replace(field, required=field.name not in optional) for field in _fields(getattr(service, f"{name}_{part}"))
+        )
         for part in ("args", "result")
     )
     return Method(

@@ -138,7 +138,7 @@ def test_a_backup_of_a_later_release_is_not_called_damaged(server, dest):
     server.run("backup", dest)
     file = next(dest.glob("generations/*"))
     head, _, body = file.read_text().partition("\n")
-    file.write_text(json.dumps(json.loads(head) | {"version": 2, "release": "9.0.0"}) + "\n" + body)
+    file.write_text(json.dumps(json.loads(head) | {"version": 3, "release": "9.0.0"}) + "\n" + body)
     for words in (("restore", dest), ("backup", dest, "--keep", "1")):
         assert "9.0.0" in server.refusal(*words)
 

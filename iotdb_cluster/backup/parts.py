@@ -1,0 +1,62 @@
+"""A copy of a database consists of parts, each from one replica of one data group.
+
+The parts stay apart, because the numbers of deletions and the versions of files are valid in one store only.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.pending import drive
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
+from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
+from iotdb_cluster.transfer.pull import pull_file
+from iotdb_cluster.types.buckets import BUCKETS, Buckets
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.identity import GroupId
+
+ALL_BUCKETS = frozenset(range(BUCKETS))
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Part:
+    """The devices of some buckets after one entry of their group's log. Its files may have rows of others, too.
+
+    `node` is the replica that has these files. A database that is not spread has one part with all buckets.
+    """
+
+    node: int
+    content: MoveContent
+    buckets: Buckets
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class OfferedPart(Part):
+    read: Callable[[SealedFile, int], bytes]
+    """Returns some bytes of a file from an offset on."""
+
+    def pull(
+        self, file: SealedFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None
+    ) -> None:
+        """Make a verified copy of one of its files."""
+
+        async def read(offset: int) -> bytes:
+            chunk = self.read(file, offset)
+            on_bytes(len(chunk))
+            return chunk
+
+        drive(pull_file(disk, file, path, read), MonotonicClock())
+
+
+def content_in(manifest: Manifest, database: str, buckets: Buckets) -> MoveContent:
+    return of_buckets(move_content_of(manifest, [database]), {database: None if buckets == ALL_BUCKETS else buckets})
+
+
+def group_of(state: MetaState, database: str, bucket: int) -> GroupId:
+    assert state.table is not None, "only a founded cluster is copied"
+    return state.table.group_of_bucket(database, bucket)
+
+
+def uncovered(parts: Iterable[Part]) -> Buckets:
+    return ALL_BUCKETS.difference(*(part.buckets for part in parts))
