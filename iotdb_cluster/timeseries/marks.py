@@ -55,16 +55,16 @@ class Marks:
         cuts = np.sort(np.argsort(np.diff(times).view(np.uint64), kind="stable")[-_GAPS_MAX:])
         return self.after_change(*map(Span, [first, *times[cuts + 1].tolist()], [*times[cuts].tolist(), last]))
 
-    def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> dict[str, str]:
+    def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> list[tuple[str, str]]:
         """The patterns of deletions for a rule, each with its device. `devices` are those at and below its path."""
         path, until = rule.removesuffix(BELOW), self.expired[rule]
         if path != rule and all(time >= until for other, time in self.expired.items() if is_prefix(path, other)):
-            return {f"{path}.*.*": path}
+            return [(f"{path}.*.*", path)]
         # A deletion also affects all devices below its path.
-        known, found = dict(devices), dict[str, str]()
+        known, found = dict(devices), list[tuple[str, str]]()
         parents = {device[:at] for device in known for at, sign in enumerate(device) if sign == "."}
         for device, names in known.items():
             if rule_for(device, self.expired) == rule:
                 paths = [series_path(device, name) for name in names] if device in parents else [device]
-                found |= dict.fromkeys(paths, device)
+                found += [(each, device) for each in paths]
         return found

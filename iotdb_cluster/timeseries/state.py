@@ -40,7 +40,7 @@ from iotdb_cluster.timeseries.schema.shapes import (
     row_shape,
     rows_without_series,
 )
-from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series, measurement_of
+from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block, must_be_divided, storage_group_runs
 from iotdb_cluster.types.buckets import Buckets, bucket_of
@@ -148,8 +148,7 @@ class Content:
                     self.schema.change_properties(plan.path, plan.after)
                     self.journal.properties_changed(plan.path, plan.after)
             case DeleteTimeseriesPlan():
-                self._delete_series(plan, buckets)
-                self.deletes += 1
+                self.delete_series(plan.path, buckets)
             case DeleteStorageGroupPlan():
                 if plan.path not in self.groups:
                     raise MetadataRefused(f"{plan.path} is not a storage group")
@@ -176,9 +175,9 @@ class Content:
                     here.replace_files((), files)
                     # The next expiry makes both parts equal. Until then, none loses a point by the other's time.
                     here.expired, here.marks = min(here.expired, group.expired), here.marks.with_moved(group.marks)
-                for each in sorted(group.series, key=lambda each: each.created):
-                    device, _ = split_series(each.schema.path)
-                    self._add_series(group.path, device, (measurement_of(each.schema),), each.created)
+                for run in group.runs:
+                    self.schema.add_run(group.path, run)
+                    self.journal.run_added(group.path, run)
             for deletion in move.deletions:
                 self.deletions.add(deletion)
                 self.next_deletion = deletion.number + 1
@@ -390,7 +389,7 @@ class Content:
             if time > plan.until:
                 devices = self.schema.matching(Pattern.parse(rule.removesuffix(BELOW)))
                 found = group.marks.expired_paths(rule, ((each.path, names) for each, names in devices))
-                for path, device in found.items():
+                for path, device in found:
                     own = frozenset({bucket_of(device)}) if self.schema.is_series_and_node(path) else None
                     self._delete(DeletePlan(time, path), own)
 
@@ -399,15 +398,16 @@ class Content:
         with self.lock:
             return self._delete_points(pattern, plan.first, plan.time, buckets)
 
-    def _delete_series(self, plan: DeleteTimeseriesPlan, buckets: Buckets | None) -> None:
-        pattern = Pattern.parse(plan.path)
+    def delete_series(self, path: str, buckets: Buckets | None, *, is_release: bool = False) -> None:
+        """A release also deletes whole rows of devices that have no series left. They would hide rows that return."""
+        pattern = Pattern.parse(path)
         targets = list(self.schema.matching(pattern, buckets))
-        if not targets:
-            return
-        with self.lock:
-            self._delete_points(pattern, LEAST_TIME, GREATEST_TIME, buckets)
-            self.schema.remove_series(targets)
-            self.journal.series_removed(plan.path, buckets)
+        self.deletes += 1
+        if targets or is_release:
+            with self.lock:
+                self._delete_points(pattern, LEAST_TIME, GREATEST_TIME, buckets)
+                self.schema.remove_series(targets)
+                self.journal.series_removed(path, buckets)
 
     def _delete_points(self, pattern: Pattern, since: int, until: int, buckets: Buckets | None) -> list[StorageGroup]:
         """Add a deletion, which is applied when points are read, joined or sealed. Returns the affected groups."""
@@ -448,10 +448,9 @@ class Content:
         self.journal.group_created(group.path)
         self.groups[group.path] = group
 
-    def _add_series(self, group: str, device: str, new: tuple[Measurement, ...], created: int | None = None) -> None:
-        created = self.schema.next_created if created is None else created
-        self.schema.add_series(group, device, new, range(created, created + len(new)))
-        self.journal.series_added(group, created, new, device)
+    def _add_series(self, group: str, device: str, new: tuple[Measurement, ...]) -> None:
+        self.journal.series_added(group, self.schema.next_created, new, device)
+        self.schema.add_series(group, device, new)
 
 
 def _expired_rows(group: StorageGroup, rows: DeviceRows) -> list[Refusal]:

@@ -7,7 +7,7 @@ from math import inf
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
-from iotdb_cluster.timeseries.jobs.choice import Chooser, next_cut
+from iotdb_cluster.timeseries.jobs.choice import Chooser, next_cut, undamaged
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.timeseries.jobs.leftovers import STAGED_FOLDER, remove_leftovers
 from iotdb_cluster.timeseries.jobs.migration import migrate
@@ -17,7 +17,7 @@ from iotdb_cluster.timeseries.jobs.seal import GroupToSeal, Job, SealJob, SealTa
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
 from iotdb_cluster.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
-from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, load_manifest
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, load_manifest
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import (
     WAY_OUT,
@@ -28,16 +28,15 @@ from iotdb_cluster.timeseries.parquet.reader import (
     verify_footer,
 )
 from iotdb_cluster.timeseries.read.storage_group import Indexed, StorageGroup
-from iotdb_cluster.timeseries.schema.file import load_schema, series_of
+from iotdb_cluster.timeseries.schema.file import load_schema, runs_in
 from iotdb_cluster.timeseries.settings import StoreSettings
-from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves
+from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves, own_files
 from iotdb_cluster.timeseries.store_reads import StoreReads
 from iotdb_cluster.types.buckets import Buckets, Cut
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import EntryId
-from iotdb_cluster.types.paths import is_prefix
-from iotdb_cluster.types.plans import DeleteTimeseriesPlan, Plan
+from iotdb_cluster.types.plans import Plan
 
 Submit = Callable[[Callable[[], None]], None]
 
@@ -213,16 +212,8 @@ class GroupStore(StoreReads):
             content.deletes = content.removable_bytes = 0
         self._is_seal_requested = False
         self._chooser.note_seal()
-        groups = tuple(
-            GroupToSeal(
-                path=path,
-                files=content.groups[path].files,
-                memory=content.groups[path].frozen,
-                expired=content.groups[path].expired,
-                marks=content.groups[path].marks,
-            )
-            for path in sorted(content.groups)
-        )
+        owners = {path: content.groups[path] for path in sorted(content.groups)}
+        groups = tuple(GroupToSeal(it.path, it.files, it.frozen, it.expired, it.marks) for it in owners.values())
         task = SealTask(
             base=replace(
                 base,
@@ -239,7 +230,6 @@ class GroupStore(StoreReads):
             schema_changes=content.journal.take(),
             version=base.next_version,
         )
-        owners = {path: content.groups[path] for path in sorted(content.groups)}
         job = SealJob(self._place, task, lambda: self._finish_seal(task, owners), self._end_job)
         self._job = job
         return job
@@ -272,7 +262,9 @@ class GroupStore(StoreReads):
         """
         self._check_idle()
         content = self._content
-        groups = {path: self._readable(group.files) for path, group in content.groups.items()}
+        # While a move is new, the manifest does not name its files yet.
+        named = {path: group.files for path, group in content.groups.items() if self._moves.are_named(group.files)}
+        groups = {path: undamaged(files, self._place.health.damaged) for path, files in named.items()}
         settings, deletions = self._place.settings, self._manifest.deletions
         if only_cuts:
             choice = next_cut(groups, self._place.cuts, most_bytes)
@@ -292,17 +284,6 @@ class GroupStore(StoreReads):
         )
         self._job = job
         return job
-
-    def _readable(self, files: tuple[Indexed, ...]) -> tuple[Indexed, ...]:
-        """The files of a storage group that may be compacted: those that are newer than all damaged ones.
-
-        There are none while a move is new, because the manifest does not name its files yet.
-        """
-        if any(self._moves.is_unnamed(file.folder_path) for file, _ in files):
-            return ()
-        damaged = self._place.health.damaged
-        newest = max((file.version for file, _ in files if file.folder_path in damaged), default=None)
-        return files if newest is None else tuple(entry for entry in files if entry[0].version > newest)
 
     def _finish_compaction(self, task: CompactionTask, owner: StorageGroup, before: tuple[Indexed, ...]) -> None:
         if task.manifest is None:
@@ -326,12 +307,10 @@ class GroupStore(StoreReads):
         """Replace the current manifest by a new durable one. Remove files that only the old one names."""
         before = {**self._indexed, **self._moves.take_covered(manifest)}
         known = {**before, **added}
-        old_schema = set() if self._manifest.schema is None else {self._manifest.schema.name}
+        self._unneeded |= {*before, *self._manifest.paths} - {*manifest.paths}
         with self._content.lock:
             self._indexed = {file.folder_path: known[file.folder_path] for file in manifest.files}
             self._manifest = manifest
-        self._unneeded |= before.keys() - self._indexed.keys()
-        self._unneeded |= old_schema - (set() if manifest.schema is None else {manifest.schema.name})
         self._remove_unneeded()
         remove = self._moves.remover(manifest, frozenset(self._indexed.keys() | self._unneeded))
         if remove is not None:
@@ -374,10 +353,10 @@ class GroupStore(StoreReads):
             manifest, indexed = self._manifest, self._indexed
             if storage_groups is not None:
                 manifest = restricted(manifest, set(storage_groups))
-            self._content.pins.update(_paths_of(manifest))
+            self._content.pins.update(manifest.paths)
         if manifest.schema is not None:
             schema = load_schema(self._place.disk, self._place.folder, manifest.schema)
-            groups = tuple(replace(each, series=series_of(schema, each.path)) for each in manifest.storage_groups)
+            groups = tuple(replace(each, runs=runs_in(schema, each.path)) for each in manifest.storage_groups)
             self._unpin([manifest.schema.name])
             manifest = replace(manifest, storage_groups=groups, schema=None)
         return snapshot_of(manifest, self._place.folder, indexed)
@@ -430,7 +409,7 @@ class GroupStore(StoreReads):
     def check_cut(self, parts: Mapping[str, Buckets | None]) -> None:
         """Raise `Busy` while these buckets of storage groups share files with others. For any thread."""
         if any(parts.values()):
-            _own_files(self._indexed.values(), parts)
+            own_files(self._indexed.values(), parts)
 
     def offer_move(self, parts: Mapping[str, Buckets | None]) -> MoveOffer:
         """Storage groups, or buckets of them, at `covered`. Their files stay until `release(offer.snapshot)`.
@@ -440,7 +419,7 @@ class GroupStore(StoreReads):
         """
         snapshot = self.snapshot(parts)
         try:
-            own = _own_files([(each.file, each.index) for each in snapshot.files], parts)
+            own = own_files([(each.file, each.index) for each in snapshot.files], parts)
         except Busy:
             self.release(snapshot)
             raise
@@ -470,14 +449,7 @@ class GroupStore(StoreReads):
         Raise `Corruption` if a file is missing.
         """
         self._applied = entry_id
-        here = self._content.groups.keys() - spread
-        new = tuple(group for group in content.storage_groups if group.path not in here)
-        paths = {group.path for group in new}
-        deletions = tuple(d for d in content.deletions if any(is_prefix(path, d.path) for path in paths))
-        content = replace(content, storage_groups=new, deletions=deletions)
-        translated, files = self._moves.translated(move, content, self._content)
-        self._content.install(translated, files)
-        self._moves.installed(move, files, entry_id.index)
+        self._moves.install(move, content, self._content, spread, entry_id.index)
 
     def release_storage_groups(self, entry_id: EntryId, storage_groups: Iterable[str]) -> None:
         """Delete storage groups that were moved away, or whose move was aborted. Ignore those that are not here.
@@ -492,7 +464,8 @@ class GroupStore(StoreReads):
 
     def release_buckets(self, entry_id: EntryId, storage_group: str, buckets: Buckets) -> None:
         """Like `release_storage_groups`, for the devices of some buckets."""
-        self.apply(entry_id, DeleteTimeseriesPlan(storage_group), buckets)
+        self._applied = entry_id
+        self._content.delete_series(storage_group, buckets, is_release=True)
         self._is_seal_requested = True
 
     def end_move(self, entry_id: EntryId, move: int) -> None:
@@ -520,21 +493,3 @@ class GroupStore(StoreReads):
         self._indexed = indexed
         # Only a seal counts deleted rows, which decides what is compacted.
         self._is_seal_requested = bool(manifest.deletions)
-
-
-def _own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None]) -> set[SealedFile]:
-    """The files of some buckets of storage groups. Raise `Busy` if one of them has other buckets, too."""
-    found = set()
-    for file, index in files:
-        buckets = parts.get(file.storage_group, frozenset())
-        if index.lies_in(buckets):
-            found.add(file)
-        elif buckets and not buckets.isdisjoint(index.buckets):
-            raise Busy(f"the files of {file.storage_group} are still being divided for the move")
-    return found
-
-
-def _paths_of(manifest: Manifest) -> list[str]:
-    """The paths of a manifest's files in the group's folder, including the schema file."""
-    paths = [file.folder_path for file in manifest.files]
-    return paths if manifest.schema is None else [*paths, manifest.schema.name]

@@ -5,21 +5,25 @@ the entry finds the files again. The first manifest that covers the entry names 
 removed only after a manifest covers its end, because a replay may need them until then.
 """
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
 from threading import Lock
 
+from iotdb_cluster.errors import Busy
 from iotdb_cluster.timeseries.jobs.migration import converted_move
-from iotdb_cluster.timeseries.jobs.move_content import MoveContent, TranslatedMove, check_narrow, translated
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent, check_narrow, translated
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.timeseries.jobs.seal import StoreFolder
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.parquet.format import FileIndex
-from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile
 from iotdb_cluster.timeseries.parquet.reader import load_index, verify_file
 from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.settings import MIB
 from iotdb_cluster.timeseries.state import Content
+from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.paths import is_prefix
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +32,21 @@ class MoveOffer:
 
     content: MoveContent
     snapshot: StoreSnapshot
+
+
+def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None]) -> set[SealedFile]:
+    """The files of some buckets of storage groups. Raise `Busy` if one of them has other buckets, too."""
+    found = set()
+    for file, index in files:
+        buckets = parts.get(file.storage_group, frozenset())
+        if index.lies_in(buckets):
+            found.add(file)
+        elif buckets and not buckets.isdisjoint(index.buckets):
+            raise Busy(
+                f"the files of {file.storage_group} are still being divided for the move; "
+                f"one of them needs {-(-file.size // MIB)} MB of disk above half of disk_reserve_mb"
+            )
+    return found
 
 
 class StoreMoves:
@@ -71,20 +90,22 @@ class StoreMoves:
                 self._converted[content] = converted_move(self._place, move, content)
             return self._converted[content]
 
-    def translated(
-        self, move: int, content: MoveContent, here: Content
-    ) -> tuple[TranslatedMove, Mapping[str, Indexed]]:
-        """Translate a content for this store. Also return the indexes of its files by their paths here.
+    def install(self, move: int, content: MoveContent, here: Content, spread: Collection[str], at: LogIndex) -> None:
+        """Apply the install entry `at`. Of the storage groups that are here, only `spread` ones get more.
 
         Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry.
         """
-        content = self._current(move, content)
+        new = tuple(group for group in content.storage_groups if group.path in spread or group.path not in here.groups)
+        deletions = tuple(d for d in content.deletions if any(is_prefix(group.path, d.path) for group in new))
+        content = self._current(move, replace(content, storage_groups=new, deletions=deletions))
         result = translated(content, move, here.next_deletion, here.schema.next_created)
         files = [file for group in result.storage_groups for file in group.files]
-        known = self._indexes.get(move, {})
+        known = self._indexes.pop(move, {})
         if any(file.folder_path not in known for file in files):
             known = self._indexes_of(move, content)
-        return result, {file.folder_path: (file, known[file.folder_path]) for file in files}
+        indexed = {file.folder_path: (file, known[file.folder_path]) for file in files}
+        here.install(result, indexed)
+        self._installed.update({path: (entry, at) for path, entry in indexed.items()})
 
     def _indexes_of(self, move: int, content: MoveContent) -> Mapping[str, FileIndex]:
         found: dict[str, FileIndex] = {}
@@ -94,14 +115,9 @@ class StoreMoves:
                 found[file.folder_path] = load_index(self._disk, self._folder, file)
         return found
 
-    def installed(self, move: int, files: Mapping[str, Indexed], at: LogIndex) -> None:
-        """The entry `at` has installed these files."""
-        self._indexes.pop(move, None)
-        self._installed.update({path: (entry, at) for path, entry in files.items()})
-
-    def is_unnamed(self, path: str) -> bool:
-        """True for an installed file that no manifest names yet."""
-        return path in self._installed
+    def are_named(self, files: Iterable[Indexed]) -> bool:
+        """False if one of them was installed, and no manifest names it yet."""
+        return not self._installed or self._installed.keys().isdisjoint(file.folder_path for file, _ in files)
 
     def take_covered(self, manifest: Manifest) -> dict[str, Indexed]:
         """Remove and return the files whose install entry a new manifest covers. It names those that are needed."""

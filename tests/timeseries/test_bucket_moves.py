@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from iotdb_cluster.errors import Busy, RequestError
+from iotdb_cluster.errors import Busy
 from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
@@ -307,7 +307,9 @@ class World:
             self.happened["cut"] += 1
             offer = giver.store.offer_move(parts)
         content = MoveContent.decode(offer.content.encode())
-        self.happened["sparse"] += any(each.index.is_sparse and each.file in content.files for each in offer.snapshot.files)
+        self.happened["sparse"] += any(
+            each.index.is_sparse and each.file in content.files for each in offer.snapshot.files
+        )
         for replica in move.target.replicas:
             staging = replica.store.staging(move.number)
             staging.begin(content)
@@ -382,3 +384,48 @@ def test_the_random_moves_reach_every_corner():
         happened += world.happened
     during = {f"{step} during {job}" for step in ("install", "release") for job in ("SealJob", "CompactionJob")}
     assert during | {"cut", "sparse", "snapshot"} <= set(happened), happened
+
+
+def moved(world, source, target, buckets):
+    move = Move(world.next_number(), source, target, frozenset(buckets))
+    world.install(move, world.pulled(move))
+    source.release(move.buckets)
+
+
+def test_rows_of_a_series_that_was_deleted_before_a_release_hide_none_that_come_back():
+    world = World(Random(0))
+    home, away, _ = world.groups
+    device, other = [device for device in DEVICES if bucket_of(device) in home.held][:2]
+    world.random.choice = lambda choices: choices[0]
+    world.send(home, [(each, time, ["s"]) for each in (device, other) for time in range(3)])
+    home.replicas[1].seal()
+    home.apply(DeleteTimeseriesPlan(f"{device}.s"))
+    del home.series[f"{device}.s"]
+    moved(world, home, away, [bucket_of(device)])
+    world.send(away, [(device, 1, ["s"])])
+    moved(world, away, home, [bucket_of(device)])
+    world.check(home, home.replicas[1])
+
+
+def both_series_and_device():
+    """A group with the series `root.a.d.x` and, from another group, the device of that path."""
+    world = World(Random(0))
+    home, away = world.groups[:2] = Group([bucket_of("root.a.d")]), Group([bucket_of("root.a.d.x")])
+    world.send(home, [("root.a.d", 1, ["x"]), ("root.a.d", 9, ["x"])])
+    world.send(away, [("root.a.d.x", 1, ["s"]), ("root.a.d.x", 9, ["s"])])
+    moved(world, away, home, away.held)
+    return world, home
+
+
+@pytest.mark.parametrize("in_creation_order", [True, False])
+def test_a_series_and_a_device_of_one_path_are_each_listed_once(in_creation_order):
+    _, group = both_series_and_device()
+    rows = group.replicas[0].store.listed(DATABASE, Listing("root.**", False, Kind.SERIES, in_creation_order))
+    assert ["root.a.d.x", "root.a.d.x.s"] == [row.path for row in rows]
+
+
+def test_a_series_and_a_device_of_one_path_both_expire_by_a_pattern():
+    world, group = both_series_and_device()
+    group.apply(ExpirePlan(DATABASE, 0, (("root.a", 0), ("root.a.**", 5), ("root.a.e", 0))))
+    world.forget(group, list(group.series), LEAST_TIME, 5)
+    world.check(group, group.replicas[0])

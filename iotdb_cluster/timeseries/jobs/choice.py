@@ -5,7 +5,7 @@ greatest version, and none of them may cross a border. Otherwise an overwritten 
 or written again keeps its version.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import accumulate, groupby, takewhile
 
@@ -173,6 +173,12 @@ class Chooser:
 
     def _allow_larger_merges(self) -> None:
         self._merge_cells = min(2 * self._merge_cells, self._most_cells)
+
+
+def undamaged(files: Sequence[Indexed], damaged: Container[str]) -> Sequence[Indexed]:
+    """The files of a storage group that may be compacted: those that are newer than all damaged ones."""
+    newest = max((file.version for file, _ in files if file.folder_path in damaged), default=None)
+    return files if newest is None else [entry for entry in files if entry[0].version > newest]
 
 
 def next_cut(groups: Mapping[str, Sequence[Indexed]], cuts: Mapping[str, Cut], most_bytes: float) -> Choice | None:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import product
+from itertools import count, product
 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.errors import Corruption, FileDamaged
@@ -72,10 +72,8 @@ class CompactionJob(Job):
         task = self._task
         if not all(self._is_intact(file) for file, _ in task.choice.files):
             return
-        sources, cut = (
-            [index.devices for _, index in task.choice.files],
-            self._place.cuts.get(task.choice.storage_group),
-        )
+        sources = [index.devices for _, index in task.choice.files]
+        cut = self._place.cuts.get(task.choice.storage_group)
         try:
             for (signature, devices), span in product(cut_layout(self._outputs(), sources, cut), task.choice.spans):
                 found = self._write(signature, devices, span)
@@ -126,7 +124,7 @@ class CompactionJob(Job):
 
         def rows() -> Iterator[DeviceRows]:
             opened = OpenedFiles(self._place.disk, self._place.folder, _FOOTERS_BYTES, self._place.health)
-            sources = [pieces_of(opened, each, task.base.deletions, span, select) for each in files]
+            sources = [pieces_of(opened, each, task.base.deletions, span, select, devices) for each in files]
             row_target = self._place.settings.rows_per_row_group_with(len(signature))
             return regrouped(merged(sources, row_target), row_target)
 
@@ -161,20 +159,22 @@ def pieces_of(
     deletions: Sequence[Deletion],
     span: Span,
     select: Callable[[DeviceRows], DeviceRows] = lambda rows: rows,
+    devices: frozenset[str] | None = None,
 ) -> Iterator[Piece]:
-    """The rows of a file within a span of time, without deleted ones, one row group at a time."""
+    """The rows of a file within a span of time, without deleted ones, by row group. Skips those without `devices`."""
     file, index = source
     # Each column is read once, so there is no cache.
     reader = FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), file, index)
     per_opening = max(1, _MAPPED_BYTES * len(index.row_groups) // file.size)
+    reads = count(1)
 
     def read(row_group: int) -> DeviceRows:
         rows = reader.rows(row_group)
-        if (len(index.row_groups) - 1 - row_group) % per_opening == 0:
+        if next(reads) % per_opening == 0 or row_group == len(index.row_groups) - 1:
             opened.forget(file.folder_path)
-        return without_deleted(select(rows_within(rows, span)), file.clean, deletions)
+        return without_deleted(rows_within(select(rows), span), file.clean, deletions)
 
     for row_group in range(len(index.row_groups)):
         _, first, last = index.extent_of(row_group)
-        if first <= span[1] and span[0] <= last:
+        if first <= span[1] and span[0] <= last and not (devices and devices.isdisjoint(index.rows_in(row_group)[0])):
             yield Piece(index.first_key_of(row_group), partial(read, row_group))

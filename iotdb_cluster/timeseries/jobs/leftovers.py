@@ -12,9 +12,9 @@ STAGED_FOLDER = "staged"
 
 def remove_leftovers(disk: Disk, folder: str, manifest: Manifest) -> None:
     """Remove all files and folders that neither the manifest nor a running move needs."""
-    named = {file.folder_path for file in manifest.files}
+    named = set(manifest.paths)
     kept_folders = {group.path for group in manifest.storage_groups}
-    kept_names = {MANIFEST_FILE, STAGED_FOLDER, MOVES_FOLDER, "" if manifest.schema is None else manifest.schema.name}
+    kept_names = {MANIFEST_FILE, STAGED_FOLDER, MOVES_FOLDER, *named}
     moves = set(recorded_moves(disk, folder)) - set(manifest.ended_moves)
     for name in disk.list_folder(folder):
         if name in kept_names:

@@ -36,11 +36,11 @@ from iotdb_cluster.timeseries.parquet.manifest import (
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFile
 from iotdb_cluster.timeseries.parquet.reader import verify_file
 from iotdb_cluster.timeseries.parquet.writer import FilePlan, row_groups, write_sealed
-from iotdb_cluster.timeseries.schema.file import whole_schema, write_schema
-from iotdb_cluster.timeseries.schema.tree import Series
+from iotdb_cluster.timeseries.schema.file import runs_of, whole_schema, write_schema
+from iotdb_cluster.timeseries.schema.tree import SeriesRun, measurement_of
 from iotdb_cluster.timeseries.settings import MIB
 from iotdb_cluster.types.format_1_names import old_nodes, old_pattern, respelled
-from iotdb_cluster.types.paths import WILDCARD, series_path, stored_node
+from iotdb_cluster.types.paths import WILDCARD, series_path, split_series, stored_node
 from iotdb_cluster.types.schema import DataType
 
 log = structlog.get_logger()
@@ -68,7 +68,7 @@ def migrate(place: StoreFolder, old: Manifest) -> Manifest:
             before, done = done, done + file.size
             if 100 * done // total > 100 * before // total:
                 log.info("migration_progress", directory=folder, percent=100 * done // total)
-        groups.append(replace(group, series=(), files=tuple(files)))
+        groups.append(replace(group, runs=(), files=tuple(files)))
     series = {group.path: _respelled_series(group) for group in old.storage_groups}
     schema = write_schema(disk, folder, next(numbers), whole_schema(series))
     new = replace(
@@ -95,12 +95,13 @@ def converted_move(place: StoreFolder, move: int, old: MoveContent) -> MoveConte
         for file in files:
             folder = f"{place.folder}/{group.path}"
             place.disk.rename(f"{folder}/{file.name}", f"{folder}/{staged_name(move, file)}")
-        groups.append(replace(group, series=_respelled_series(group), files=tuple(files)))
+        groups.append(replace(group, runs=_respelled_series(group), files=tuple(files)))
     return MoveContent(old.covered, tuple(groups))
 
 
-def _respelled_series(group: StorageGroupContent) -> tuple[Series, ...]:
-    return tuple(Series(replace(one.schema, path=respelled(one.schema.path)), one.created) for one in group.series)
+def _respelled_series(group: StorageGroupContent) -> tuple[SeriesRun, ...]:
+    schemas = ((one.created, replace(one.schema, path=respelled(one.schema.path))) for one in group.series)
+    return runs_of((created, split_series(each.path)[0], measurement_of(each)) for created, each in schemas)
 
 
 class _Output(NamedTuple):

@@ -8,14 +8,15 @@ creation are valid in one store only, so `translated` adapts them.
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from functools import lru_cache
+from itertools import accumulate
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns
 from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent
-from iotdb_cluster.timeseries.schema.tree import Series
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.identity import EntryId
-from iotdb_cluster.types.paths import is_prefix, nodes_of, split_series
+from iotdb_cluster.types.paths import is_prefix, nodes_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,15 +51,16 @@ class MoveContent:
         """Encode the content for an install entry. Equal contents give equal bytes."""
         return Manifest(self.covered, b"", self.storage_groups, self.deletions, version=self.version).encode()
 
-    @classmethod
-    def decode(cls, data: bytes) -> "MoveContent":
-        """Decode the result of `encode`. Raise `MalformedInput` if it is damaged."""
+    @staticmethod
+    @lru_cache(4)
+    def decode(data: bytes) -> "MoveContent":
+        """Decode the result of `encode`. Raise `MalformedInput` if it is damaged. Several steps read each entry."""
         found = Manifest.decode(data)
         for group in found.storage_groups:
             digests = {file.digest for file in group.files}
             if len(digests) < len(group.files):
                 raise MalformedInput(f"{group.path}: two files with one digest")
-        return cls(found.covered, found.storage_groups, found.deletions, found.version)
+        return MoveContent(found.covered, found.storage_groups, found.deletions, found.version)
 
 
 def move_content_of(manifest: Manifest, storage_groups: Iterable[str]) -> MoveContent:
@@ -80,8 +82,8 @@ def of_buckets(content: MoveContent, buckets: Mapping[str, Buckets | None]) -> M
     deletions: list[Deletion] = []
     for group in content.storage_groups:
         kept = buckets[group.path]
-        series = tuple(each for each in group.series if is_in(split_series(each.schema.path)[0], kept))
-        groups.append(replace(group, series=series))
+        runs = [run._replace(devices=tuple([each for each in run.devices if is_in(each, kept)])) for run in group.runs]
+        groups.append(replace(group, runs=tuple([run for run in runs if run.devices])))
         for each in (each for each in content.deletions if is_prefix(group.path, each.path)):
             common = each.buckets if kept is None else kept if each.buckets is None else kept & each.buckets
             deletions += [] if common == frozenset() else [replace(each, buckets=common)]
@@ -129,8 +131,9 @@ def translated(content: MoveContent, move: int, next_deletion: int, next_created
     numbers = [deletion.number for deletion in deletions]
     versions = sorted({file.version for file in content.files})
     ages = {version: place - len(versions) + 1 for place, version in enumerate(versions)}
-    created = sorted(series.created for group in content.storage_groups for series in group.series)
-    places = {number: next_created + place for place, number in enumerate(created)}
+    runs = sorted((run for group in content.storage_groups for run in group.runs), key=lambda run: run.created)
+    starts = accumulate([run.size for run in runs], initial=next_created)
+    places = dict(zip([run.created for run in runs], starts, strict=False))
 
     def file_here(file: SealedFile) -> SealedFile:
         carried_out = bisect_right(numbers, file.clean)
@@ -143,9 +146,9 @@ def translated(content: MoveContent, move: int, next_deletion: int, next_created
 
     groups: list[StorageGroupContent] = []
     for group in content.storage_groups:
-        series = tuple(Series(one.schema, places[one.created]) for one in group.series)
+        own = tuple([run._replace(created=places[run.created]) for run in group.runs])
         files = sorted(map(file_here, group.files), key=lambda file: (file.version, file.name))
-        groups.append(replace(group, series=series, files=tuple(files)))
+        groups.append(replace(group, runs=own, files=tuple(files)))
     renumbered = tuple(replace(deletion, number=next_deletion + place) for place, deletion in enumerate(deletions))
     return TranslatedMove(tuple(groups), renumbered)
 

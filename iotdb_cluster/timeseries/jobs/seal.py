@@ -34,7 +34,7 @@ from iotdb_cluster.timeseries.schema.file import (
     SchemaMark,
     append_changes,
     load_schema,
-    series_of,
+    runs_in,
     whole_schema,
     write_schema,
 )
@@ -228,7 +228,7 @@ def save_changes(
     if not mark.wants_rewrite:
         return mark, next_file
     tree = load_schema(place.disk, place.folder, mark)
-    series = {path: series_of(tree, path) for path in tree.storage_groups}
+    series = {path: runs_in(tree, path) for path in tree.storage_groups}
     return write_schema(place.disk, place.folder, next_file, whole_schema(series)), next_file + 1
 
 

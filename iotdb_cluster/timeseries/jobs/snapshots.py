@@ -68,12 +68,8 @@ class StoreSnapshot:
 
     def schemas(self, storage_group: str) -> tuple[TimeseriesSchema, ...]:
         """The series of one storage group, by path."""
-        return tuple(
-            series.schema
-            for group in self.manifest.storage_groups
-            if group.path == storage_group
-            for series in group.series
-        )
+        groups = [group for group in self.manifest.storage_groups if group.path == storage_group]
+        return tuple(series.schema for group in groups for series in group.series)
 
     def files_of(self, storage_group: str) -> tuple[SnapshotFile, ...]:
         """The files of one storage group, oldest first."""
@@ -170,11 +166,11 @@ class InstallJob(Job):
                 files.append(here)
                 indexed[here.folder_path] = (here, _index(disk, folder, here))
             groups.append(replace(group, files=tuple(files)))
-        series = {group.path: group.series for group in groups}
+        series = {group.path: group.runs for group in groups}
         schema = write_schema(disk, folder, next_file, whole_schema(series))
         manifest = replace(
             task.received,
-            storage_groups=tuple(replace(group, series=()) for group in groups),
+            storage_groups=tuple(replace(group, runs=()) for group in groups),
             next_file=next_file + 1,
             ended_moves=task.ended_moves,
             schema=schema,

@@ -3,15 +3,17 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from itertools import groupby
 
 import numpy as np
+from numpy.typing import NDArray
 
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times
-from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of, is_in
 from iotdb_cluster.types.paths import WILDCARD, Pattern, nodes_of, split_series
 
 LEAST_TIME, GREATEST_TIME = -(1 << 63), (1 << 63) - 1
@@ -136,10 +138,13 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
     for deletion in later:
         if not deletion.hides_in(clean, first, last):
             continue
-        for begin, end, measurement in deleted_devices(rows.devices, deletion):
+        for begin, end, measurement in matching_devices(rows.devices, Pattern.parse(deletion.path)):
             low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
             times = rows.times[low:high]
-            if (is_gone := (times >= deletion.since) & (times <= deletion.until)).any():
+            is_gone = (times >= deletion.since) & (times <= deletion.until)
+            if deletion.buckets is not None:
+                is_gone &= are_in(rows.devices, deletion.buckets)[begin:end].repeat(rows.counts[begin:end])
+            if is_gone.any():
                 gone.append((None if measurement == WILDCARD else measurement, low, is_gone))
     if not gone:
         return rows
@@ -155,13 +160,14 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
     return replace(rows, columns=columns).with_values()
 
 
-def deleted_devices(devices: Sequence[str], deletion: Deletion) -> Iterator[tuple[int, int, str]]:
-    """Like `matching_devices`, for the path and the buckets of a deletion."""
-    for low, high, measurement in matching_devices(devices, Pattern.parse(deletion.path)):
-        if deletion.buckets is None:
-            yield low, high, measurement
-        else:
-            yield from ((at, at + 1, measurement) for at in range(low, high) if is_in(devices[at], deletion.buckets))
+@lru_cache(64)
+def buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
+    """The bucket of each device. Most files of a storage group have the same devices."""
+    return np.array([bucket_of(device) for device in devices], np.uint8)
+
+
+def are_in(devices: tuple[str, ...], buckets: Buckets) -> Mask:
+    return np.array([bucket in buckets for bucket in range(BUCKETS)])[buckets_of(devices)]
 
 
 def matching_devices(devices: Sequence[str], pattern: Pattern) -> Iterator[tuple[int, int, str]]:

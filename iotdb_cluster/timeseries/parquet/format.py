@@ -20,13 +20,13 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
-from numpy.typing import NDArray
 
 from iotdb_cluster.columns.arrow_arrays import ARROW, CELL_FIELDS, time_type
 from iotdb_cluster.columns.compact_ints import CompactInts
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
-from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of
+from iotdb_cluster.timeseries.memory.deletions import buckets_of
+from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
@@ -291,7 +291,7 @@ def make_index(
         row_groups=tuple(row_groups),
         extents=np.column_stack((begins, ends, np.minimum.reduceat(first, begins), np.maximum.reduceat(last, begins))),
         fills=_shared_names(fills),
-        bucket_rows=CompactInts.of(np.bincount(_buckets_of(names)[device_of], rows, BUCKETS).astype(TIME)),
+        bucket_rows=CompactInts.of(np.bincount(buckets_of(names)[device_of], rows, BUCKETS).astype(TIME)),
     )
 
 
@@ -307,11 +307,6 @@ def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
 @lru_cache(_SHARED_MAX)
 def _first_equal(names: tuple[str, ...]) -> tuple[str, ...]:
     return names
-
-
-@lru_cache(_SHARED_MAX)
-def _buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
-    return np.array([bucket_of(device) for device in devices], np.uint8)
 
 
 @lru_cache(_SHARED_MAX)

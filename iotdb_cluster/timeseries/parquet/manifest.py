@@ -10,20 +10,21 @@ import json
 import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Any
 
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
-from iotdb_cluster.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_series, series_changes
-from iotdb_cluster.timeseries.schema.tree import Series
+from iotdb_cluster.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
+from iotdb_cluster.timeseries.schema.tree import Series, SeriesRun, schema_of
 from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1_names import old_split, respelled
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, release_too_old
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
-from iotdb_cluster.types.paths import check_pattern, check_storage_group, series_path
-from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
+from iotdb_cluster.types.paths import check_pattern, check_storage_group
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
 
 MANIFEST_FILE = "manifest"
 MANIFEST_FORMAT = "iotdb-cluster manifest"
@@ -61,17 +62,24 @@ class SealedFile:
 
 @dataclass(frozen=True, slots=True)
 class StorageGroupContent:
-    """One storage group: files sorted by version and name, and series sorted by path.
+    """One storage group: files sorted by version and name, and series in the order of creation.
 
     The series are here only if the content is sent to another node; on disk they are in the schema file. Points up to
     `expired` have expired: existing ones are deleted, and new ones are refused.
     """
 
     path: str
-    series: tuple[Series, ...] = ()
+    runs: tuple[SeriesRun, ...] = ()
     files: tuple[SealedFile, ...] = ()
     expired: int = NOTHING_DELETED
     marks: Marks = field(default_factory=Marks)
+
+    @property
+    def series(self) -> tuple[Series, ...]:
+        """Sorted by device and name. Many series take seconds, so the runtime's thread uses `runs`."""
+        each = (pair for run in self.runs for pair in enumerate(product(run.devices, run.measurements), run.created))
+        ordered = sorted(each, key=lambda pair: (pair[1][0], pair[1][1].name))
+        return tuple([Series(schema_of(*series), created) for created, series in ordered])
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +108,11 @@ class Manifest:
     @property
     def files(self) -> tuple[SealedFile, ...]:
         return tuple(file for group in self.storage_groups for file in group.files)
+
+    @property
+    def paths(self) -> list[str]:
+        """The paths of its files in the group's folder, including the schema file."""
+        return [*(file.folder_path for file in self.files), *([] if self.schema is None else [self.schema.name])]
 
     def encode(self) -> bytes:
         """Encode the manifest. Equal manifests give equal bytes."""
@@ -182,8 +195,8 @@ def _group_json(group: StorageGroupContent, version: int) -> dict[str, Any]:
     found: dict[str, Any] = {"path": group.path, "files": files}
     if version == 1:
         found["devices"] = _devices_json(group.series)
-    elif group.series:
-        found["series"] = list(series_changes(group.path, group.series))
+    elif group.runs:
+        found["series"] = [series_change(group.path, *run) for run in group.runs]
     if group.expired != NOTHING_DELETED:
         found["expired"] = group.expired
     if group.marks != Marks():
@@ -216,10 +229,10 @@ def _manifest(found: dict[str, Any], version: int) -> Manifest:
 def _group(found: dict[str, Any], version: int) -> StorageGroupContent:
     path = _text(found["path"])
     check_storage_group(respelled(path) if version == 1 else path)
-    series = _series_of_devices(found["devices"]) if version == 1 else decoded_series(path, found.get("series", ()))
+    runs = _runs_of_devices(found["devices"]) if version == 1 else decoded_runs(path, found.get("series", ()))
     files = tuple(_file(path, entry) for entry in found["files"])
     marks = _marks(*found["marks"]) if "marks" in found else Marks()
-    return StorageGroupContent(path, series, files, _number(found.get("expired", NOTHING_DELETED)), marks)
+    return StorageGroupContent(path, runs, files, _number(found.get("expired", NOTHING_DELETED)), marks)
 
 
 def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> Marks:
@@ -237,14 +250,9 @@ def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:
     return devices
 
 
-def _series_of_devices(devices: Any) -> tuple[Series, ...]:
-    return tuple(
-        Series(
-            TimeseriesSchema(
-                series_path(device, _text(name)), DataType(kind), Encoding(encoding), Compression(packing)
-            ),
-            _number(created),
-        )
+def _runs_of_devices(devices: Any) -> tuple[SeriesRun, ...]:
+    return runs_of(
+        (_number(created), device, Measurement(_text(name), DataType(kind), Encoding(encoding), Compression(packing)))
         for device, entries in dict(devices).items()
         for name, kind, encoding, packing, created in entries
     )

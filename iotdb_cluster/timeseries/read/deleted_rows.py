@@ -9,10 +9,10 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, matching_devices, spans_left
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, are_in, matching_devices, spans_left
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.read.storage_group import Indexed
-from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.paths import WILDCARD, Pattern, is_prefix, nodes_of
 
 _EXPIRED_WEIGHT = 1 / 3
@@ -64,7 +64,7 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
 def matches(devices: tuple[str, ...], pattern: Pattern, buckets: Buckets | None) -> tuple[tuple[Mask, str], ...]:
     """The devices that match a pattern, for each matching measurement. Most files of a storage group have the same."""
     if buckets is not None:
-        is_inside = np.array([is_in(device, buckets) for device in devices], np.bool_)
+        is_inside = are_in(devices, buckets)
         return tuple((is_matching & is_inside, name) for is_matching, name in matches(devices, pattern, None))
     if pattern.has_wildcard:
         found = np.array([_measurement_of(pattern, device) for device in devices], object)

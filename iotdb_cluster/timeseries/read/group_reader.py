@@ -191,7 +191,8 @@ class GroupReader:
             for measurement, rows in deleted:
                 if measurement in (WILDCARD, key[0]):
                     is_hidden[rows] = True
-            # Deletions of the newer rows do not matter here. They are later than the older rows, too.
+            # Deletions of the newer rows do not matter here. They are later than the older rows, too. Only moved files
+            # are older than rows that were deleted before they came. A release has deleted those parts whole.
             for newer, rows, theirs in repeated:
                 if newer.source.is_filled(newer.parts, key):
                     is_hidden[rows] = True

@@ -16,13 +16,14 @@ import json
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from operator import index, itemgetter
 from typing import Any
 
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
-from iotdb_cluster.timeseries.schema.tree import SchemaTree, Series, measurement_of
+from iotdb_cluster.timeseries.schema.tree import SchemaTree, SeriesRun
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.paths import Pattern, check_device, check_series, check_storage_group, is_prefix, split_series
+from iotdb_cluster.types.paths import Pattern, check_device, check_series, check_storage_group, is_prefix
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 
 SCHEMA_PREFIX = "schema-"
@@ -79,8 +80,11 @@ class SchemaJournal:
                 self._open = group, last_measurements, created + len(measurements), devices
                 return
         devices = [device]
-        self._add(_series_change(group, created, measurements, devices))
+        self._add(series_change(group, created, measurements, devices))
         self._open = group, measurements, created + len(measurements), devices
+
+    def run_added(self, group: str, run: SeriesRun) -> None:
+        self._add(series_change(group, *run))
 
     def take(self) -> Sequence[Change]:
         """Return the changes since the last call."""
@@ -92,26 +96,23 @@ class SchemaJournal:
         self._open = None
 
 
-def _series_change(group: str, created: int, measurements: Iterable[Measurement], devices: Sequence[str]) -> Change:
+def series_change(group: str, created: int, measurements: Iterable[Measurement], devices: Sequence[str]) -> Change:
     return "series", group, created, [_measurement_json(each) for each in measurements], devices
 
 
-def series_changes(group: str, series: Iterable[Series]) -> Sequence[Change]:
-    """The changes that add these series to a storage group, in the order of their creation."""
-    journal = SchemaJournal()
-    device, first = "", 0
-    run: list[Measurement] = []
-    for each in sorted(series, key=lambda each: each.created):
-        here, _ = split_series(each.schema.path)
-        if run and (here != device or each.created != first + len(run)):
-            journal.series_added(group, first, tuple(run), device)
-            run = []
-        if not run:
-            device, first = here, each.created
-        run.append(measurement_of(each.schema))
-    if run:
-        journal.series_added(group, first, tuple(run), device)
-    return journal.take()
+def runs_of(series: Iterable[tuple[int, str, Measurement]]) -> tuple[SeriesRun, ...]:
+    """Join series, each with its position in the order of creation and its device. The runs are in that order."""
+    pieces: list[tuple[int, str, list[Measurement]]] = []
+    for created, device, measurement in sorted(series, key=itemgetter(0)):
+        if not pieces or pieces[-1][1] != device or pieces[-1][0] + len(pieces[-1][2]) != created:
+            pieces.append((created, device, []))
+        pieces[-1][2].append(measurement)
+    runs: list[tuple[int, list[Measurement], list[str]]] = []
+    for created, device, own in pieces:
+        if not runs or runs[-1][1] != own or runs[-1][0] + len(own) * len(runs[-1][2]) != created:
+            runs.append((created, own, []))
+        runs[-1][2].append(device)
+    return tuple([SeriesRun(created, tuple(own), tuple(devices)) for created, own, devices in runs])
 
 
 def apply_change(tree: SchemaTree, change: Any) -> None:
@@ -126,21 +127,27 @@ def apply_change(tree: SchemaTree, change: Any) -> None:
             tree.remove_series(list(tree.matching(Pattern.parse(pattern), frozenset(buckets) or None)))
         case ["properties", str(path), [*pairs]]:
             tree.change_properties(path, _properties(pairs))
-        case ["series", str(group), int(created), [*measurements], [*devices]]:
-            new = tuple(_measurement(each) for each in measurements)
-            for each in new:
-                check_series(f"{group}.{each.name}")
-            for device in devices:
-                check_device(device)
-                if not is_prefix(group, device):
-                    raise ValueError(f"{device} does not lie in {group}")
-                here = tree.devices.get(device)
-                if here is not None and any(each.name in here.template.measurements for each in new):
-                    raise ValueError(f"a series of {device} is created twice")
-                tree.add_series(group, device, new, range(created, created + len(new)))
-                created += len(new)
+        case ["series", str(group), *fields]:
+            run = _run(group, *fields)
+            for here in filter(None, map(tree.devices.get, run.devices)):
+                if any(each.name in here.template.measurements for each in run.measurements):
+                    raise ValueError(f"a series of {here.path} is created twice")
+            tree.add_run(group, run)
         case _:
             raise ValueError(f"no change of a schema: {str(change)[:100]}")
+
+
+def _run(group: str, created: Any, measurements: Any, devices: Any) -> SeriesRun:
+    run = SeriesRun(index(created), tuple(map(_measurement, measurements)), tuple(map(str, devices)))
+    for each in run.measurements:
+        check_series(f"{group}.{each.name}")
+    for device in run.devices:
+        check_device(device)
+        if not is_prefix(group, device):
+            raise ValueError(f"{device} does not lie in {group}")
+    if not run.size or len({*run.devices}) < len(run.devices):
+        raise ValueError(f"a change of {group} creates no series, or one twice")
+    return run
 
 
 def _measurement_json(each: Measurement) -> list[Any]:
@@ -207,29 +214,36 @@ def load_schema(disk: Disk, folder: str, mark: SchemaMark | None) -> SchemaTree:
     return tree
 
 
-def whole_schema(series: Mapping[str, Iterable[Series]]) -> Iterator[Change]:
+def whole_schema(series: Mapping[str, Iterable[SeriesRun]]) -> Iterator[Change]:
     """The changes that create storage groups with these series."""
     for path in sorted(series):
         yield "group", path
-        yield from series_changes(path, series[path])
+        yield from (series_change(path, *run) for run in series[path])
 
 
 def _encoded(changes: Iterable[Change]) -> bytes:
     return "".join([json.dumps(change, separators=(",", ":")) + "\n" for change in changes]).encode("ascii")
 
 
-def decoded_series(group: str, changes: Any) -> tuple[Series, ...]:
-    """Decode the result of `series_changes`, sorted by path. Raise `MalformedInput` for other changes."""
-    tree = SchemaTree()
-    tree.add_storage_group(group)
+def decoded_runs(group: str, changes: Any) -> tuple[SeriesRun, ...]:
+    """Decode results of `series_change`. Raise `MalformedInput` for other changes."""
+    runs: list[SeriesRun] = []
+    devices: dict[str, set[str]] = {}
     for change in changes:
-        if change[:1] != ["series"]:
+        if change[:2] != ["series", group]:
             raise MalformedInput(f"{group}: no series: {str(change)[:100]}")
-        apply_change(tree, change)
-    return series_of(tree, group)
+        runs.append(run := _run(*change[1:]))
+        for each in run.measurements:
+            if not devices.setdefault(each.name, set()).isdisjoint(run.devices):
+                raise MalformedInput(f"{group}: a series {each.name} is created twice")
+            devices[each.name].update(run.devices)
+    return tuple(runs)
 
 
-def series_of(tree: SchemaTree, group: str) -> tuple[Series, ...]:
-    """The series of a storage group, sorted by path."""
-    devices = sorted(tree.storage_groups[group].items())
-    return tuple(each.series(name) for _, each in devices for name in sorted(each.template.measurements))
+def runs_in(tree: SchemaTree, group: str) -> tuple[SeriesRun, ...]:
+    """The series of a storage group."""
+    return runs_of(
+        (created, device.path, measurement)
+        for device in tree.storage_groups[group].values()
+        for created, measurement in zip(device.created, device.template.measurements.values(), strict=False)
+    )

@@ -115,11 +115,11 @@ class _Walk:
             return
         yield from own
         inner = {child[len(path) + 1 :]: child for child in children}
-        for name in in_hash_order([*template.measurements, *(each[len(path) + 1 :] for each in [*branch.children])]):
+        for name in in_hash_order({*template.measurements, *(each[len(path) + 1 :] for each in [*branch.children])}):
+            if name in names:
+                yield series(name)
             if name in inner:
                 yield from below(inner[name])[1]
-            elif name in names:
-                yield series(name)
 
 
 def _matching(template: Template, places: Places) -> Collection[str]:

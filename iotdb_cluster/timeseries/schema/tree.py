@@ -45,6 +45,18 @@ class Series:
     created: int
 
 
+class SeriesRun(NamedTuple):
+    """The same measurements of some devices. They were created device by device, from the position `created` on."""
+
+    created: int
+    measurements: tuple[Measurement, ...]
+    devices: tuple[str, ...]
+
+    @property
+    def size(self) -> int:
+        return len(self.measurements) * len(self.devices)
+
+
 class Template:
     """The measurements of similar devices. A template never changes: a device that gets a series gets another one."""
 
@@ -366,25 +378,28 @@ class SchemaTree:
             if each.name not in known and (is_leaf or not self._has_node(series_path(device, each.name)))
         )
 
+    def add_run(self, group: str, run: SeriesRun) -> None:
+        for number, device in enumerate(run.devices):
+            self.add_series(group, device, run.measurements, run.created + number * len(run.measurements))
+
     def add_series(
-        self, group: str, device: str, measurements: tuple[Measurement, ...], created: Sequence[int] | None = None
+        self, group: str, device: str, measurements: tuple[Measurement, ...], first: int | None = None
     ) -> None:
-        """Add checked series to a device. `created` holds their positions if they come from a file."""
+        """Add checked series to a device. `first` is the position of the first one if they come from a file."""
         here = self.devices.get(device)
         is_new = here is None
         if here is None:
             here = self.devices[device] = self.storage_groups[group][device] = Device(device, group)
-        if created is None:
-            created = range(self.next_created, self.next_created + len(measurements))
-        here.add(measurements, created)
+        first = self.next_created if first is None else first
+        here.add(measurements, range(first, first + len(measurements)))
         child = here.path
         while parent := split_series(child)[0]:
             branch = self.branches.get(parent) or self.branches.setdefault(parent, Branch())
-            branch.add(child, created[0])
+            branch.add(child, first)
             branch.devices += is_new
             branch.series += len(measurements)
             child = parent
-        self.next_created = max(self.next_created, created[-1] + 1)
+        self.next_created = max(self.next_created, first + len(measurements))
         self._end_change()
 
     def check_change(self, plan: ChangePropertiesPlan) -> None:
