@@ -5,9 +5,14 @@ import threading
 import numpy as np
 import pytest
 
+from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.values import object_array
-from iotdb_cluster.datagroup.readers import OpenReader, Readers
+from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.errors import Busy, RequestError
+from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.fragments.mirrored import OpenPoints, OpenSeries
+from iotdb_cluster.query.scan.sources import LocalRows
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.clocks import HandClock
 
@@ -34,8 +39,9 @@ class Source:
         self.closed += 1
 
 
-def reader(source=None, *, group=GROUP, query_id=1, data_type=DataType.TEXT):
-    return OpenReader(group, REQUESTER, query_id, "root.a.d.s", data_type, source or Source())
+def reader(source=None, *, group=GROUP, query_id=1):
+    context = QueryContext(1, HandClock(), Settings(), None)
+    return OpenPoints(group, REQUESTER, query_id, context, LocalRows(DataType.TEXT, source or Source(), 10), None)
 
 
 @pytest.fixture
@@ -70,7 +76,7 @@ def test_the_end_of_a_query_closes_only_its_own_readers(readers):
     readers.end_query(REQUESTER, 1)
     readers.end_query(REQUESTER + 1, 2)
     assert (1, 0) == (mine.closed, others.closed)
-    assert readers.find(GROUP, other)
+    assert readers.find(GROUP, other, OpenPoints)
 
 
 def test_a_reader_that_nobody_uses_is_closed(readers, clock):
@@ -78,10 +84,10 @@ def test_a_reader_that_nobody_uses_is_closed(readers, clock):
     idle_id, used_id = readers.open(reader(idle)), readers.open(reader(used))
     for _ in range(3):
         clock.advance(IDLE_MS // 2)
-        readers.find(GROUP, used_id)
+        readers.find(GROUP, used_id, OpenPoints)
     assert (1, 0) == (idle.closed, used.closed)
     with pytest.raises(RequestError, match=f"no reader {idle_id}"):
-        readers.find(GROUP, idle_id)
+        readers.find(GROUP, idle_id, OpenPoints)
 
 
 def test_a_reader_at_its_end_is_still_known_but_does_not_count(readers):
@@ -90,10 +96,10 @@ def test_a_reader_at_its_end_is_still_known_but_does_not_count(readers):
         reader_id = readers.open(reader(source))
         readers.mark_ended(reader_id)
         assert (1, 0) == (source.closed, len(readers))
-        assert 0 == len(readers.find(GROUP, reader_id).next_batch(10, 10)[0])
+        assert readers.find(GROUP, reader_id, OpenPoints)
     readers.end_query(REQUESTER, 1)
     with pytest.raises(RequestError):
-        readers.find(GROUP, reader_id)
+        readers.find(GROUP, reader_id, OpenPoints)
 
 
 def test_only_the_last_readers_at_their_end_are_known(readers):
@@ -102,19 +108,21 @@ def test_only_the_last_readers_at_their_end_are_known(readers):
         readers.mark_ended(reader_id)
     readers.mark_ended(readers.open(reader()))
     with pytest.raises(RequestError):
-        readers.find(GROUP, ids[0])
-    assert readers.find(GROUP, ids[1])
+        readers.find(GROUP, ids[0], OpenPoints)
+    assert readers.find(GROUP, ids[1], OpenPoints)
 
 
-def test_a_reader_belongs_to_its_group(readers):
+def test_a_reader_belongs_to_its_group_and_its_call(readers):
     reader_id = readers.open(reader(group=GROUP))
+    with pytest.raises(RequestError, match="opened by querySingleSeries"):
+        readers.find(GROUP, reader_id, OpenSeries)
     with pytest.raises(RequestError, match=f"group {GROUP + 1}"):
-        readers.find(GROUP + 1, reader_id)
+        readers.find(GROUP + 1, reader_id, OpenPoints)
     readers.drop_group(GROUP + 1)
-    assert readers.find(GROUP, reader_id)
+    assert readers.find(GROUP, reader_id, OpenPoints)
     readers.drop_group(GROUP)
     with pytest.raises(RequestError):
-        readers.find(GROUP, reader_id)
+        readers.find(GROUP, reader_id, OpenPoints)
 
 
 def test_a_reader_that_is_closed_during_a_fetch_ends_with_the_fetch(readers):
@@ -122,7 +130,7 @@ def test_a_reader_that_is_closed_during_a_fetch_ends_with_the_fetch(readers):
     source = Source([b"x"], entered, leave)
     used = reader(source)
     readers.open(used)
-    fetch = threading.Thread(target=used.next_batch, args=(10, 100))
+    fetch = threading.Thread(target=used.next_page, args=(1, 100, Deadline(0)))
     fetch.start()
     assert entered.wait(10)
     readers.drop_group(GROUP)
@@ -136,6 +144,6 @@ def test_a_batch_of_texts_is_bounded_in_bytes_and_loses_nothing():
     values = [b"a" * 40, b"b" * 40, b"c" * 500, b"d", b"e"]
     used = reader(Source(values))
     batches = []
-    while len(times_and_values := used.next_batch(10, 110)[1]):
-        batches.append([value[:1] for value in times_and_values])
+    while len(rows := used.next_page(10, 110, Deadline(0))[0]):
+        batches.append([value[:1] for value in rows.columns[0].values])
     assert [[b"a", b"b"], [b"c"], [b"d", b"e"]] == batches

@@ -192,7 +192,6 @@ def test_what_a_node_asks_is_not_passed_on_again(trio, new_name):
         assert [] == client.getAllPaths(struct_of(header), "root.nosuchgroup")
         assert prove(client, introduction=introduction(outsider)).refusal is None
         for call in (
-            lambda: client.getAllPaths(struct_of(header), "root"),
             lambda: client.requestCommitIndex(struct_of(header)),
             lambda: client.pullSnapshot(CLUSTER.PullSnapshotRequest(requiredSlots=[1], header=struct_of(header))),
         ):

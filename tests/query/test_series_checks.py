@@ -12,7 +12,7 @@ from iotdb_cluster.partition.moves import MoveBook, MoveStep
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.pending import drive
-from iotdb_cluster.query.fragments.series_checks import SeriesChecks
+from iotdb_cluster.query.fragments.series_checks import check_series
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 HERE = "root.here"
@@ -34,11 +34,10 @@ def test_a_fenced_slot_is_refused_even_if_the_meta_log_is_old() -> None:
     member: Any = SimpleNamespace(group=7, slots=slots, store=SimpleNamespace(find=lambda path: schema))
     state = SimpleNamespace(storage_group_of=lambda path: None, moves=MoveBook())
     node: Any = SimpleNamespace(cluster=Cluster(state))
-    held = SeriesChecks(node)
     clock = MonotonicClock()
 
     def check() -> None:
-        drive(held.check(member, schema.path, schema.data_type, Deadline.after(clock, 1_000)), clock)
+        drive(check_series(node, member, schema.path, schema.data_type, Deadline.after(clock, 1_000)), clock)
 
     check()
     slots.apply(GroupStep(MoveStep.FENCE, 1, (slot_of(HERE),)))

@@ -3,55 +3,40 @@
 from collections.abc import Sequence
 from itertools import count
 
-from iotdb_cluster.columns.filters import check_filter, fulfilled
+from iotdb_cluster.columns.filters import check_filter, fulfilled, time_bounds
 from iotdb_cluster.columns.frames import Points
-from iotdb_cluster.columns.values import Times, Values
-from iotdb_cluster.errors import RequestError, UnknownGroup
-from iotdb_cluster.pending import drive
+from iotdb_cluster.datagroup.readers import RemoteReader
+from iotdb_cluster.errors import UnknownGroup
 from iotdb_cluster.query.context import QueryContext
-from iotdb_cluster.query.fragments.series_checks import SeriesChecks
+from iotdb_cluster.query.fragments.open_rows import OpenRows
+from iotdb_cluster.query.fragments.series_checks import check_type
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.operators.streams import Pages, in_memory
+from iotdb_cluster.query.operators.streams import Computed, Mapped, RowStream
 from iotdb_cluster.query.predicates import time_range
-from iotdb_cluster.query.rows import empty_rows
+from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.scan.row_scan import scan_rows
 from iotdb_cluster.query.scan.slot_checks import storage_groups_met
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.paths import Pattern, nodes_of
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 
-class ScannedPoints:
-    """The points of a series that fulfil a filter, from any data group."""
+class OpenSeries(RemoteReader):
+    """A series that a caller has named. It is read anew for each time."""
 
-    def __init__(self, sources: Sources, pages: Pages, condition: Filter | None) -> None:
-        self._sources = sources
-        self._pages = pages
-        self._condition = condition
+    opened_by = "querySingleSeriesByTimestamp"
 
-    def next_batch(self, max_rows: int) -> tuple[Times, Values]:
-        """The next points; none at the end. An error may have lost points, so all later calls fail, too."""
-        context, pages = self._sources.context, self._pages
-        context.begin_call()
-        context.check()
-        try:
-            while True:
-                rows = drive(pages.page(max_rows, self._sources.node.page_max_bytes), context.clock)
-                if self._condition is not None and len(rows):
-                    points = Points(rows.times, rows.columns[0].values)
-                    rows = rows.where(fulfilled(self._condition, points, pages.data_types[0]))
-                if len(rows) or pages.is_at_end:
-                    return rows.times, rows.columns[0].values
-        except RequestError as error:
-            context.end(error.message)
-            raise
+    def __init__(self, group: GroupId, requester: NodeId, query_id: int, path: str, data_type: DataType) -> None:
+        super().__init__(group, requester, query_id)
+        self.path = path
+        self.data_type = data_type
 
-    def close(self) -> None:
-        self._pages.close()
-        self._sources.close()
+
+class OpenPoints(OpenRows):
+    opened_by = "querySingleSeries"
 
 
 class MirroredReads:
@@ -82,23 +67,28 @@ class MirroredReads:
         found = [each.schema for series in catalog.values() for each in series if pattern.matches(each.path)]
         return sorted(found, key=lambda schema: schema.path)
 
-    async def open(
-        self, path: str, data_type: DataType, times: tuple[int, int], condition: Filter | None = None
-    ) -> ScannedPoints:
-        """Open a series between two times. One that does not exist has no points."""
-        context = self._context()
+    def points(self, asked: OpenSeries, stream: RowStream, context: QueryContext | None = None) -> OpenPoints:
+        return OpenPoints(asked.group, asked.requester, asked.query_id, context or self._context(), stream, None)
 
-        async def attempt() -> ScannedPoints:
+    async def spread_points(self, asked: OpenSeries, condition: Filter | None) -> OpenPoints:
+        """Open a series of a spread database. One that does not exist has no points."""
+        context, types = self._context(), (asked.data_type,)
+
+        def matching(rows: Rows) -> Rows:
+            points = Points(rows.times, rows.columns[0].values)
+            return rows if condition is None else rows.where(fulfilled(condition, points, asked.data_type))
+
+        async def attempt() -> OpenPoints:
             finder = CatalogReader(self._node, context)
-            series = (await finder.spread_series([path])).get(path, ())
-            SeriesChecks.check_type(series[0].schema if series else None, data_type)
+            series = (await finder.spread_series([asked.path])).get(asked.path, ())
+            check_type(series[0].schema if series else None, asked.data_type)
             if condition is not None:
-                check_filter(condition, data_type if series else None)
-            sources, nothing = Sources(self._node, context, finder.members), empty_rows((data_type,))
-            rows = scan_rows(sources, series, time_range(*times), [0]) if series else in_memory(nothing, (data_type,))
-            pages = Pages(rows)
-            await pages.read_ahead_to_end()
-            return ScannedPoints(sources, pages, condition)
+                check_filter(condition, asked.data_type if series else None)
+            sources, times = Sources(self._node, context, finder.members), time_range(*time_bounds(condition))
+            rows = scan_rows(sources, series, times, [0]) if series else Computed(types, ())
+            found = self.points(asked, Mapped(rows, types, matching, sources.close), context)
+            await found.pages.read_ahead_to_end()
+            return found
 
         return await self._node.reach.until_open(attempt, context.deadline)
 

@@ -8,12 +8,14 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.operators.streams import Pages, RowStream
-from iotdb_cluster.query.rows import DataTypes, Rows
+from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.types.identity import GroupId, NodeId
 
 
 class OpenRows(RemoteReader):
     """Rows that `openRows` has opened. Only one call at a time reads them. They have a `QueryContext` of their own."""
+
+    opened_by = "openRows"
 
     def __init__(
         self,
@@ -26,11 +28,10 @@ class OpenRows(RemoteReader):
     ) -> None:
         super().__init__(group, requester, query_id)
         self._context = context
-        self._pages = Pages(stream)
+        self.pages = Pages(stream)
         self._left = limit
         self._using = threading.Lock()
         self._closing = False
-        self.data_types: DataTypes = stream.data_types
 
     def next_page(self, max_rows: int, max_bytes: int, deadline: Deadline) -> tuple[Rows, bool]:
         """The next rows, and whether they are the last. Raises if the reader was closed or the deadline has passed."""
@@ -39,11 +40,11 @@ class OpenRows(RemoteReader):
                 raise RequestError("the rows were closed")
             self._context.deadline, clock = deadline, self._context.clock
             count = max_rows if self._left is None else min(max_rows, self._left)
-            rows = drive(self._pages.page(count, max_bytes), clock)
+            rows = drive(self.pages.page(count, max_bytes), clock)
             if self._left is not None:
                 self._left -= len(rows)
             # A full page usually has a next one. After a shorter page, read ahead: it saves the other node a call.
-            is_last = self._left == 0 or (len(rows) < max_rows and drive(self._pages.read_ahead_to_end(), clock))
+            is_last = self._left == 0 or (len(rows) < max_rows and drive(self.pages.read_ahead_to_end(), clock))
         if self._closing:
             self.close()
         return rows, is_last
@@ -54,6 +55,6 @@ class OpenRows(RemoteReader):
         self._context.end("the other node has ended the query")
         if self._using.acquire(blocking=False):
             try:
-                self._pages.close()
+                self.pages.close()
             finally:
                 self._using.release()

@@ -13,7 +13,7 @@ from iotdb_cluster.query.aggregate.local_aggregator import local_aggregator
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.context import Guard, QueryContext, QueryTooLarge
 from iotdb_cluster.query.fragments.open_rows import OpenRows
-from iotdb_cluster.query.fragments.series_checks import SeriesChecks
+from iotdb_cluster.query.fragments.series_checks import check_series
 from iotdb_cluster.query.functions.partial_aggregates import SeriesAggregates, result_type
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.node_parts import NodeParts
@@ -26,7 +26,7 @@ from iotdb_cluster.query.remote.listing_bytes import decode_listing, encode_rows
 from iotdb_cluster.query.result_bytes import packed_rows
 from iotdb_cluster.query.scan.listings import held_rows
 from iotdb_cluster.query.scan.row_scan import skip_unmatched
-from iotdb_cluster.query.scan.slot_checks import check_held, check_known, check_readable
+from iotdb_cluster.query.scan.slot_checks import check_held, check_known, check_readable, slots_here
 from iotdb_cluster.query.scan.sources import LocalRows, batch_rows
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.sql.statements import ConsistencyLevel
@@ -47,7 +47,6 @@ class Fragments:
 
     def __init__(self, node: NodeParts) -> None:
         self._node = node
-        self._held = SeriesChecks(node)
 
     async def find_series(self, request: calls.SeriesRequest) -> Sequence[bytes]:
         """The matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
@@ -76,11 +75,11 @@ class Fragments:
         member = await self._level(request, context.deadline)
         left = self._node.page_max_bytes
         for one in request.series:
-            await self._held.check(member, one.path, one.data_type, context.deadline)
+            await check_series(self._node, member, one.path, one.data_type, context.deadline)
         aggregates = await _aggregate(member.store, request.series, grid, context)
         found: list[bytes] = []
         for position, one in enumerate(request.series):
-            self._held.check_still(member, one.path)
+            check_held(member, slots_here(self._node, member, one.path))
             found.append(encode_aggregates(aggregates[position].alone))
             left -= len(found[-1])
             if left < 0:
@@ -94,7 +93,7 @@ class Fragments:
         member = await self._level(request, self._deadline(request.timeout_ms))
         found = extent_of_reads(member.store, request.reads)
         for path, _, _ in request.reads:
-            self._held.check_still(member, path)
+            check_held(member, slots_here(self._node, member, path))
         return found
 
     async def open_rows(self, request: calls.RowsRequest) -> calls.RowsPage:
@@ -108,9 +107,9 @@ class Fragments:
         count = batch_rows(None if tested_positions(condition) else request.limit)
         try:
             for position, (path, data_type) in enumerate(request.series):
-                await self._held.check(member, path, data_type, context.deadline)
+                await check_series(self._node, member, path, data_type, context.deadline)
                 readers[position] = _open_series(member.store, path, data_type, filters.of(position))
-                self._held.check_still(member, path)
+                check_held(member, slots_here(self._node, member, path))
             skip_unmatched(readers, condition)
         except BaseException:
             for reader in readers.values():
@@ -123,9 +122,7 @@ class Fragments:
 
     def next_rows(self, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> calls.RowsPage:
         """The next page of a reader. Raises if the reader has ended or was idle for too long."""
-        rows = self._node.readers.find(group, reader)
-        if not isinstance(rows, OpenRows):
-            raise RequestError(f"reader {reader} was not opened by openRows")
+        rows = self._node.readers.find(group, reader, OpenRows)
         return self._page(reader, rows, max_rows, self._deadline(timeout_ms))
 
     def _page(self, reader: int, rows: OpenRows, max_rows: int, deadline: Deadline) -> calls.RowsPage:
@@ -136,7 +133,7 @@ class Fragments:
         finally:
             if is_last:
                 self._node.readers.mark_ended(reader)
-        return calls.RowsPage(None if is_last else reader, packed_rows(page, rows.data_types))
+        return calls.RowsPage(None if is_last else reader, packed_rows(page, rows.pages.data_types))
 
     def _deadline(self, timeout_ms: int) -> Deadline:
         settings, clock = self._node.context.settings, self._node.context.clock

@@ -8,6 +8,7 @@ from iotdb_cluster.query.result_bytes import rows_that_fit
 from iotdb_cluster.query.rows import DataTypes, Rows, concat_rows, empty_rows
 
 Step = Callable[[], Awaitable[Rows]]
+Free = Callable[[], None]
 
 
 class RowStream(Protocol):
@@ -27,7 +28,10 @@ class RowStream(Protocol):
 class Mapped:
     """Applies a function to each batch of a stream. The function never gets an empty batch, but may return one."""
 
-    def __init__(self, stream: RowStream, data_types: DataTypes, function: Callable[[Rows], Rows]) -> None:
+    def __init__(
+        self, stream: RowStream, data_types: DataTypes, function: Callable[[Rows], Rows], free: Free = lambda: None
+    ) -> None:
+        self._free = free
         self.data_types = data_types
         self._stream = stream
         self._function = function
@@ -40,12 +44,13 @@ class Mapped:
 
     def close(self) -> None:
         self._stream.close()
+        self._free()
 
 
 class Computed:
     """Computes each batch when it is needed, by the next of some steps. `free` frees what the steps share."""
 
-    def __init__(self, data_types: DataTypes, steps: Iterable[Step], free: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, data_types: DataTypes, steps: Iterable[Step], free: Free = lambda: None) -> None:
         self.data_types = data_types
         self._steps = iter(steps)
         self._free = free

@@ -69,9 +69,10 @@ def owner_of(state: MetaState, device: str) -> GroupId | None:
     return None if database is None or state.table is None else state.table.region_of(database, device).group
 
 
-def slot_here(member: DataGroupMember, database: str, series: str) -> Slot:
-    """The slot of a series according to the log of its data group, which may know more than this node's meta log."""
-    return member.slots.states.names.slot_of(database, split_series(series)[0])
+def slots_here(node: NodeParts, member: DataGroupMember, series: str) -> Sequence[Slot]:
+    """The slot of a series, if it has a database. Its data group may know more than this node's meta log."""
+    database = node.cluster.state.storage_group_of(series) or member.slots.owner(series)
+    return () if database is None else (member.slots.states.names.slot_of(database, split_series(series)[0]),)
 
 
 def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchema]) -> Sequence[TimeseriesSchema]:

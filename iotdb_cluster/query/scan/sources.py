@@ -13,7 +13,7 @@ from iotdb_cluster.query.remote.calls import RowsPage, RowsRequest
 from iotdb_cluster.query.result_bytes import unpacked_rows
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.local_members import LocalMembers
-from iotdb_cluster.query.scan.slot_checks import check_held, slot_here
+from iotdb_cluster.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.timeseries.read.group_reader import GroupReader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
@@ -119,7 +119,7 @@ class Sources:
         member = self._member(series.group)
         reader = member.store.open_series(series.path, condition)
         try:
-            self._check_held(member, series)
+            check_held(member, slots_here(self.node, member, series.path))
         except SlotMoving:
             reader.close()
             raise
@@ -145,7 +145,7 @@ class Sources:
                     devices = reader.devices if names.is_spread(reader.storage_group) else reader.devices[:1]
                     check_held(member, {names.slot_of(reader.storage_group, device) for device in devices})
                 for device in set(members).difference(*[reader.devices for reader in readers]):
-                    self._check_held(member, members[device])
+                    check_held(member, slots_here(self.node, member, members[device].path))
         except BaseException:
             for reader in found:
                 reader.close()
@@ -156,7 +156,7 @@ class Sources:
         """The last point of a series of this node between two times, both included."""
         member = self._member(series.group)
         found = member.store.last_point(series.path, series.data_type, first, last)
-        self._check_held(member, series)
+        check_held(member, slots_here(self.node, member, series.path))
         return found
 
     def close(self) -> None:
@@ -170,9 +170,3 @@ class Sources:
         if member is None:
             raise SlotMoving(f"this node gave up its replica of the data group of header {group} during the query")
         return member
-
-    def _check_held(self, member: DataGroupMember, series: KnownSeries) -> None:
-        """Raise `SlotMoving` if the slot of the series has moved away since the series was found."""
-        storage_group = self.node.cluster.state.storage_group_of(series.path)
-        if storage_group is not None:
-            check_held(member, (slot_here(member, storage_group, series.path),))

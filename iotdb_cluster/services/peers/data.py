@@ -4,22 +4,25 @@ from collections.abc import Sequence
 from contextlib import closing
 from typing import Any
 
-from iotdb_cluster.columns.filters import time_bounds
+from iotdb_cluster.columns.values import Value
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.datagroup.readers import OpenReader, PointSource
 from iotdb_cluster.errors import RequestError, UnknownGroup, Unsupported
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.payloads.batches import NO_MORE, encode_batch
 from iotdb_cluster.payloads.filters import decode_filter
 from iotdb_cluster.payloads.scalars import encode_value
-from iotdb_cluster.query.fragments.series_checks import SeriesChecks
+from iotdb_cluster.query.fragments.mirrored import OpenPoints, OpenSeries
+from iotdb_cluster.query.fragments.series_checks import check_series, check_type
+from iotdb_cluster.query.predicates import time_test
+from iotdb_cluster.query.scan.slot_checks import check_held, slots_here
+from iotdb_cluster.query.scan.sources import LocalRows
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.convert import ordinal
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
@@ -28,49 +31,54 @@ from iotdb_cluster.wire import structs
 class DataService(RaftService):
     def __init__(self, parts: ClusterPorts) -> None:
         super().__init__(parts, Port.DATA)
-        self._held = SeriesChecks(parts.node)
 
     async def query_single_series(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
         condition = None if request.filterBytes is None else decode_filter(request.filterBytes)
-        member, data_type = await self._member_of_series(request)
+        member, asked = await self._asked(request)
         if member is None:
-            return self._open(
-                request, await self._mirrored.open(request.path, data_type, time_bounds(condition), condition)
-            )
+            return self._node.readers.open(await self._mirrored.spread_points(asked, condition))
         # A series that does not exist has an empty reader (interface page).
-        source = member.store.open_series(request.path, condition)
-        self._held.check_still(member, request.path)
-        return self._open(request, source)
+        source = member.store.open_series(asked.path, condition)
+        check_held(member, slots_here(self._node, member, asked.path))
+        rows = LocalRows(asked.data_type, source, self._node.context.settings.fetch_size)
+        return self._node.readers.open(self._mirrored.points(asked, rows))
 
     async def query_single_series_by_timestamp(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
         """Open a reader for single values. A filter is ignored, as in the original."""
-        member, data_type = await self._member_of_series(request)
+        member, asked = await self._asked(request)
         if member is None:
-            (await self._mirrored.open(request.path, data_type, (0, 0))).close()  # It checks the type.
-        return self._open(request, None)
+            await self._spread_value(asked, 0)  # It checks the type.
+        return self._node.readers.open(asked)
 
     def fetch_single_series(self, header: structs.Node, reader_id: int, caller: Caller) -> bytes:
-        reader = self._reader(header, reader_id, for_batches=True)
-        settings = self._node.context.settings
-        times, values = reader.next_batch(settings.fetch_size, settings.frame_max_mb * MIB // 2)
-        if len(times) == 0:
-            self._node.readers.mark_ended(reader_id)
-            return NO_MORE
-        return encode_batch(reader.data_type, times, values)
+        """The reader also ends with an error, because it may have lost points by that."""
+        node, rows = self._node, None
+        reader = node.readers.find(convert.group_of(header), reader_id, OpenPoints)
+        try:
+            if not reader.pages.is_at_end:
+                rows, _ = reader.next_page(node.context.settings.fetch_size, node.page_max_bytes, self._read_deadline())
+        finally:
+            if not rows:
+                node.readers.mark_ended(reader_id)
+        return encode_batch(reader.pages.data_types[0], rows.times, rows.columns[0].values) if rows else NO_MORE
 
     async def fetch_single_series_by_timestamp(
         self, header: structs.Node, reader_id: int, timestamp: int, caller: Caller
     ) -> bytes:
         """The value at one time; empty if there is none. Times may come in any order."""
-        reader = self._reader(header, reader_id, for_batches=False)
+        reader = self._node.readers.find(convert.group_of(header), reader_id, OpenSeries)
         if self._node.cluster.is_spread(reader.path):
-            with closing(await self._mirrored.open(reader.path, reader.data_type, (timestamp, timestamp))) as points:
-                return b"".join([encode_value(reader.data_type, value) for value in points.next_batch(1)[1]])
-        member = self._member_here(header)
-        self._held.check_type(member.store.find(reader.path), reader.data_type)
-        value = member.store.value_at(reader.path, timestamp)
-        self._held.check_still(member, reader.path)
+            value = await self._spread_value(reader, timestamp)
+        else:
+            member = self._member_here(header)
+            check_type(member.store.find(reader.path), reader.data_type)
+            value = member.store.value_at(reader.path, timestamp)
+            check_held(member, slots_here(self._node, member, reader.path))
         return b"" if value is None else encode_value(reader.data_type, value)
+
+    async def _spread_value(self, series: OpenSeries, time: int) -> Value | None:
+        with closing(await self._mirrored.spread_points(series, time_test(CompareOp.EQ, time).test)) as points:
+            return next(iter((await points.pages.page(1, 0)).columns[0].values), None)
 
     def end_query(self, header: structs.Node, requester: structs.Node, query_id: int, caller: Caller) -> None:
         self._node.readers.end_query(NodeId(requester.nodeIdentifier), query_id)
@@ -89,9 +97,7 @@ class DataService(RaftService):
         state = self._node.cluster.state
         for path in filter(state.names.is_spread, state.storage_groups):
             if slot_of(path) in slots and member.slots.states.state_of(slot_of(path)).is_held:
-                raise Unsupported(
-                    f"{path} is spread, so its files are not in slot {slot_of(path)}: use querySingleSeries"
-                )
+                raise Unsupported(f"{path} is spread, so slot {slot_of(path)} lacks its files: use querySingleSeries")
         return structs.PullSnapshotResp(snapshotBytes=snapshots or None)
 
     async def offer_store(self, header: structs.Node, at_least: int, caller: Caller) -> bytes:
@@ -122,36 +128,21 @@ class DataService(RaftService):
         timeout_ms = self._node.context.settings.connection_time_out_ms
         return await self._parts.peers.transport.call(leader, Port.DATA, "pullSnapshot", (request,), timeout_ms)
 
-    async def _member_of_series(
-        self, request: structs.SingleSeriesQueryRequest
-    ) -> tuple[DataGroupMember | None, DataType]:
+    async def _asked(self, request: structs.SingleSeriesQueryRequest) -> tuple[DataGroupMember | None, OpenSeries]:
         """The member that holds a series, after it has caught up with its leader. None if the database is spread."""
         data_type, cluster = ordinal(DataType, request.dataTypeOrdinal, "dataTypeOrdinal"), self._node.cluster
-        request.path = paths.stored_path(request.path)
-        paths.check_series(request.path)
+        paths.check_series(path := paths.stored_path(request.path))
         self._data_member(request.header)
-        if cluster.state.storage_group_of(request.path) is None:
+        requester = NodeId(request.requester.nodeIdentifier)
+        asked = OpenSeries(convert.group_of(request.header), requester, request.queryId, path, data_type)
+        if cluster.state.storage_group_of(path) is None:
             await cluster.catch_up(self._read_deadline())
-        if cluster.is_spread(request.path):
-            return None, data_type
+        if cluster.is_spread(path):
+            return None, asked
         member = self._member_here(request.header)
         await member.catch_up(self._read_deadline())
-        await self._held.check(member, request.path, data_type, self._read_deadline())
-        return member, data_type
-
-    def _open(self, request: structs.SingleSeriesQueryRequest, source: PointSource | None) -> int:
-        group, requester = convert.group_of(request.header), NodeId(request.requester.nodeIdentifier)
-        data_type = DataType(request.dataTypeOrdinal)
-        return self._node.readers.open(OpenReader(group, requester, request.queryId, request.path, data_type, source))
-
-    def _reader(self, header: structs.Node, reader_id: int, *, for_batches: bool) -> OpenReader:
-        reader = self._node.readers.find(convert.group_of(header), reader_id)
-        if not isinstance(reader, OpenReader):
-            raise RequestError(f"reader {reader_id} was opened by openRows")
-        if reader.is_for_batches != for_batches:
-            method = "querySingleSeries" if reader.is_for_batches else "querySingleSeriesByTimestamp"
-            raise RequestError(f"reader {reader_id} was opened by {method}")
-        return reader
+        await check_series(self._node, member, path, data_type, self._read_deadline())
+        return member, asked
 
     def _data_member(self, header: structs.Node | None) -> DataGroupMember | None:
         """The member for a header; None if other nodes have it. Raises `UnknownGroup`."""
