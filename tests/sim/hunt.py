@@ -8,10 +8,14 @@ from functools import partial
 from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
 from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
+from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
+from tests.sim.bugs.cluster.spread_bugs import OLD_TABLE_BUGS
 from tests.sim.bugs.group.bugs import BUGS as GROUP_BUGS
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.moving_scene import fault_of_blocks
+from tests.sim.cluster.spread_scene import fault_of_old_tables
+from tests.sim.cluster.spreading import SpreadWorld
 from tests.sim.cluster.world import run_seed
 from tests.sim.group.run import GroupRun
 
@@ -72,12 +76,21 @@ def moving_fault(seed: int) -> str | None:
     return MovingWorld(f"moves/{seed}").run().fault
 
 
+def spread_fault(seed: int) -> str | None:
+    """What a cluster seed says in which databases are spread."""
+    return SpreadWorld(f"spread/{seed}").run().fault
+
+
 def all_hunts() -> Iterator[Callable[[], Hunt]]:
     """The search for each mistake, those that take longest first."""
     for bug in sorted(CLUSTER_BUGS, key=lambda bug: -bug.budget):
         yield partial(hunt, bug, cluster_fault)
     for bug in MOVE_BUGS:
         yield partial(hunt, bug, moving_fault)
+    for bug in SPREAD_BUGS:
+        yield partial(hunt, bug, spread_fault)
     yield partial(hunt, BLOCK_BUG, fault_of_blocks)
+    for bug in OLD_TABLE_BUGS:
+        yield partial(hunt, bug, fault_of_old_tables)
     for bug in sorted(GROUP_BUGS, key=lambda bug: -bug.budget):
         yield partial(hunt, bug, group_fault)

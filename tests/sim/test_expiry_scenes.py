@@ -35,10 +35,15 @@ def soon(node: SimNode) -> Deadline:
 
 
 def has_expired(scene: Scene, time: int) -> bool:
-    """True if the data group takes no points of this time any more, and so has none."""
+    """True if the data group takes no points of this time any more, and so has none.
+
+    It writes as a plain client, so that the database is in one group.
+    """
     node = scene.nodes[0]
     plan = encode_plan(InsertPlan(time, f"{GROUP}.d", ("s",), ("1",)))
-    error = outcome(scene, node, node.node.parts().writes.execute(PlanKind.INSERT, f"{GROUP}.d", plan, soon(node)))
+    error = outcome(
+        scene, node, node.node.parts().writes.plain.execute(PlanKind.INSERT, f"{GROUP}.d", plan, soon(node))
+    )
     assert error is None or "expired" in str(error) or "keeps points" in str(error), error
     return error is not None
 

@@ -2,21 +2,18 @@
 
 from contextlib import contextmanager
 from random import Random
-from unittest.mock import AsyncMock, Mock, patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
 from iotdb_cluster.controllers.rollups import RollupController
-from iotdb_cluster.errors import RequestError, Unsupported
+from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.metagroup.rollups import PointsChanged, Rollup, Rollups
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.requests.sessions import Login, Session
-from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.statements.rollup_run import RollupRun
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.timeseries.parquet import manifest
 from iotdb_cluster.types.backlog import Backlog
-from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.formats import FORMAT_3
 from iotdb_cluster.types.node_patterns import overlap
 from tests.sim.cluster.moving_scene import MovingScene
@@ -46,40 +43,6 @@ class Plant(MovingScene):
         self.check()
         return self
 
-    @property
-    def now(self):
-        return self.nodes[0].clock.wall_ns() // 1_000_000
-
-    def attempt(self, text, node):
-        """The cells of a query, or the error of a statement."""
-
-        async def work():
-            parts = node.node.parts()
-            statements, session = (
-                Statements(parts.node, parts.writes, Mock()),
-                Session(1, Login("root", b"", ""), "Z", sql=Dialect.V1),
-            )
-            statement = statements.parsed(text, session)
-            if not statement.is_query:
-                return await statements.change(session).carry_out(statement)
-            _, answer, (rows,) = await statements.query(statement, text, session, 1, 10_000)
-            answer.close()
-            return rows
-
-        over, incarnation = [], node.incarnation
-        node.run(work(), lambda value, error: over.append(error or value))
-        self.until(lambda: bool(over) or node.incarnation != incarnation, 120_000)
-        return over[0] if over else RequestError("the node crashed")
-
-    def sql(self, text):
-        for turn in range(30):
-            serving = [node for node in self.nodes if node.is_alive and not node.is_paused]
-            found = self.attempt(text, serving[turn % len(serving)]) if serving else RequestError("all are off")
-            if not isinstance(found, Exception):
-                return found
-            self.run_ms(500)
-        raise AssertionError(f"{text}: {found}")
-
     def points(self, path):
         rows = self.sql(f"SELECT s FROM {path}")
         return dict(zip(rows.times.tolist(), rows.columns[0].values.tolist(), strict=True)) if len(rows) else {}
@@ -99,12 +62,6 @@ class Plant(MovingScene):
         for database in DATABASES:
             self.sql(f"INSERT INTO {database}.d(time, s) VALUES ({self.start + 5 * WINDOW_MS}, 7)")
             self.sql(f"DELETE FROM {database}.d.s WHERE time < {self.start + WINDOW_MS}")
-
-    def restart_all(self):
-        for node in self.nodes:
-            node.crash(power_loss=True)
-        for node in self.nodes:
-            node.start()
 
     @contextmanager
     def held_write(self):

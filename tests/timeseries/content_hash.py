@@ -28,6 +28,12 @@ def content_hash(store: GroupStore, storage_groups: Iterable[str] | None = None)
     return total.hexdigest()
 
 
+def series_hash(store: GroupStore, series: Iterable[TimeseriesSchema]) -> str:
+    """Like `content_hash`, of some series."""
+    parts = (_described(schema) + _points_digest(store.open_series(schema.path)) for schema in series)
+    return hashlib.sha256(b"".join(parts)).hexdigest()
+
+
 def _described(schema: TimeseriesSchema) -> bytes:
     kinds = (int(schema.data_type), int(schema.encoding), int(schema.compression))
     return f"series {schema.path} {kinds} {schema.props}\n".encode()

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from random import Random
 from typing import Any
 
@@ -18,6 +19,7 @@ from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.services.convert import status
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.paths import Pattern
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES, WriteRules
@@ -59,26 +61,27 @@ _Fetch = STRUCTS["TSFetchResultsReq"].make
 _Query = STRUCTS["SingleSeriesQueryRequest"].make
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Space:
-    """What clients write to: storage groups with one device each, its measurements with their types, and times."""
+    """What clients write to: storage groups, the measurements of their devices with their types, and times."""
 
     storage_groups: tuple[str, ...]
     measurements: tuple[tuple[str, DataType], ...]
     times: tuple[int, ...]
+    device_names: tuple[str, ...] = ("d",)
 
     def device(self, storage_group: str) -> str:
-        """The device of a storage group."""
-        return f"{storage_group}.d"
+        """The first device of a storage group."""
+        return f"{storage_group}.{self.device_names[0]}"
 
-    @property
+    @cached_property
+    def devices(self) -> tuple[str, ...]:
+        return tuple(f"{group}.{name}" for group in self.storage_groups for name in self.device_names)
+
+    @cached_property
     def series(self) -> tuple[tuple[Series, DataType], ...]:
         """Every series and its type."""
-        return tuple(
-            (f"{self.device(group)}.{name}", data_type)
-            for group in self.storage_groups
-            for name, data_type in self.measurements
-        )
+        return tuple((f"{device}.{name}", kind) for device in self.devices for name, kind in self.measurements)
 
     def storage_group_of(self, series: Series) -> str:
         """The storage group of a series."""
@@ -116,8 +119,8 @@ class Surroundings:
     """Told of what must never happen."""
     hosts: Callable[[], Sequence[str]]
     """Addresses of the nodes, dead or alive."""
-    members: Callable[[str], tuple[Node, Sequence[Node]] | None]
-    """Header and members of the data group that owns a storage group, once anybody knows."""
+    members: Callable[[str, str], tuple[Node, Sequence[Node]] | None]
+    """Header and members of the data group that owns a device of a storage group, once anybody knows."""
     call_timeout_ms: int
     cells: int = 0
 
@@ -146,6 +149,8 @@ class Client:
         self.random = random
         self.caller = connect(self)
         self.is_stopped = False
+        self.configuration: dict[str, str] | None = None
+        """Of its logins. Without one it is a plain client of 2020, whose new databases are not spread."""
         self._host: str | None = None
         self._session: tuple[Connection, int] | None = None
         self._data: dict[str, Connection] = {}
@@ -183,21 +188,19 @@ class Client:
 
     async def insert_row(self, storage_group: str | None = None) -> Attempt | None:
         """One row of one device."""
-        group, time = storage_group or self._storage_group(), self._time()
+        device, time = self.around.space.device(storage_group) if storage_group else self._device(), self._time()
         chosen = self._measurements()
         writes, texts = {}, []
         for name, data_type in chosen:
             value = value_of(data_type, self.around.next_cell())
-            writes[f"{self._device(group)}.{name}", time] = value
+            writes[f"{device}.{name}", time] = value
             texts.append(text_of(value))
         names = [name for name, _ in chosen]
-        return await self._write(
-            "insert", writes, lambda session: (_Insert(session, self._device(group), names, texts, time),)
-        )
+        return await self._write("insert", writes, lambda session: (_Insert(session, device, names, texts, time),))
 
     async def insert_batch(self) -> Attempt | None:
         """A tablet; the last of two rows with the same time wins."""
-        group = self._storage_group()
+        device = self._device()
         chosen = self._measurements()
         times = [self._time() for _ in range(self.random.randint(1, 4))]
         writes: dict[Key, object] = {}
@@ -206,16 +209,14 @@ class Client:
             values = [value_of(data_type, self.around.next_cell()) for _ in times]
             columns.append(packed(data_type, values))
             for time, value in zip(times, values, strict=True):
-                writes[f"{self._device(group)}.{name}", time] = value
+                writes[f"{device}.{name}", time] = value
         names, ordinals = [name for name, _ in chosen], [int(data_type) for _, data_type in chosen]
         packed_times = struct.pack(f">{len(times)}q", *times)
         return await self._write(
             "insertBatch",
             writes,
             lambda session: (
-                _InsertBatch(
-                    session, self._device(group), names, b"".join(columns), packed_times, ordinals, len(times)
-                ),
+                _InsertBatch(session, device, names, b"".join(columns), packed_times, ordinals, len(times)),
             ),
         )
 
@@ -239,36 +240,33 @@ class Client:
         name, _ = self.random.choice(self.around.space.measurements)
         upto = self._time()
         space = self.around.space
-        writes = {
-            (f"{space.device(group)}.{name}", time): ABSENT
-            for group in space.storage_groups
-            for time in space.times
-            if time <= upto
-        }
+        writes = {(f"{each}.{name}", time): ABSENT for each in space.devices for time in space.times if time <= upto}
+        pattern = f"root.*.{'*' if space.device_names[1:] else 'd'}.{name}"
         # Where one group refuses, another one may have deleted already: then nothing is known.
         return await self._write(
-            "deleteData", writes, lambda session: (_Delete(session, [f"root.*.d.{name}"], upto),), is_whole=False
+            "deleteData", writes, lambda session: (_Delete(session, [pattern], upto),), is_whole=False
         )
 
-    async def insert_rows(self, everywhere: bool = False) -> None:
+    async def insert_rows(self, everywhere: bool = False, *, repeats: bool = False) -> None:
         """Rows of several devices in one call; each is an attempt of its own.
 
         They go as texts, or as typed blocks under the rules of either interface. With `everywhere`, they are one
-        block with a row for each storage group.
+        block with a row for each device. With `repeats`, a few devices get several rows of one time: the last counts.
         """
         session = await self._open_session()
         if session is None:
             return
         around = self.around
         connection, session_id = session
-        groups = [self._storage_group() for _ in range(self.random.randint(1, 3))]
-        groups = list(around.space.storage_groups) if everywhere else groups
+        devices = [self._device() for _ in range(self.random.randint(1, 3))]
+        devices = list(around.space.devices) if everywhere else devices
+        devices = self.random.choices(devices, k=6) if repeats else devices
         names, texts, times, attempts, cells = [], [], [], [], []
-        for group in groups:
-            chosen, time = self._measurements(), self._time()
+        for device in devices:
+            chosen, time = self._measurements(), times[0] if repeats and times else self._time()
             values = [value_of(data_type, around.next_cell()) for _, data_type in chosen]
             writes: dict[Key, object] = {
-                (f"{self._device(group)}.{name}", time): value for (name, _), value in zip(chosen, values, strict=True)
+                (f"{device}.{name}", time): value for (name, _), value in zip(chosen, values, strict=True)
             }
             names.append([name for name, _ in chosen])
             texts.append([text_of(value) for value in values])
@@ -276,16 +274,15 @@ class Client:
             cells.append(dict(zip(chosen, values, strict=True)))
             attempts.append(around.oracle.begin(self.place, around.scheduler.now_us, writes))
         around.trace.note(self.place, "insertRowInBatch", [attempt.number for attempt in attempts], self._host)
-        devices = [self._device(group) for group in groups]
         rules = (None, V2020_WRITES, CURRENT_WRITES)[0 if everywhere else around.cells % 3]
         if rules is None:
             arguments = (_InsertRows(session_id, devices, names, texts, times),)
             answer = await self._call(connection, "insertRowInBatch", arguments)
-            statuses = [answer] * len(groups) if isinstance(answer, Exception) else answer.statusList
+            statuses = [answer] * len(devices) if isinstance(answer, Exception) else answer.statusList
         else:
             statuses = await self._insert_blocks(session, list(zip(devices, times, cells, strict=True)), rules)
         if len(statuses) == 1:  # a session that is not open gets one status for all
-            statuses = statuses * len(groups)
+            statuses = statuses * len(devices)
         for attempt, given in zip(attempts, statuses, strict=True):
             fate, text = self._fate_of("insertRowInBatch", given)
             around.oracle.settle(attempt, fate, around.scheduler.now_us, text)
@@ -335,44 +332,59 @@ class Client:
             asked, connection, query, began_us, None if isinstance(reader, Exception) else values, times
         )
 
-    async def select(self) -> Reading | None:
-        """A strong read of a series by a statement. Any node answers it, and asks others for what it lacks."""
+    async def select(self, *, all_devices: bool = False) -> None:
+        """A strong read by a statement, of one series or of a measurement in all devices of a storage group.
+
+        Any node answers it, and asks others for what it lacks.
+        """
         session = await self._open_session()
         if session is None or self._host is None:
-            return None
+            return
         around, host, began_us = self.around, self._host, self.around.scheduler.now_us
-        series, data_type = self.random.choice(around.space.series)
-        values = await self._selected(session, series, data_type)
-        if values is None:
-            around.trace.note(self.place, "select failed", host, series)
+        path, data_type = self.random.choice(around.space.series)
+        if all_devices:
+            path = f"{around.space.storage_group_of(path)}.*.{path.rpartition('.')[2]}"
+        found = await self._selected(session, path, data_type)
+        if found is None:
+            around.trace.note(self.place, "select failed", host, path)
             self._leave()
-            return None
-        ended_us = around.scheduler.now_us
-        return self._seen(Reading(self.place, host, series, began_us, ended_us, values, around.space.times))
+            return
+        ended_us, times = around.scheduler.now_us, around.space.times
+        for series in filter(Pattern.parse(path).matches, dict(around.space.series)):
+            self._seen(Reading(self.place, host, series, began_us, ended_us, found.get(series, {}), times))
 
     async def selected(self, series: Series, data_type: DataType) -> dict[int, object] | None:
         """The points of any series, without a judgement; None if there was no answer."""
+        found = await self.all_selected(series, data_type)
+        return None if found is None else found.get(series, {})
+
+    async def all_selected(self, pattern: str, data_type: DataType) -> dict[Series, dict[int, object]] | None:
+        """Like `selected`, for all series that match."""
         session = await self._open_session()
-        values = None if session is None else await self._selected(session, series, data_type)
+        values = None if session is None else await self._selected(session, pattern, data_type)
         if values is None:
             self._leave()
         return values
 
     async def call_in_session(self, method: str, *arguments: Any) -> Any:
         """The answer or error of a call that takes the session's id first."""
+        return await self.call_with_session(method, lambda session: (session, *arguments))
+
+    async def call_with_session(self, method: str, arguments: Callable[[int], tuple[Any, ...]]) -> Any:
+        """The answer or error of a call whose arguments are made of the session's id."""
         session = await self._open_session()
         if session is None:
             return Unreachable("no login")
-        answer = await self._call(session[0], method, (session[1], *arguments))
+        answer = await self._call(session[0], method, arguments(session[1]))
         if isinstance(answer, Exception):
             self._leave()
         return answer
 
     async def _selected(
-        self, session: tuple[Connection, int], series: Series, data_type: DataType
-    ) -> dict[int, object] | None:
+        self, session: tuple[Connection, int], pattern: str, data_type: DataType
+    ) -> dict[Series, dict[int, object]] | None:
         connection, session_id = session
-        device, name = series.rsplit(".", 1)
+        device, name = pattern.rsplit(".", 1)
         text = f"SELECT {name} FROM {device}"
         opened = await self._call(connection, "executeQueryStatement", (_Execute(session_id, text, 1),))
         if isinstance(opened, Exception):
@@ -381,7 +393,9 @@ class Client:
             return {}  # nobody has written the series
         if opened.status.statusType.code != StatusCode.SUCCESS_STATUS:
             return None
-        values: dict[int, object] = {}
+        values: dict[Series, dict[int, object]] = {series: {} for series in opened.columns}
+        if len(values) < len(opened.columns):
+            self.around.fault(f"{text} names a series twice: {opened.columns}")
         while True:
             request = _Fetch(session_id, text, 100, opened.queryId, True)
             found = await self._call(connection, "fetchResults", (request,))
@@ -389,15 +403,17 @@ class Client:
                 return None
             if not found.hasResultSet:
                 return values
-            page = decode_rows(found.queryDataSet, [data_type])
-            for time, value in zip(page.times.tolist(), page.columns[0].values.tolist(), strict=True):
-                values[time] = value.encode() if isinstance(value, str) else value
+            page = decode_rows(found.queryDataSet, [data_type] * len(opened.columns))
+            for series, column in zip(opened.columns, page.columns, strict=True):
+                for time, value in zip(page.times.tolist(), column.to_list(), strict=True):
+                    if value is not None:
+                        values[series][time] = value.encode() if isinstance(value, str) else value
 
     def _whom(self, host: str | None = None, series: Series | None = None) -> "Question | None":
         """A series, and a member of its group; None as long as nobody knows the table."""
         around = self.around
         path, data_type = self.random.choice([pair for pair in around.space.series if series in (None, pair[0])])
-        found = around.members(around.space.storage_group_of(path))
+        found = around.members(around.space.storage_group_of(path), path.rpartition(".")[0])
         if found is None:
             return None
         header, members = found
@@ -518,7 +534,7 @@ class Client:
         self._leave()
         self._host = self.random.choice(list(self.around.hosts()))
         connection = self.caller.connect(self._host, CLIENT_PORT, "ClientExtension")
-        answer = await self._call(connection, "openSession", (_OpenSession(0, "root", "root", None),))
+        answer = await self._call(connection, "openSession", (_OpenSession(0, "root", "root", self.configuration),))
         if isinstance(answer, Exception) or answer.status.statusType.code != StatusCode.SUCCESS_STATUS:
             return None
         self._session = connection, answer.sessionId
@@ -548,11 +564,8 @@ class Client:
         connection.call(method, arguments, self.around.call_timeout_ms, pending.resolve)
         return await pending
 
-    def _storage_group(self) -> str:
-        return self.random.choice(self.around.space.storage_groups)
-
-    def _device(self, storage_group: str) -> str:
-        return self.around.space.device(storage_group)
+    def _device(self) -> str:
+        return self.random.choice(self.around.space.devices)
 
     def _time(self) -> int:
         return self.random.choice(self.around.space.times)

@@ -12,8 +12,10 @@ from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL, REJECT
 from iotdb_cluster.rpc.handshake import Greeting
@@ -198,12 +200,12 @@ class Growing:
             if machine and (machine.joins or self.moves) and not machine.may_be_removed
         ]
 
-    def members_of(self, storage_group: str) -> tuple[Node, Sequence[Node]] | None:
-        """Header and present members of a storage group's data group."""
+    def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
+        """Header and present members of the data group of a device."""
         roster = self.roster()
         if roster is None:
             return None
-        header = roster.table.header_of(slot_of(storage_group, roster.table.slot_count))
+        header = roster.table.header_of(roster.table.names.slot_of(storage_group, device))
         record = roster.group(header)
         assert record is not None
         members = [roster.node(member) for member in sorted(record.members)]
@@ -215,11 +217,13 @@ class Growing:
             if not node.is_alive or node.node.cluster.state.table is None:
                 continue
             state = node.node.cluster.state
-            counts = [len(state.table.slots_of(header)) for header in state.table.headers]
+            counts = [len(state.table.name_slots_of(header)) for header in state.table.headers]
             if max(counts) - min(counts) > 1:
                 return f"{node.place} has slots {counts}"
             if state.moves.records:
                 return f"{node.place} has moves {[record.move.number for record in state.moves.records]}"
+            if objection := _objection_to_placement(state.table, state.placement):
+                return f"{node.place}: {objection}"
         return None
 
     def objection(self) -> str | None:
@@ -266,6 +270,20 @@ class Growing:
         return None
 
 
+def _objection_to_placement(table: PartitionTable, placement: Placement) -> str | None:
+    """The plan is carried out, and each spread database is in as many groups as it should be (invariant 33)."""
+    if placement.due:
+        return f"{sorted(placement.due)} wait for a plan"
+    if left := [slot for slot, header in placement.wanted.items() if table.header_of(slot) != header]:
+        return f"slots {left} are not where the plan wants them"
+    for database, limit in placement.limits.items():
+        groups = [region.group for region in table.regions_of(database)]
+        is_away = limit == 1 and groups != [table.header_of(slot_of(database))]
+        if is_away or len(groups) != min(limit or len(table.nodes), len(table.nodes)):
+            return f"33: {database} has the limit {limit}, and is in the groups {groups}"
+    return None
+
+
 def _objection_to_group(members: Sequence[MetaGroupMember | DataGroupMember]) -> str | None:
     leaders = [member.raft.me for member in members if member.raft.is_leader]
     if len(leaders) != 1:
@@ -305,8 +323,8 @@ class GrowingWorld(World):
             self.growing.remove(machine, known)
         return _nothing
 
-    def members_of(self, storage_group: str) -> tuple[Node, Sequence[Node]] | None:
-        return self.growing.members_of(storage_group)
+    def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
+        return self.growing.members_of(storage_group, device)
 
     def _objection(self) -> str | None:
         return self.growing.objection()

@@ -46,6 +46,8 @@ class Knobs:
     """How much faster each node's clock goes."""
     weather: Weather
     timestamp_precision: str = "ms"
+    devices: int = 1
+    """Of each storage group."""
 
     @property
     def groups(self) -> int:

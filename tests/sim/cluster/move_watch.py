@@ -1,15 +1,23 @@
 """Slots on their way between groups, judged at every step that a member applies (invariants 21 to 23)."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.partition.moves import DROPPED_AFTER, SERVING_AFTER, Decision, GroupSlots, MoveBook, MoveStep
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.partition.moves import (
+    DROPPED_AFTER,
+    SERVING_AFTER,
+    Adoption,
+    Decision,
+    GroupSlots,
+    MoveBook,
+    MoveStep,
+)
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, load_manifest
+from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Slot
-from tests.timeseries.content_hash import content_hash
+from tests.timeseries.content_hash import content_hash, series_hash
 
 DECISION_BEFORE = {
     MoveStep.OPEN: Decision.FLIPPED,
@@ -46,7 +54,17 @@ class MoveWatch:
             apply_step(entry_id, step)
             self._look_at(member, entry_id.index, before, step)
 
+        adopt = member.slots.adopt
+
+        def watched_adoption(adoption: Adoption) -> tuple[str, ...]:
+            new = adopt(adoption)
+            if new and self._is_news(member, member.store.applied.index):
+                for fault in self._faults_of_writers(adoption.slots):
+                    self._fault(f"{fault} (group {member.group} adopts {new})")
+            return new
+
         vars(member.moves)["apply"] = watched
+        vars(member.slots)["adopt"] = watched_adoption
 
     def heard(self, book: MoveBook) -> None:
         """A node has applied so much of the meta log."""
@@ -62,12 +80,17 @@ class MoveWatch:
             return
         changed = [slot for slot in step.slots if after.state_of(slot) is not before.state_of(slot)]
         where = f"group {member.group} of {member.raft.me} at {step.kind.value} of move {step.move}"
-        if index > self._newest.get(member.group, 0):
-            self._newest[member.group], self._slots[member.group] = index, after
+        if self._is_news(member, index):
             for fault in self._faults_of_order(step, changed):
                 self._fault(f"{fault} ({where})")
         for fault in self._faults_of_content(member, step, changed):
             self._fault(f"{fault} ({where})")
+
+    def _is_news(self, member: DataGroupMember, index: LogIndex) -> bool:
+        """True if no other member has come so far. The group then stands where this one does."""
+        if is_news := index > self._newest.get(member.group, 0):
+            self._newest[member.group], self._slots[member.group] = index, member.slots.states
+        return is_news
 
     def _faults_of_order(self, step: GroupStep, changed: Iterable[Slot]) -> Iterator[str]:
         wanted, decision = DECISION_BEFORE.get(step.kind), self._decisions.get(step.move)
@@ -76,19 +99,30 @@ class MoveWatch:
             yield f"{number}: the meta log has not {wanted.value} the move: {decision}"
         if step.kind is MoveStep.INSTALL and step.move not in self._fenced:
             yield "21: installed without a fence"
-        for slot in changed if step.kind in SERVING_AFTER else ():
-            serving = [group for group, slots in self._slots.items() if slots.state_of(slot).is_serving]
+        yield from self._faults_of_writers(changed if step.kind in SERVING_AFTER else ())
+
+    def _faults_of_writers(self, slots: Iterable[Slot]) -> Iterator[str]:
+        for slot in slots:
+            serving = [group for group, held in self._slots.items() if held.state_of(slot).is_serving]
             if len(serving) > 1:
                 yield f"21: slot {slot} is served by groups {serving}"
                 return
 
-    def _faults_of_content(self, member: DataGroupMember, step: GroupStep, changed: Iterable[Slot]) -> Iterator[str]:
-        paths = member.slots.in_slots(changed)
+    def _faults_of_content(self, member: DataGroupMember, step: GroupStep, changed: Sequence[Slot]) -> Iterator[str]:
+        store, parts = member.store, member.slots.in_slots(changed)
+        whole = [path for path, buckets in parts.items() if buckets is None]
+        series = [
+            each
+            for path, buckets in sorted(parts.items())
+            for each in (store.series(path) if buckets else ())
+            if bucket_of(each.path.rpartition(".")[0]) in buckets
+        ]
+        paths = whole + [each.path for each in series]
         if step.kind in DROPPED_AFTER:
             if paths:
                 yield f"23: {paths} are still here"
             return
-        digest = content_hash(member.store, paths)
+        digest = content_hash(store, whole) + series_hash(store, series)
         if step.kind is MoveStep.FENCE and self._fenced.setdefault(step.move, digest) != digest:
             yield f"22: what is in {paths} differs between members"
         if step.kind in UNCHANGED_AT and self._fenced.get(step.move, digest) != digest:
@@ -116,7 +150,20 @@ def orphans(disk: Disk, members: Iterable[DataGroupMember]) -> list[str]:
                 found += [f"{folder}/moves/{number}" for number in disk.list_folder(f"{folder}/moves")]
             if not inside.startswith("root."):
                 continue
-            is_held = member.slots.states.state_of(slot_of(inside)).is_held
+            is_held = bool(member.slots.states.held(inside))
             files = [f"{inside}/{file}" for file in disk.list_folder(f"{folder}/{inside}")]
             found += [f"{folder}/{file}" for file in files if not is_held or file not in named]
+        found += [f"{folder}/{path}" for path in _of_other_buckets(member)]
     return found
+
+
+def _of_other_buckets(member: DataGroupMember) -> Iterator[str]:
+    """Series and whole files of buckets that the group does not hold."""
+    states = member.slots.states
+    for path in filter(states.names.is_spread, member.store.storage_groups()):
+        held = states.names.buckets_in(path, states.held(path)) or frozenset()
+        yield from (
+            each.path for each in member.store.series(path) if bucket_of(each.path.rpartition(".")[0]) not in held
+        )
+        files = member.store._content.groups[path].files
+        yield from (file.folder_path for file, index in files if held.isdisjoint(index.buckets))

@@ -3,12 +3,17 @@
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
+from unittest.mock import Mock
 
 from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.moves import MoveStep
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.requests.sessions import Login, Session
+from iotdb_cluster.requests.statements.executor import Statements
+from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.identity import GroupId, Node
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.growth import SPARES, Growing
@@ -85,6 +90,47 @@ class MovingScene(Scene):
                 return
         raise AssertionError(f"nothing is taken for {storage_group}")
 
+    @property
+    def now(self):
+        return self.nodes[0].clock.wall_ns() // 1_000_000
+
+    def attempt(self, text, node):
+        """The cells of a query, or the error of a statement."""
+
+        async def work():
+            parts = node.node.parts()
+            statements, session = (
+                Statements(parts.node, parts.writes, Mock()),
+                Session(1, Login("root", b"", ""), "Z", sql=Dialect.V1),
+            )
+            statement = statements.parsed(text, session)
+            if not statement.is_query:
+                return await statements.change(session).carry_out(statement)
+            _, answer, (rows,) = await statements.query(statement, text, session, 1, 10_000)
+            answer.close()
+            return rows
+
+        over, incarnation = [], node.incarnation
+        node.run(work(), lambda value, error: over.append(error or value))
+        self.until(lambda: bool(over) or node.incarnation != incarnation, 120_000)
+        return over[0] if over else RequestError("the node crashed")
+
+    def sql(self, text):
+        """Like `attempt`, at one node after the other until it succeeds."""
+        for turn in range(30):
+            serving = [node for node in self.nodes if node.is_alive and not node.is_paused]
+            found = self.attempt(text, serving[turn % len(serving)]) if serving else RequestError("all are off")
+            if not isinstance(found, Exception):
+                return found
+            self.run_ms(500)
+        raise AssertionError(f"{text}: {found}")
+
+    def restart_all(self):
+        for node in self.nodes:
+            node.crash(power_loss=True)
+        for node in self.nodes:
+            node.start()
+
     @contextmanager
     def old_meta_log(self, node: SimNode) -> Iterator[None]:
         """The node's member of the meta group hears nothing meanwhile; its data groups go on."""
@@ -113,8 +159,8 @@ class MovingScene(Scene):
             return "nobody knows the table"
         return self.growing.objection() or self.growing.objection_to_slots()
 
-    def members_of(self, storage_group: str) -> tuple[Node, Sequence[Node]] | None:
-        return self.growing.members_of(storage_group)
+    def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
+        return self.growing.members_of(storage_group, device)
 
     @property
     def table(self) -> PartitionTable | None:

@@ -163,6 +163,7 @@ class SimNode:
         self.clock = NodeClock(hardware.scheduler, knobs.drift_ppm[index], offset_us)
         self.sync_us = knobs.sync_us[index]
         self.disk_factor = 1
+        self.longest_job_ms = 50
         self.incarnation = 0
         self.process: Process | None = None
         self.is_dark = False
@@ -331,7 +332,7 @@ class SimNode:
             if self._background:
                 self._next_in_background()
 
-        self.in_us(self._pace.randint(100, 50 * MS), next_one)
+        self.in_us(self._pace.randint(100, self.longest_job_ms * MS), next_one)
 
     # -- life ----------------------------------------------------------------------------------------------------------
 

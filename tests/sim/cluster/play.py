@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 from iotdb_cluster.columns import sparse
 from tests.sim.cluster.growth import MovingWorld, ReplicaWorld
+from tests.sim.cluster.spreading import SpreadWorld
 from tests.sim.cluster.world import Result, World
 
 MOVING_EVERY = 8
@@ -13,6 +14,9 @@ MOVING_EVERY = 8
 
 REPLICAS_EVERY = 16
 """Of so many seeds one changes the number of replicas besides."""
+
+SPREAD_EVERY = 4
+"""Of so many seeds one has spread databases."""
 
 SPARSE_EVERY = 3
 """Of so many seeds one stores all rows with a gap as sparse rows. Its few series would never be sparse otherwise."""
@@ -23,5 +27,7 @@ def play(seed: int, show: Callable[[str], None] | None = None) -> Result:
     world = MovingWorld if seed % MOVING_EVERY == 0 else World
     if seed % REPLICAS_EVERY == MOVING_EVERY // 2:
         world = ReplicaWorld
+    if seed % SPREAD_EVERY == SPREAD_EVERY // 2:
+        world = SpreadWorld
     with patch.object(sparse, "CELLS_PER_POINT", 1) if seed % SPARSE_EVERY == 0 else nullcontext():
         return world(str(seed), show).run()

@@ -1,16 +1,15 @@
 """The committed logs as witnesses: their order respects real time, and they say what there is to read at the end."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.moves import SERVING_AFTER, GroupSlots, MoveStep
-from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.moves import GroupStep, read_step
+from iotdb_cluster.payloads.moves import GroupStep, named_slots, read_adoption, read_step
 from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
-from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
+from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, Slot
 from iotdb_cluster.types.paths import Pattern
 from iotdb_cluster.types.plans import BlockPlan, DeletePlan, InsertPlan, Plan
 from tests.sim.cluster.clients import Space
@@ -30,7 +29,8 @@ def written_cells(plan: Plan, space: Space) -> Iterator[tuple[Key, object]]:
     elif isinstance(plan, BlockPlan):
         for device, time, cells in rows_in(plan):
             for (name, _), value in cells.items():
-                yield (f"{device}.{name}", time), value
+                if f"{device}.{name}" in types:
+                    yield (f"{device}.{name}", time), value
 
 
 def _parsed(text: str) -> object:
@@ -52,6 +52,8 @@ class Witness:
     """What is there to read behind the last committed entry."""
     places: dict[int, list[tuple[GroupId, int]]] = field(default_factory=dict)
     """For each attempt that wrote: where it stands."""
+    writers: dict[Key, Attempt] = field(default_factory=dict)
+    """The last attempt that wrote each key."""
     faults: list[str] = field(default_factory=list)
 
     def hear(self, groups: Mapping[GroupId, GroupWatch]) -> None:
@@ -102,14 +104,26 @@ class Witness:
                 self.faults.append(f"21: slot {slot} is served by groups {serving} behind {step.kind} of {step.move}")
                 break
 
-    def _serves(self, group: GroupId, series: str) -> bool:
-        return self.slots[group].state_of(slot_of(self.space.storage_group_of(series))).is_serving
+    def _serves(self, group: GroupId, series: str, named: Sequence[Slot]) -> bool:
+        """True if a plan that names these slots has an effect on a series. If it names none, it needs all."""
+        slots, database = self.slots[group], self.space.storage_group_of(series)
+        own = slots.names.slots_of(database)
+        needed = named if any(slot in own for slot in named) else (*named, *own)
+        return all(slots.state_of(slot).is_serving for slot in needed)
+
+    def _is_meant(self, group: GroupId, series: str, named: Sequence[Slot]) -> bool:
+        names, database = self.slots[group].names, self.space.storage_group_of(series)
+        is_limited = any(slot in names.slots_of(database) for slot in named)
+        return not is_limited or names.slot_of(database, series.rpartition(".")[0]) in named
 
     def _take(self, group: GroupId, entry: Entry) -> None:
+        if entry.kind == EntryKind.SPREAD:
+            self.slots[group] = self.slots[group].after_adoption(read_adoption(entry.body))
         if entry.kind not in PLAN_FORMATS:
             return
         try:
-            plan = decode_plan(entry.body)
+            named, body = named_slots(entry.body)
+            plan = decode_plan(body)
         except RequestError as error:
             self.faults.append(f"entry {entry.id} of group {group} is not a plan: {error}")
             return
@@ -117,19 +131,21 @@ class Witness:
             pattern = Pattern.parse(plan.path)
             gone = [key for key in self.content if plan.first <= key[1] <= plan.time and pattern.matches(key[0])]
             for series, time in gone:
-                if self._serves(group, series):
+                if self._serves(group, series, named) and self._is_meant(group, series, named):
                     del self.content[series, time]
             return
         attempts: set[int] = set()
         cells = list(written_cells(plan, self.space))
         is_spanning = isinstance(plan, BlockPlan) and plan.storage_group == "root"
-        if is_spanning and not all(self._serves(group, key[0]) for key, _ in cells):
+        if is_spanning and not all(self._serves(group, key[0], named) for key, _ in cells):
             return  # A block for several storage groups is written as a whole or not at all.
         # Of two rows with the same time the last one counts. In a block they may be of two attempts.
         counting = dict(cells)
         for key, value in cells:
-            if not self._serves(group, key[0]):
+            if not self._serves(group, key[0], named):
                 continue
+            if not self._is_meant(group, key[0], named):
+                self.faults.append(f"21: {key} is written in group {group} by a plan that names other slots")
             self.content[key] = counting[key]
             attempt = self.oracle.by_value.get(value)
             if attempt is None and value != counting[key]:
@@ -138,8 +154,15 @@ class Witness:
                 self.faults.append(f"26: {value!r} stands in the log of group {group}, and nobody wrote it")
             else:
                 attempts.add(attempt.number)
+                self._check_rows_of_call(key, attempt)
         for number in sorted(attempts):
             self.places.setdefault(number, []).append((group, entry.index))
+
+    def _check_rows_of_call(self, key: Key, attempt: Attempt) -> None:
+        """The rows of one call take effect in their order."""
+        last, self.writers[key] = self.writers.get(key, attempt), attempt
+        if (last.client, last.began_us) == (attempt.client, attempt.began_us) and last.number > attempt.number:
+            self.faults.append(f"28: {attempt} has replaced {last} at {key}, a later row of the same call")
 
     def _check_attempts(self) -> None:
         """Invariants 25 to 27: acknowledged stands in a log once, refused never."""

@@ -3,7 +3,7 @@
 import gc
 import logging
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from random import Random
@@ -14,7 +14,6 @@ from iotdb_cluster.controllers.loop import IDLE_CHECK_MS
 from iotdb_cluster.controllers.reachability import ROUND_MS
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings
@@ -162,6 +161,7 @@ class World:
             storage_groups=tuple(f"root.sg{number}" for number in random.sample(range(100), self.knobs.storage_groups)),
             measurements=tuple((f"s{number}", random.choice(TYPES)) for number in range(self.knobs.series)),
             times=tuple(sorted(random.sample(range(-5, 100), self.knobs.times))),
+            device_names=("d", *(f"d{number}" for number in random.sample(range(100), self.knobs.devices - 1))),
         )
 
     def _clients(self, codec: Codec) -> list[Client]:
@@ -208,12 +208,12 @@ class World:
         number = int(host.rsplit(".", 1)[1])
         return self.nodes[number - 1] if number <= len(self.nodes) else None
 
-    def members_of(self, storage_group: str) -> tuple[Node, Sequence[Node]] | None:
-        """Header and members of a storage group's data group, as soon as any node knows the table."""
+    def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
+        """Header and members of the data group of a device, as soon as any node knows the table."""
         for node in self.nodes:
             if node.is_alive and node.node.cluster.state.table is not None:
                 table = node.node.cluster.state.table
-                header = table.header_of(slot_of(storage_group, table.slot_count))
+                header = table.header_of(table.names.slot_of(storage_group, device))
                 return table.group_of(header)[0], table.group_of(header)
         return None
 
@@ -352,7 +352,7 @@ class World:
 
     def fight(self) -> None:
         """Clients at work and faults one after the other."""
-        self._busy_clients = len(self.clients)
+        self._busy_clients += len(self.clients)
         is_over = [False]
         for client in self.clients:
             client.run(self._work(client, lambda: is_over[0]), self._client_done)
@@ -472,12 +472,16 @@ class World:
 
     # -- parts of phases -----------------------------------------------------------------------------------------------
 
-    async def _work(self, client: Client, is_over: Callable[[], bool]) -> None:
-        operations = [
+    def _operations_of(self, client: Client) -> list[tuple[Callable[[], Awaitable[object]], int]]:
+        """What a client does, and how often."""
+        return [
             (client.insert_row, 8), (client.insert_batch, 4), (client.insert_rows, 2),
             (client.delete, 1), (client.delete_span, 1), (client.delete_by_pattern, 1),
             (client.read_series, 6), (client.read_from, 2), (client.read_at, 2), (client.select, 4),
         ]  # fmt: skip
+
+    async def _work(self, client: Client, is_over: Callable[[], bool]) -> None:
+        operations = self._operations_of(client)
         choices, weights = [op for op, _ in operations], [weight for _, weight in operations]
         while not is_over():
             await client.random.choices(choices, weights)[0]()
@@ -521,7 +525,7 @@ class World:
             expected = {
                 time: witness.content[series, time] for time in self.space.times if (series, time) in witness.content
             }
-            found = self.members_of(self.space.storage_group_of(series))
+            found = self.members_of(self.space.storage_group_of(series), series.rpartition(".")[0])
             assert found is not None
             for member in found[1]:
                 reading = await client.read_series(member.ip, series)

@@ -105,8 +105,8 @@ def files_of_a_move_stay_when_it_is_over(original: Any) -> Any:
 def deletions_do_not_move(original: Any) -> Any:
     """What was deleted and not yet carried out in the files comes back with the slot."""
 
-    def install(self: GroupStore, entry_id: EntryId, move: int, content: Any) -> None:
-        original(self, entry_id, move, replace(content, deletions=()))
+    def install(self: GroupStore, entry_id: EntryId, move: int, content: Any, spread: Any) -> None:
+        original(self, entry_id, move, replace(content, deletions=()), spread)
 
     return install
 
@@ -118,9 +118,9 @@ def _blocks_pass_the_fence() -> Bug:
     def refusals(self: GroupMoveState, plans: Sequence[bytes]) -> dict[int, SlotMoving]:
         return {at: why for at, why in refusals_of(self, plans).items() if plans[at][0] != PlanKind.BLOCK}
 
-    def check(self: HeldSlots, plan: Plan) -> None:
+    def check(self: HeldSlots, plan: Plan, named: Sequence[int] = ()) -> None:
         if not isinstance(plan, BlockPlan):
-            check_slots(self, plan)
+            check_slots(self, plan, named)
 
     second = Bug("blocks_are_applied_behind_the_fence", HeldSlots, "check", check, 0)
     return Bug("blocks_pass_the_fence", GroupMoveState, "refusals", refusals, budget=5, also=second)

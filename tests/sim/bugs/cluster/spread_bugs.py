@@ -1,0 +1,57 @@
+"""Known mistakes in spread databases. Each breaks a rule of docs/internals/design.md, "Spread databases"."""
+
+from dataclasses import replace
+
+from iotdb_cluster.datagroup import held_slots, moves
+from iotdb_cluster.datagroup.held_slots import HeldSlots, check_served
+from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.timeseries import store
+from iotdb_cluster.timeseries.jobs.move_content import of_buckets
+from iotdb_cluster.timeseries.store import GroupStore
+from tests.sim.bugs.group.bugs import Bug
+
+
+def released_buckets_stay(self, entry_id, storage_group, buckets):
+    """The old group keeps the series of the buckets that it has given away."""
+    self.mark_applied(entry_id)
+
+
+def mixed_files_are_left_behind(files, parts):
+    """A move does not wait for the cut."""
+    return {file for file, index in files if index.lies_in(parts.get(file.storage_group, frozenset()))}
+
+
+def moved_deletions_reach_all_buckets(content, buckets):
+    """They delete points that the new group had before."""
+    return replace(of_buckets(content, buckets), deletions=content.deletions)
+
+
+def deletes_reach_all_buckets(self, plan, named):
+    """A delete also affects buckets that its sender looks for in another group."""
+
+
+def the_name_stands_for_all_buckets(states, storage_group, named):
+    """The group of the name takes any row from a node that does not know that the database is spread."""
+    if storage_group is None or named:
+        check_served(states, storage_group, named)
+    else:
+        check_served(states, None, [slot_of(storage_group)])
+
+
+def _bug(owner, attribute, replacement, budget, also=None):
+    return Bug(replacement.__name__, owner, attribute, replacement, budget, also)
+
+
+BUGS = [
+    _bug(GroupStore, "release_buckets", released_buckets_stay, 40),
+    _bug(store, "_own_files", mixed_files_are_left_behind, 40),
+    _bug(store, "of_buckets", moved_deletions_reach_all_buckets, 40),
+]
+
+_IN_THE_LOG = _bug(held_slots, "check_served", the_name_stands_for_all_buckets, 0)
+
+OLD_TABLE_BUGS = [
+    _bug(HeldSlots, "deleted_buckets", deletes_reach_all_buckets, 10),
+    _bug(moves, "check_served", the_name_stands_for_all_buckets, 10, also=_IN_THE_LOG),
+]
+"""To be found by a node that has missed a whole move."""
