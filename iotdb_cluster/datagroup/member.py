@@ -44,6 +44,7 @@ from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
+from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import BlockPlan
@@ -106,7 +107,7 @@ class DataGroupMember(RaftMember):
         )
         self._hooks = hooks
         self.room = DiskRoom(context, self.group)
-        self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up, hooks.cluster_format, hooks.cuts)
+        self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up, self._format, hooks.cuts)
         self.moves = GroupMoveState(
             self,
             self.slots,
@@ -240,7 +241,11 @@ class DataGroupMember(RaftMember):
     @property
     def plan_kind(self) -> int:
         """The kind of entry for new plans. It names the format of the cluster."""
-        return PLAN_KINDS[self._hooks.cluster_format()]
+        return PLAN_KINDS[self._format()]
+
+    def _format(self) -> int:
+        """The format of the cluster. An adoption proves format 4, even if the meta log lags on this node."""
+        return max(self._hooks.cluster_format(), FORMAT_4 if self.slots.states.names.spread else 0)
 
     def end_move_if_over(self, move: int) -> None:
         """In a turn, delete the staged files of a move that this replica no longer needs."""

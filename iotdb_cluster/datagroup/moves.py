@@ -20,8 +20,11 @@ from iotdb_cluster.transfer.offers import Offer
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, LogIndex
 from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.plans import PlanKind
 
 log = structlog.get_logger()
+
+_IN_SLOTS = bytes((PlanKind.IN_SLOTS,))
 
 
 class GroupMoveState:
@@ -49,7 +52,7 @@ class GroupMoveState:
 
     def refusals(self, plans: Sequence[bytes]) -> dict[int, SlotMoving]:
         """The plans that must wait for a move, by position. This saves entries without an effect. For any thread."""
-        if self._slots.is_untouched:
+        if self._slots.is_untouched and not any(data[:1] == _IN_SLOTS for data in plans):
             return {}
         # Use one state for all plans. Otherwise a later row of a series could be accepted, but not an earlier one.
         states = self._slots.states

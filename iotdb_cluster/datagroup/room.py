@@ -9,12 +9,13 @@ from collections.abc import Collection
 
 import structlog
 
-from iotdb_cluster.errors import DiskNearlyFull
+from iotdb_cluster.errors import DiskNearlyFull, MalformedInput
+from iotdb_cluster.payloads.moves import named_slots
 from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.messages import AppendRequest
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.types.entries import PLAN_FORMATS
+from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.plans import PlanKind
 
@@ -27,6 +28,13 @@ REPORT_VALID_MS = 3_000
 """How long a member counts as nearly full after its last report."""
 
 _INSERTS = frozenset(bytes((kind,)) for kind in (PlanKind.INSERT, PlanKind.BATCHINSERT, PlanKind.BLOCK))
+
+
+def _is_insert(entry: Entry) -> bool:
+    try:
+        return entry.kind in PLAN_FORMATS and named_slots(entry.body)[1][:1] in _INSERTS
+    except MalformedInput:
+        return False  # It may never be committed. Applying it reports the error.
 
 
 class DiskRoom:
@@ -89,7 +97,7 @@ class DiskRoom:
         if self.spare_bytes() >= 0:
             self._log_change(is_refusing=False)
             return None
-        if not any(e.kind in PLAN_FORMATS and e.body[:1] in _INSERTS for e in request.entries):
+        if not any(map(_is_insert, request.entries)):
             return None
         self._log_change(is_refusing=True)
         return DiskNearlyFull(f"{self._free_bytes // MIB} MB are free: this member refuses inserts from its leader")

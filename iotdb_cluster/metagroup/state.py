@@ -324,6 +324,8 @@ class MetaState:
         source, target = NodeId(intent.source), NodeId(intent.target)
         if target not in table.identifiers or target in roster.leaving | roster.tombstones:
             raise MetadataRefused(f"no slots move to the data group of header {target}, which does not stay")
+        if self.placement.due:
+            raise MetadataRefused("no move starts until the next plan, which would not know of it")
         foreign = [slot for slot in intent.slots if slot >= len(table.owners) or table.header_of(slot) != source]
         if foreign:
             raise MetadataRefused(f"slot {foreign[0]} is not owned by the data group of header {source}")

@@ -177,6 +177,7 @@ class Writes:
         Cut short, it leaves an empty storage group, and never data that a new one of the same name would show again.
         """
         has_begun = False
+        await self._cluster.catch_up(deadline)  # This node must know whether the storage group is spread.
         try:
             restore = self._cluster.ready_state().backups.restore_of(path)
             if restore is not None and not restore.is_done:
@@ -190,6 +191,7 @@ class Writes:
                 has_begun = True
             await self._reach.one(META_GROUP, plan, deadline)
             has_begun = True
+            await self._cluster.catch_up(deadline)
             await self._delete_content(path, plan, deadline)
         except NoLeader as refusal:
             if has_begun:
