@@ -10,14 +10,14 @@ from iotdb_cluster.cli.text import WAY_OUT, number_columns, titled_table
 from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.report import counted
+from iotdb_cluster.types.report import counted, group_name
 
-DATABASES_SHOWN = 2
+DATABASES_SHOWN = 10
 RENEW_DAYS = 30
 
 
 def show_status(status: ClusterStatus, console: Console, asked: Address) -> None:
-    """Two tables, nodes and groups, below a line about the cluster and the node that was asked."""
+    """Tables of nodes, groups and databases, below a line about the cluster and the node that was asked."""
     alive = sum(node.alive for node in status.nodes)
     for address, reason in status.format_conflicts.items():
         console.print(f"{address} is refused: {reason}", style="red", markup=False, soft_wrap=True)
@@ -43,8 +43,12 @@ def show_status(status: ClusterStatus, console: Console, asked: Address) -> None
         console.print(f"[yellow]under way[/]: {status.change}")
     console.print(_nodes(status))
     console.print(_groups(status))
+    if status.databases:
+        console.print(_databases(status))
     if status.moves:
         console.print(_moves(status))
+    for advice in filter(None, (each.advice for each in status.databases.values())):
+        console.print(advice, style="yellow", markup=False, soft_wrap=True)
 
 
 def _upgrade(status: ClusterStatus) -> str:
@@ -78,9 +82,8 @@ def _nodes(status: ClusterStatus) -> Table:
         table.add_column(name, no_wrap=True, min_width=max(map(len, [name, *cells])))
     table.add_column("state")
     table.add_column("release", no_wrap=True, min_width=len("release"))
-    for name in ("table", "slots"):
+    for name in ("table", "slots", "share"):
         table.add_column(name, justify="right", no_wrap=True, min_width=len(name))
-    table.add_column("databases", min_width=len("databases"))
     for node, identifier, address in zip(status.nodes, identifiers, addresses, strict=True):
         table.add_row(
             identifier,
@@ -89,7 +92,7 @@ def _nodes(status: ClusterStatus) -> Table:
             escape(node.release or "-"),
             "-" if node.table_version is None else str(node.table_version),
             str(node.slots),
-            _some(node.storage_groups),
+            f"{node.share:.0%}",
         )
     return table
 
@@ -124,7 +127,8 @@ def _moves(status: ClusterStatus) -> Table:
             f"({each.bytes_per_second / MB:.1f} MB/s, {each.left_bytes / MB:.1f} MB left)"
             for each in move.copies
         ]
-        table.add_row(*map(str, (move.number, move.source, move.target, move.slots)), move.state, "\n".join(copies))
+        copied = "\n".join(copies) or ("the source prepares its files" if move.state == "copying" else "")
+        table.add_row(*map(str, (move.number, move.source, move.target, move.slots)), move.state, copied)
     return table
 
 
@@ -134,7 +138,13 @@ def _applied(group: GroupStatus) -> str:
     return ", ".join(f"{each.applied} on {each.node}" for each in group.members)
 
 
-def _some(names: tuple[str, ...]) -> str:
-    shown = escape(", ".join(names[:DATABASES_SHOWN]))
-    left = len(names) - DATABASES_SHOWN
-    return f"{shown} and {left} more" if left > 0 else shown
+def _databases(status: ClusterStatus) -> Table:
+    """The largest databases."""
+    found = sorted(status.databases.items(), key=lambda pair: -sum(pair[1].region_bytes.values()))
+    title = "databases" if len(found) <= DATABASES_SHOWN else f"the largest of {len(found)} databases"
+    table = titled_table(title, Column("database", overflow="fold"), *number_columns("MB", "MB to move"), "regions")
+    for path, each in found[:DATABASES_SHOWN]:
+        regions = [f"{size / MB:.1f} MB in {group_name(header)}" for header, size in sorted(each.region_bytes.items())]
+        moving = f"{each.moving_bytes / MB:.1f}" if each.moving_bytes else ""
+        table.add_row(escape(path), f"{sum(each.region_bytes.values()) / MB:.1f}", moving, "\n".join(regions))
+    return table

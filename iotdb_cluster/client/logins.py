@@ -59,7 +59,7 @@ class Login:
 
 
 class Routes:
-    """The client port of the leader of each storage group, at the time of the reports.
+    """The client port of the leader of each device, at the time of the reports.
 
     An outdated route only costs time, because every node forwards calls to the leader.
     """
@@ -72,22 +72,13 @@ class Routes:
                 if group.header is not None and group.leader is not None:
                     heard = (group.term, group.leader)
                     leaders[group.header] = max(heard, leaders.get(group.header, heard))
-        self._addresses = {
-            storage_group: address_of[leaders[header][1]]
-            for report in reports.values()
-            for storage_group, header in report.storage_groups.items()
-            if header in leaders and leaders[header][1] in address_of
-        }
+        self._addresses = {header: address_of.get(leader) for header, (_, leader) in leaders.items()}
+        self._newest = max(reports.values(), key=lambda report: report.age, default=None)
 
     def leader_of(self, device: str) -> Address | None:
         """The client port of the leader for a device; None if it is not known."""
-        path = device
-        while path:
-            address = self._addresses.get(path)
-            if address is not None:
-                return address
-            path = path.rpartition(".")[0]
-        return None
+        header = self._newest.header_of(device) if self._newest else None
+        return None if header is None else self._addresses.get(header)
 
 
 class Logins:

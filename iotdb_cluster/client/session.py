@@ -28,6 +28,7 @@ from iotdb_cluster.tls import File
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
 from iotdb_cluster.types.time_zones import normalised, zone_of
 from iotdb_cluster.wire import structs
@@ -433,6 +434,10 @@ class Session:
         answer = self._call("getProperties", lambda session_id: (), check_answer=lambda answer: None)
         aggregations = tuple(answer.supportedTimeAggregationOperations)
         return ServerProperties(answer.version, aggregations, answer.timestampPrecision)
+
+    def report(self) -> Report:
+        """The state of the node and its cluster, with the databases that the user may see."""
+        return Report.from_json(self._call("report", lambda at: (at,), check_answer=lambda answer: None).json)
 
     # -- inside --------------------------------------------------------------------------------------------------------
 

@@ -74,12 +74,12 @@ def comparison_table(comparisons: Sequence[Comparison]) -> Table:
         *number_columns("points", "min", "mean", "max"),
         *(Column(node, justify="center") for node in dict.fromkeys(each.node for each in comparisons)),
     )
-    for database in dict.fromkeys(each.site.database for each in comparisons):
-        of_site = [each for each in comparisons if each.site.database == database]
+    for path in dict.fromkeys(each.site.path for each in comparisons):
+        of_site = [each for each in comparisons if each.site.path == path]
         values = of_site[0].temperature.values.astype(float)
         figures = (values.min(), values.mean(), values.max()) if len(values) else (float("nan"),) * 3
         table.add_row(
-            database,
+            path.rpartition(".")[2],
             of_site[0].site.station.name,
             f"{of_site[0].points:,}",
             *(f"{figure:.1f}" for figure in figures),

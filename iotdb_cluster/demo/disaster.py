@@ -21,7 +21,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
     """Run the scene on a cluster that is not started yet; True if a new cluster has every point at the end."""
     sites = load_sites(data)[: 2 * SITES_OF_EACH_HALF]
     survivor, *burnt = cluster.nodes
-    dropped = sites[0].database
+    dropped = sites[0].path
 
     def tell(text: str) -> None:
         console.print(f"\n[bold]{text}[/]")

@@ -7,8 +7,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
-from iotdb_cluster.client.admin.calls import ask_current_report
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.questions import ask_in_sql
 from iotdb_cluster.demo.stations import Site, load_sites
@@ -42,8 +41,8 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
 def _spread(cluster: LocalCluster, sites: list[Site], console: Console) -> None:
     """Create the databases; raises `CommandRefused` if a data group gets none."""
     create_databases(cluster.nodes, sites)
-    report = _report_of(cluster.nodes[0])
-    headers, held = sorted(report.slots), Counter(report.storage_groups[site.database] for site in sites)
+    report = cluster.nodes[0].report()
+    headers, held = sorted(report.slots), Counter(report.storage_groups[site.path] for site in sites)
     empty = [header for header in headers if not held[header]]
     if empty:
         raise CommandRefused(f"data group {empty[0]} holds no site, so this run would prove nothing about it")
@@ -62,7 +61,7 @@ def _load(cluster: LocalCluster, loader: Loader, console: Console) -> None:
 
         loader.start()
         loader.wait_for(LOSE_AT, show)
-        led = {node.name: _led_groups(_report_of(node)) for node in cluster.nodes}
+        led = {node.name: _led_groups(node.report()) for node in cluster.nodes}
         lost, lost_at_s = max(cluster.nodes, key=lambda node: led[node.name]), time.monotonic()
         cluster.kill(lost)
         progress.update(task, description=f"[red]{lost.name} lost[/], loading continues")
@@ -81,10 +80,6 @@ def _load(cluster: LocalCluster, loader: Loader, console: Console) -> None:
         f"the cluster could not write for [bold]{longest:.2f} s[/] where that node led (the longest wait, {site}); "
         f"no site at all was written for {loader.longest_silence_s(lost_at_s):.2f} s"
     )
-
-
-def _report_of(node: LocalNode) -> Report:
-    return ask_current_report((node.ip, node.meta_port))
 
 
 def _led_groups(report: Report) -> int:

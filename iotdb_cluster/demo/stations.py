@@ -32,20 +32,20 @@ class Station:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A database with one device that gets the data of a station."""
+    """A path, such as a database, with one device that gets the data of a station."""
 
-    database: str
+    path: str
     station: Station
 
     @property
     def device(self) -> str:
-        return f"{self.database}.{self.station.name}"
+        return f"{self.path}.{self.station.name}"
 
 
-def load_sites(directory: Path) -> list[Site]:
+def load_sites(directory: Path, parent: str = "root") -> list[Site]:
     """Sites that get the data of the stations in turn. Raises `StartRefused` if a file is missing."""
     stations = [_load_station(directory / f"{name}.csv") for name in STATIONS]
-    return [Site(f"root.site{number:02}", stations[number % len(stations)]) for number in range(SITE_COUNT)]
+    return [Site(f"{parent}.site{number:02}", stations[number % len(stations)]) for number in range(SITE_COUNT)]
 
 
 def _load_station(path: Path) -> Station:

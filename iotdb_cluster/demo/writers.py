@@ -22,7 +22,7 @@ def connect(nodes: Sequence[LocalNode]) -> Session:
 def create_databases(nodes: Sequence[LocalNode], sites: Sequence[Site]) -> None:
     with connect(nodes) as session:
         for site in sites:
-            session.set_storage_group(site.database)
+            session.set_storage_group(site.path)
 
 
 class Writers:
@@ -30,7 +30,7 @@ class Writers:
 
     def __init__(self) -> None:
         self.acknowledged: list[tuple[float, float, str]] = []
-        """Begin, acknowledgement and database of each write."""
+        """Begin, acknowledgement and site of each write."""
         self._threads: list[threading.Thread] = []
         self._error: Exception | None = None
 
@@ -42,7 +42,7 @@ class Writers:
             raise self._error
 
     def longest_wait_s(self, since: float, until: float = float("inf")) -> tuple[float, str]:
-        """The longest write that was under way between `since` and `until`, and its database."""
+        """The longest write that was under way between `since` and `until`, and its site."""
         waits = [(end - begin, site) for begin, end, site in self.acknowledged if end >= since and begin < until]
         return max(waits, default=(0.0, ""))
 
@@ -65,7 +65,7 @@ class Writers:
     def _timed(self, site: Site) -> Iterator[None]:
         begin = time.monotonic()
         yield
-        self.acknowledged.append((begin, time.monotonic(), site.database))
+        self.acknowledged.append((begin, time.monotonic(), site.path))
 
 
 class Loader(Writers):
@@ -108,7 +108,7 @@ class SteadyWriters(Writers):
 
     def __init__(self, sites: Sequence[Site], nodes: Sequence[LocalNode]) -> None:
         super().__init__()
-        self.written = {site.database: 0 for site in sites}
+        self.written = {site.path: 0 for site in sites}
         self._nodes = nodes
         self._end = threading.Event()
         for site in sites:
@@ -123,8 +123,8 @@ class SteadyWriters(Writers):
             nodes = tuple(self._nodes)
             with connect(nodes) as session:
                 while not self._end.is_set() and nodes == tuple(self._nodes):
-                    number = self.written[site.database] + 1
+                    number = self.written[site.path] + 1
                     with self._timed(site):
-                        session.insert_row(f"{site.database}.beat", number, ["number"], [number])
-                    self.written[site.database] = number
+                        session.insert_row(f"{site.path}.beat", number, ["number"], [number])
+                    self.written[site.path] = number
                     self._end.wait(BEAT_S)

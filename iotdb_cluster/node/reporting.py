@@ -5,7 +5,9 @@ import resource
 import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from iotdb_cluster.controllers.copies import CopyController
@@ -17,15 +19,21 @@ from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.moves import Decision, MoveRecord
+from iotdb_cluster.partition.placement import WEIGHED_BYTES
 from iotdb_cluster.partition.rebalancing import slots_to_move
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.settings import MIB
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import META_GROUP, NodeId, address_text
-from iotdb_cluster.types.report import GroupReport, MoveReport, Report, Sample, counted
+from iotdb_cluster.types.report import DatabaseReport, GroupReport, MoveReport, Report, Sample, counted
 from iotdb_cluster.version import VERSION
+
+_UNEVEN = 0.7
+"""Nodes are uneven if one holds less than this part of what another one holds."""
 
 
 def node_report(
@@ -39,41 +47,25 @@ def node_report(
     is_stopping: bool,
 ) -> Report:
     state, journal = cluster.state, context.runtime.journal
-    roster, table = state.roster, state.table
-    to_move = 0 if roster is None else slots_to_move(roster.table, roster.staying, state.moves, state.placement.wanted)
     now_ms = context.clock.now_ms()
     members: list[RaftMember] = ([cluster.member] if cluster.member else []) + list(groups)
-    storage_groups: dict[str, NodeId] = {}
-    if table is not None:
-        storage_groups = {path: table.header_of(slot_of(path, table.slot_count)) for path in state.storage_groups}
-    return Report(
+    report = Report(
         node=context.me,
         client_port=context.settings.local_client_port,
         rpc_port=introductions.rpc_port,
         pid=os.getpid(),
-        blind=table is None,
+        blind=True,
         version=VERSION,
         newest_format=introductions.newest_format,
-        cluster_format=None if table is None else state.format,
         format_conflicts=_of_members(introductions.format_conflicts, state),
         cluster_name=context.settings.cluster_name,
-        cluster_id=None if table is None else state.cluster_id.hex(),
-        table_version=None if table is None else table.meta_index,
-        replica_num=None if table is None else table.replica_num,
-        timestamp_precision=None if table is None else state.precision.value,
+        cluster_id=None,
+        table_version=None,
         members=state.nodes,
         groups=tuple(_group_report(member) for member in members),
-        slots={} if table is None else {header: len(table.name_slots_of(header)) for header in table.headers},
-        storage_groups=storage_groups,
-        states={} if roster is None else {each.identifier: _state_of(roster, each.identifier) for each in roster.nodes},
-        group_members=(
-            {} if roster is None else {r.header.identifier: tuple(sorted(r.members)) for r in roster.groups}
-        ),
-        change=None if roster is None else roster.change_under_way or _moving(state, to_move),
-        waits_for=waits_for if table is None else {},
+        waits_for=waits_for,
         silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
         moves=tuple(_move_report(each, copies.progress.get(each.move.number), now_ms) for each in state.moves.records),
-        slots_to_move=to_move,
         is_stopping=is_stopping,
         disk_free_bytes=context.disk.free_bytes(),
         disk_reserve_bytes=context.settings.disk_reserve_mb * MIB,
@@ -84,6 +76,56 @@ def node_report(
             *_ages(context, state),
         ),
     )
+    return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
+
+
+def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
+    table, placement = roster.table, state.placement
+    to_move = slots_to_move(table, roster.staying, state.moves, placement.wanted)
+    moving = {slot for slot, to in {**placement.wanted, **state.moves.targets}.items() if to != table.owners[slot]}
+    databases, buckets, group_bytes = {}, {}, Counter[NodeId]()
+    for path in state.storage_groups:
+        sizes = {NodeId(group): placement.bytes_in(path, slots) for group, slots in table.regions_of(path)}
+        left = sum(size for slot, size in placement.sizes.get(path, {}).items() if slot in moving)
+        databases[path] = DatabaseReport(placement.limits.get(path, 1) or BUCKETS, sizes, left)
+        group_bytes.update(sizes)
+        if table.names.is_spread(path):
+            buckets[path] = tuple(map(table.header_of, table.names.slots_of(path)))
+    return replace(
+        report,
+        blind=False,
+        waits_for={},
+        cluster_format=state.format,
+        cluster_id=state.cluster_id.hex(),
+        table_version=table.meta_index,
+        replica_num=table.replica_num,
+        timestamp_precision=state.precision.value,
+        slots={header: len(table.name_slots_of(header)) for header in table.headers},
+        storage_groups={path: table.header_of(slot_of(path, table.slot_count)) for path in databases},
+        databases=databases,
+        buckets=buckets,
+        group_bytes=dict(group_bytes),
+        states={each.identifier: _state_of(roster, each.identifier) for each in roster.nodes},
+        group_members={each.header.identifier: tuple(sorted(each.members)) for each in roster.groups},
+        change=roster.change_under_way or _moving(state, to_move),
+        slots_to_move=to_move,
+    )
+
+
+def _with_advice(report: Report) -> Report:
+    """If the nodes are uneven, name the databases with a part that is too large for any data group to be even."""
+    shares, total = [report.share_of(node) for node in report.slots], sum(report.group_bytes.values())
+    if report.change or min(shares) >= _UNEVEN * max(shares):
+        return report
+    for path, each in report.databases.items():
+        if each.group_limit < len(shares) and max(each.region_bytes.values()) > max(WEIGHED_BYTES, total / len(shares)):
+            advice = (
+                f"{path} keeps the nodes unbalanced: they hold between {min(shares):.0%} and {max(shares):.0%} of the "
+                "data. This statement spreads it over all nodes, also over later ones: "
+                f"ALTER DATABASE {current_path_text(path)} WITH DATA_REGION_GROUP_NUM={BUCKETS}"
+            )
+            report.databases[path] = replace(each, advice=advice)
+    return report
 
 
 def _ages(context: Context, state: MetaState) -> Iterator[Sample]:

@@ -137,6 +137,7 @@ class ShowTarget(StrEnum):
     """The objects that SHOW lists and COUNT counts."""
 
     DATABASES = "databases"
+    REGIONS = "regions"
     TIMESERIES = "timeseries"
     DEVICES = "devices"
     CHILD_PATHS = "child paths"
@@ -174,6 +175,7 @@ class Show(QueryStatement):
     offset: int = 0
     with_database: bool = False
     latest_first: bool = False
+    with_details: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,10 +5,12 @@ A node reports only what it knows itself. Tools combine the reports of several n
 
 import dataclasses
 import json
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, cast, get_args, get_origin
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.formats import FORMAT_1, FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 
@@ -51,6 +53,20 @@ class MoveReport:
     bytes_per_second: int = 0
 
 
+@dataclass(frozen=True, slots=True)
+class DatabaseReport:
+    """Where a database is. Sizes are those of one replica, and estimates: within a tenth or 4 KB, a second late."""
+
+    group_limit: int
+    """The most data groups that it may use."""
+    region_bytes: dict[NodeId, int]
+    """Its size in each of its data groups, by header."""
+    moving_bytes: int = 0
+    """How much of it still has to change its group."""
+    advice: str | None = None
+    """What to do if it keeps the nodes unbalanced."""
+
+
 SECONDS = (0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """Upper bounds of the histogram buckets for durations."""
 
@@ -88,7 +104,7 @@ class Report:
     slots: dict[NodeId, int] = field(default_factory=dict)
     """Number of slots of each header."""
     storage_groups: dict[str, NodeId] = field(default_factory=dict)
-    """Storage groups and the headers of their data groups."""
+    """Storage groups, and the headers that own the slots of their names."""
     states: dict[NodeId, str] = field(default_factory=dict)
     """State of each node in the meta group: `joining`, `learner`, `voter` or `leaving`."""
     group_members: dict[NodeId, tuple[NodeId, ...]] = field(default_factory=dict)
@@ -123,43 +139,54 @@ class Report:
     """The format that the cluster uses; None while blind, and from releases that do not record it."""
     format_conflicts: dict[str, str] = field(default_factory=dict)
     """Nodes that have no format in common with this one, by address, each with the reason."""
+    databases: dict[str, DatabaseReport] = field(default_factory=dict)
+    buckets: dict[str, tuple[NodeId, ...]] = field(default_factory=dict)
+    """The header of each bucket of the spread databases."""
+    group_bytes: dict[NodeId, int] = field(default_factory=dict)
+    """The size of all databases in each data group."""
 
     @property
     def meta(self) -> GroupReport | None:
         """The meta group, if this node is in it."""
         return next((group for group in self.groups if group.header is None), None)
 
+    @property
+    def age(self) -> tuple[LogIndex, LogIndex]:
+        """By the meta log of its node. Newer reports compare as greater."""
+        version = -1 if self.table_version is None else self.table_version
+        return version, -1 if self.meta is None else self.meta.last_applied
+
+    def header_of(self, device: str) -> NodeId | None:
+        """The header of the data group of a device; None if it is in no database."""
+        path = device
+        while path and path not in self.storage_groups:
+            path = path.rpartition(".")[0]
+        return self.buckets[path][bucket_of(device)] if path in self.buckets else self.storage_groups.get(path)
+
+    def bytes_on(self, node: NodeId) -> int:
+        return sum(size for header, size in self.group_bytes.items() if node in self.group_members.get(header, ()))
+
+    def share_of(self, node: NodeId) -> float:
+        """The part of all data of which a node has a replica."""
+        return self.bytes_on(node) / max(1, sum(self.group_bytes.values()))
+
+    def seen(self, sees: Callable[[str], bool]) -> "Report":
+        """The report without the databases that a user may not see."""
+        names = ("storage_groups", "databases", "buckets")
+        kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
+        return dataclasses.replace(self, **kept)
+
     def to_json(self) -> str:
-        return json.dumps(dataclasses.asdict(self), sort_keys=True)
+        # `dataclasses.asdict` would copy every number first.
+        return json.dumps(self, default=lambda it: {name: getattr(it, name) for name in it.__slots__}, sort_keys=True)
 
     @classmethod
     def from_json(cls, text: str) -> "Report":
         """Parse a report. Unknown fields are ignored."""
         try:
-            raw: dict[str, Any] = json.loads(text)
-            return cls(
-                **_known(cls, raw)
-                | {
-                    "node": _node(raw["node"]),
-                    "newest_format": raw.get("newest_format", FORMAT_2 if "timestamp_precision" in raw else FORMAT_1),
-                    "members": tuple(_node(member) for member in raw["members"]),
-                    "groups": tuple(
-                        GroupReport(**_known(GroupReport, group) | _nodes_of(group, "members", "learners"))
-                        for group in raw["groups"]
-                    ),
-                    "slots": _by_node(raw["slots"]),
-                    "states": _by_node(raw.get("states", {})),
-                    "group_members": {
-                        header: tuple(members) for header, members in _by_node(raw.get("group_members", {})).items()
-                    },
-                    "silent_ms": _by_node(raw.get("silent_ms", {})),
-                    "samples": tuple(
-                        Sample(**_known(Sample, each) | {"counts": tuple(each["counts"])})
-                        for each in raw.get("samples", ())
-                    ),
-                    "moves": tuple(MoveReport(**_known(MoveReport, move)) for move in raw.get("moves", ())),
-                }
-            )
+            raw = json.loads(text)
+            raw.setdefault("newest_format", FORMAT_2 if "timestamp_precision" in raw else FORMAT_1)
+            return cast(Report, _parse_report(raw))
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise MalformedInput(f"not the report of a node: {error!r}") from error
 
@@ -179,19 +206,18 @@ def plural(count: int, noun: str) -> str:
     return noun if count == 1 else f"{noun}s"
 
 
-def _by_node(raw: dict[str, Any]) -> dict[NodeId, Any]:
-    """JSON keys are strings."""
-    return {NodeId(int(identifier)): value for identifier, value in raw.items()}
+def _parser(kind: Any) -> Callable[[Any], Any]:
+    """A function that turns parsed JSON into a value of this type."""
+    if dataclasses.is_dataclass(kind) and isinstance(kind, type):
+        fields = {each.name: _parser(each.type) for each in dataclasses.fields(kind)}
+        return lambda raw: kind(**{name: fields[name](value) for name, value in raw.items() if name in fields})
+    if get_origin(kind) is tuple:
+        item = _parser(get_args(kind)[0])
+        return lambda raw: tuple(map(item, raw))
+    if get_origin(kind) is dict:
+        key, item = str if get_args(kind)[0] is str else int, _parser(get_args(kind)[1])
+        return lambda raw: {key(name): item(value) for name, value in raw.items()}
+    return lambda raw: raw
 
 
-def _nodes_of(raw: dict[str, Any], *names: str) -> dict[str, Any]:
-    return {name: tuple(raw.get(name, ())) for name in names}
-
-
-def _node(raw: dict[str, Any]) -> Node:
-    return Node(**_known(Node, raw))
-
-
-def _known(kind: type, raw: dict[str, Any]) -> dict[str, Any]:
-    names = {item.name for item in dataclasses.fields(kind)}
-    return {name: value for name, value in raw.items() if name in names}
+_parse_report = _parser(Report)

@@ -13,7 +13,7 @@ from iotdb_cluster.cli.target import address_of
 from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
 from iotdb_cluster.errors import CommandRefused, MalformedInput
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import GroupReport, MoveReport, Report
+from iotdb_cluster.types.report import DatabaseReport, GroupReport, MoveReport, Report
 
 NODES = tuple(Node("127.0.0.1", 9000 + n, NodeId(n), 40_000 + n) for n in (1, 2, 3))
 LONG_NAMES = tuple(dataclasses.replace(node, identifier=NodeId(2_000_000_000 + node.identifier)) for node in NODES)
@@ -94,7 +94,19 @@ def test_a_cluster_that_does_not_answer_is_said_so(monkeypatch):
 
 
 def test_the_status_is_shown_and_is_json():
-    status = merge_reports([report(1, group(None, 1, 1), group(2, None, 1))])
+    sent = report(
+        1,
+        group(None, 1, 1),
+        group(2, None, 1),
+        databases={"root.a": DatabaseReport(2, {1: 3_000_000, 2: 1_000_000}, 700_000, "spread [it]")},
+        buckets={"root.a": (1, 2) * 60},
+        group_bytes={1: 3_000_000, 2: 1_000_000},
+        group_members={1: (1, 2), 2: (2, 3)},
+        moves=(MoveReport(7, 1, 2, 20, "copying"),),
+    )
+    assert sent == Report.from_json(sent.to_json())
+    status = merge_reports([sent])
+    assert [(3_000_000, 0.75), (4_000_000, 1.0), (1_000_000, 0.25)] == [(n.data_bytes, n.share) for n in status.nodes]
     console = Console(width=160, record=True, file=open("/dev/null", "w"))  # noqa: SIM115
     show_status(status, console, ("127.0.0.1", 9001))
     text = console.export_text()
@@ -104,11 +116,14 @@ def test_the_status_is_shown_and_is_json():
         "no response",
         "data 2",
         "none",
-        "root.a, root.c",
+        "75%",
+        "root.a 4.0 0.7 3.0 MB in data 1 1.0 MB in data 2",
+        "the source prepares its files",
+        "spread [it]",
         "replicas: 3",
         "times in ns",
     ):
-        assert expected in text
+        assert expected in " ".join(text.split())
     assert "weather" == json.loads(json.dumps(status.as_json()))["cluster_name"]
 
 

@@ -23,7 +23,6 @@ from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import Report
 
 
 @pytest.fixture(scope="module")
@@ -74,7 +73,7 @@ def test_expected_times_ascend_although_the_files_go_back(sites):
 def test_every_data_group_of_three_nodes_holds_some_sites(sites):
     nodes = [Node("127.0.0.1", port, NodeId(port), port + 10) for port in (1, 2, 3)]
     table = PartitionTable.initial(nodes, replica_num=3)
-    held = Counter(table.header_of(slot_of(site.database)) for site in sites)
+    held = Counter(table.header_of(slot_of(site.path)) for site in sites)
     assert {1, 2, 3} == set(held)
     assert 16 == held.total()
 
@@ -82,14 +81,13 @@ def test_every_data_group_of_three_nodes_holds_some_sites(sites):
 def test_a_data_group_without_a_site_stops_it(sites, monkeypatch):
     nodes = [Node("127.0.0.1", port, NodeId(port), port + 10) for port in (1, 2, 3)]
     table = PartitionTable.initial(nodes, replica_num=3)
-    owners = {site.database: table.header_of(slot_of(site.database)) for site in sites}
-    report = report_of_slots(1, {1: 1, 2: 1, 3: 1}, owners)
-    cluster = SimpleNamespace(nodes=NODES)
+    owners = {site.path: table.header_of(slot_of(site.path)) for site in sites}
+    report = SimpleNamespace(slots={1: 1, 2: 1, 3: 1}, storage_groups=owners)
+    cluster = SimpleNamespace(nodes=[SimpleNamespace(report=lambda: report)])
     monkeypatch.setattr(load_and_lose, "create_databases", lambda nodes, names: None)
-    monkeypatch.setattr(load_and_lose, "ask_current_report", lambda address: report)
     console = Console(file=io.StringIO())
     load_and_lose._spread(cluster, sites, console)
-    of_two = [site for site in sites if 3 != table.header_of(slot_of(site.database))]
+    of_two = [site for site in sites if 3 != table.header_of(slot_of(site.path))]
     with pytest.raises(CommandRefused, match="data group 3 holds no site"):
         load_and_lose._spread(cluster, of_two, console)
 
@@ -141,7 +139,7 @@ def test_a_single_spoilt_point_is_found(sites, monkeypatch, spoil, expected):
         return spoil(points) if (node, path) == (1, "root.site05.sand_point.temperature") else points
 
     read_with(monkeypatch, comparison, read)
-    bad = [(each.site.database, each.node, each.fault) for each in compare_all(sites[4:6], NODES) if each.fault]
+    bad = [(each.site.path, each.node, each.fault) for each in compare_all(sites[4:6], NODES) if each.fault]
     assert [("root.site05", "node1", "{} missing, {} extra, {} different".format(*expected))] == bad
 
 
@@ -199,38 +197,27 @@ def test_a_writer_that_fails_ends_the_job(sites, monkeypatch):
         loader.join()
 
 
-# ---- what moves
+# ---- growing and shrinking
 
 
-def report_of_slots(table_version, slots, owners):
-    node = Node("127.0.0.1", 1, NodeId(1), 2)
-    return Report(
-        node=node, client_port=3, pid=4, blind=False, version="", cluster_name="", cluster_id="",
-        table_version=table_version, slots=slots, storage_groups=owners,
-    )  # fmt: skip
-
-
-def test_slots_with_another_owner_have_moved_and_those_with_data_are_told_apart():
-    watch = TimeLine(Console(), [having_written((0.0, 1.0, "root.a"))])
-    watch.take(report_of_slots(5, {1: 10, 2: 10}, {"root.a": 1, "root.b": 1}))
-    watch.take(report_of_slots(6, {1: 7, 2: 10, 3: 3}, {"root.a": 3, "root.b": 3}))
-    watch.take(report_of_slots(5, {1: 10, 2: 10}, {"root.a": 1, "root.b": 1}))  # a node that is behind
-    watch.take(report_of_slots(8, {2: 14, 3: 6}, {"root.a": 2, "root.b": 3}))
-    assert [(3, 1), (7, 1)] == [move[1:] for move in watch.moves]
-    assert (10, 2) == watch.moved()
-    assert (0, 0) == watch.moved(0.0, watch.moves[0][0])
-
-
-def test_the_time_line_shows_what_moved_and_the_longest_wait_in_each_step():
+def test_the_time_line_shows_the_longest_wait_in_each_step():
     console = Console(width=120, record=True, file=io.StringIO())
-    line = TimeLine(console, [Writers()])
+    line = TimeLine(console)
     with line.step("a node joins") as step:
         pass
     step.begin, step.end = line.begun + 1.0, line.begun + 3.5
     begun = line.begun
-    line.moves += [(begun + 2.0, 2500, 0), (begun + 4.0, 7, 0)]
     console.print(line.table(having_written((begun + 1.5, begun + 2.25, "a"), (begun + 0.5, begun + 0.75, "b"))))
-    assert ["1.0", "a", "node", "joins", "2.5", "2,500", "0.75"] == console.export_text().splitlines()[-2].split()
+    assert ["1.0", "a", "node", "joins", "2.5", "0.75"] == console.export_text().splitlines()[-2].split()
+
+
+def test_uneven_shares_are_shown_and_end_the_scene():
+    report = SimpleNamespace(share_of={1: 0.75, 2: 0.25}.get)
+    nodes = [SimpleNamespace(name=f"node{each}", identifier=each, report=lambda: report) for each in (1, 2)]
+    console = Console(record=True, file=io.StringIO())
+    with pytest.raises(CommandRefused, match="not spread evenly"):
+        grow_and_shrink._show_shares(SimpleNamespace(nodes=nodes, wait_until_ready=lambda: None), TimeLine(console))
+    assert "node1 75%, node2 25%" in console.export_text()
 
 
 @pytest.mark.parametrize(("found", "is_good"), [([1, 2, 3], True), ([1, 3], False), ([1, 2, 3, 4], False)])

@@ -333,6 +333,8 @@ def test_an_operator_sees_which_nodes_are_lost(visit: Visit, tmp_path: Path) -> 
         page = visit(http, "/#cluster")
         expect(page.locator(".health")).to_have_text("healthy")
         expect(page.locator(".node-card .lamp.good")).to_have_count(3)
+        http.post("/rest/v2/nonQuery", {"sql": "CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM=2"})
+        expect(page.locator(".databases tbody tr", has_text="root.plant").locator(".member")).to_have_count(2)
         nodes[2].stop()
         address = ":".join(map(str, nodes[2].meta_address))
         expect(page.locator(".health")).to_have_text("degraded (2 of 3 nodes)")

@@ -2,8 +2,12 @@
 
 import itertools
 
+import numpy as np
+import pyarrow as pa
 import pytest
 
+from iotdb_cluster.client.admin.calls import ask_current_report, ask_health
+from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.nodes.rig import logged_in, wait_for
@@ -25,7 +29,7 @@ def session(request, trio):
 
 
 def groups_of(trio, path):
-    return len(trio[0]._process._node.cluster.state.table.regions_of(path))
+    return len(ask_current_report(trio[0].meta_address).databases[path].region_bytes)
 
 
 @pytest.mark.parametrize(
@@ -83,3 +87,41 @@ def test_alter_needs_the_privilege_for_databases(trio, path):
             main.execute(f"GRANT MANAGE_DATABASE ON root.** TO USER {user}")
             other.execute(f"ALTER DATABASE {path} WITH DATA_REGION_GROUP_NUM=3")
         main.execute(f"DROP USER {user}")
+
+
+def test_show_regions_and_details_tell_where_a_database_is(trio, session, path):
+    session.execute(f"CREATE DATABASE {path} WITH DATA_REGION_GROUP_NUM=2")
+    session.execute(f"CREATE DATABASE {path}_other")
+    session.insert_tablet(f"{path}.d", pa.table({"time": range(5_000), "s": np.random.default_rng(1).random(5_000)}))
+
+    def regions():
+        return session.query(f"SHOW DATA REGIONS OF DATABASE {path}, root.absent").to_arrow().to_pylist()
+
+    rows = wait_for(lambda: (found := regions()) and any(row["SizeBytes"] for row in found) and found, "sizes")
+    report = trio[0].report()
+    replicas = [(group, node) for group in sorted(set(report.buckets[path])) for node in report.group_members[group]]
+    assert [(row["RegionId"], row["DataNodeId"]) for row in rows] == replicas
+    assert {(row["Database"], row["Status"], row["SeriesSlotNum"]) for row in rows} == {(path, "Running", 60)}
+    assert {row["RegionId"] for row in rows if row["SizeBytes"]} == {report.header_of(f"{path}.d")}
+    assert {row["RpcPort"] for row in rows} == {node.client_address[1] for node in trio}
+    details = session.query("SHOW DATABASES DETAILS root.groups*" if session.todays_sql else "SHOW DATABASES DETAILS")
+    numbers = {row[0]: row[-3:] for row in details}
+    assert (numbers[path], numbers[f"{path}_other"]) == ((2, 1, 2), (3, 1, 120))
+
+
+def test_a_direct_session_writes_each_device_to_its_leader(trio, path):
+    with Session([node.client_address for node in trio], direct=True) as session:
+        session.execute(f"CREATE DATABASE {path}")
+        table, headers = trio[0]._process._node.cluster.state.table, {node.node.identifier: node for node in trio}
+        for device in (f"{path}.d{number}" for number in range(12)):
+            session.insert_row(device, 1, ["s"], [1])
+            leader = headers[table.region_of(path, device).group]
+            assert session._logins.failover_for(device).address == leader.client_address
+            with SeriesReader(leader.meta_address) as reader:
+                assert reader.read(f"{device}.s").values.tolist() == [1]
+
+
+def test_reports_name_only_the_databases_that_the_caller_may_see(trio, session, path):
+    session.execute(f"CREATE DATABASE {path}")
+    assert path in session.report().databases
+    assert path not in ask_health(trio[0].client_address, confirm=False).to_json()

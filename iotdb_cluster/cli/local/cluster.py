@@ -22,7 +22,7 @@ from typing import Any
 import yaml
 
 from iotdb_cluster.cli.local.background_node import spawn_node
-from iotdb_cluster.client.admin.calls import ask_report
+from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.files.new_files import write_file
@@ -81,6 +81,9 @@ class LocalNode:
     def console(self) -> str:
         """The address to open in a browser."""
         return f"{self.scheme}://{self.ip}:{self.http_port}"
+
+    def report(self) -> Report:
+        return ask_current_report((self.ip, self.meta_port))
 
     def described(self) -> dict[str, Any]:
         """The node in the line that `iotdb-cluster local` prints."""

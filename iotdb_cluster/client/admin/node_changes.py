@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
-from iotdb_cluster.client.admin.status import describe_moves
+from iotdb_cluster.client.admin.status import MB, describe_moves
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NoLeader, OutcomeUnknown, RequestError, StatusCode, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.report import NO_ANSWER_YET, Report, counted
+from iotdb_cluster.types.report import NO_ANSWER_YET, MoveReport, Report, counted
 
 AGREE = -1
 REJECT = -3
@@ -211,12 +211,17 @@ def _waits_for(report: Report, leaving: frozenset[NodeId] = frozenset()) -> str:
 
 
 def _progress(report: Report, identifier: NodeId) -> str:
-    slots = report.slots.get(identifier, 0)
+    slots = counted(report.slots.get(identifier, 0), "slot")
     groups = sum(identifier in members for header, members in report.group_members.items() if header != identifier)
-    copied = describe_moves([move for move in report.moves if move.source == identifier])
-    others = counted(groups, "data group")
-    drained = f"leaving: it owns {counted(slots, 'slot')} and is in {others} of others"
-    return f"{drained}; {copied}" if copied else drained
+    copied = _copied(report, [move for move in report.moves if move.source == identifier])
+    return f"leaving: it owns {slots} and is in {counted(groups, 'data group')} of others{copied}"
+
+
+def _copied(report: Report, moves: Sequence[MoveReport]) -> str:
+    """What all groups still have to hand over, and the progress of the copies that the reporting node makes."""
+    left = sum(each.moving_bytes for each in report.databases.values())
+    texts = f"{left / MB:.1f} MB still have to change groups" if left else "", describe_moves(moves)
+    return "".join(f"; {text}" for text in texts if text)
 
 
 class NodeEnded(CommandRefused):
@@ -276,6 +281,8 @@ class JoinWatch(_Watch):
             left = describe_join(report)
             if report is not None and left is None:
                 self._tell(f"node {report.node.identifier} is in: {_share(report)}")
+                for advice in filter(None, (each.advice for each in report.databases.values())):
+                    self.say(advice)
                 return report
             self._tell(left or "")
             time.sleep(POLL_S)
@@ -298,9 +305,8 @@ def describe_join(report: Report | None) -> str | None:
     held = {group.header for group in report.groups if me in group.members}
     missing = len(wanted - held)
     if not missing and report.slots_to_move:
-        copied = describe_moves(report.moves)
-        moved = f"slots move: it has {report.slots[me]}, {report.slots_to_move} still to move"
-        return f"{moved}; {copied}" if copied else moved
+        copied = _copied(report, report.moves)
+        return f"slots move: it has {report.slots[me]}, {report.slots_to_move} still to move{copied}"
     if missing or report.change is not None:
         behind = f"it catches up in {counted(missing, 'data group')}" if missing else "it has caught up"
         return f"it is on the ring; {behind} ({report.change or 'members change'})"
@@ -310,4 +316,5 @@ def describe_join(report: Report | None) -> str | None:
 def _share(report: Report) -> str:
     me = report.node.identifier
     groups = sum(me in members for members in report.group_members.values())
-    return f"{counted(report.slots.get(me, 0), 'slot')}, a replica of {counted(groups, 'data group')}"
+    data = f", {report.share_of(me):.0%} of the data" if any(report.group_bytes.values()) else ""
+    return f"{counted(report.slots.get(me, 0), 'slot')}, a replica of {counted(groups, 'data group')}{data}"

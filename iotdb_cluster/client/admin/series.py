@@ -17,7 +17,7 @@ from iotdb_cluster.payloads.schemas import decode_schemas
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
 
@@ -80,7 +80,7 @@ class SeriesReader:
         return Points(np.concatenate(times), np.concatenate(values))
 
     def _header(self, path: str) -> Any:
-        for database, header in self._report.storage_groups.items():
-            if is_prefix(database, path):
-                return next(node_struct(node) for node in self._report.members if node.identifier == header)
-        raise StorageGroupUnknown(f"{path} is in no database")
+        header = self._report.header_of(split_series(path)[0])
+        if header is None:
+            raise StorageGroupUnknown(f"{path} is in no database")
+        return next(node_struct(node) for node in self._report.members if node.identifier == header)

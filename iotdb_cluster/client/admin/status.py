@@ -10,7 +10,15 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
 from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
-from iotdb_cluster.types.report import CERTIFICATE_DAYS, GroupReport, MoveReport, Report, counted, group_name
+from iotdb_cluster.types.report import (
+    CERTIFICATE_DAYS,
+    DatabaseReport,
+    GroupReport,
+    MoveReport,
+    Report,
+    counted,
+    group_name,
+)
 
 ANSWER_TIMEOUT_MS = 2_000
 MB = 1_000_000
@@ -30,7 +38,7 @@ class NodeStatus:
     table_version: LogIndex | None
     slots: int
     storage_groups: tuple[str, ...]
-    """The databases of this node's own data group, sorted."""
+    """The databases with a part in this node's own data group, sorted."""
     state: str = "voter"
     """Its part in the meta group: joining, learner, voter or leaving."""
     silent_s: float | None = None
@@ -40,6 +48,10 @@ class NodeStatus:
     """The newest format that its release reads."""
     certificate_expiry_days: float | None = None
     """None without TLS."""
+    data_bytes: int = 0
+    """The estimated size of all of its replicas."""
+    share: float = 0.0
+    """The part of all data of which it has a replica."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +122,7 @@ class ClusterStatus:
     """False while a node reads a newer format than the cluster uses, or cannot read the cluster's."""
     format_conflicts: dict[str, str] = field(default_factory=dict)
     """Nodes that others refuse because of their format, by address, each with the reason."""
+    databases: dict[str, DatabaseReport] = field(default_factory=dict)
 
     @property
     def can_write(self) -> bool:
@@ -149,7 +162,7 @@ def ask_cluster(address: Address) -> ClusterStatus:
 
 def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
     """The node with the newest meta log decides who is a member."""
-    newest = max(reports, key=_age)
+    newest = max(reports, key=lambda report: report.age)
     by_identifier = {report.node.identifier: report for report in reports}
     members = newest.members or (newest.node,)
     silent_ms = next((report.silent_ms for report in reports if report.silent_ms), {})
@@ -173,6 +186,7 @@ def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
         format=None if newest.blind else used,
         upgrade_complete=not conflicts and (newest.blind or all(each.newest_format == used for each in reports)),
         format_conflicts=conflicts,
+        databases=newest.databases,
     )
 
 
@@ -192,14 +206,10 @@ def _move_status(move: MoveReport, reports: Sequence[Report]) -> MoveStatus:
     return MoveStatus(move.number, move.source, move.target, move.slots, move.state, tuple(copies))
 
 
-def _age(report: Report) -> tuple[LogIndex, LogIndex]:
-    """The age of a report, by the meta log of its node. Newer reports compare as greater."""
-    version = -1 if report.table_version is None else report.table_version
-    return version, -1 if report.meta is None else report.meta.last_applied
-
-
 def _node_status(node: Node, report: Report | None, newest: Report, silent_ms: int | None) -> NodeStatus:
-    owned = sorted(name for name, header in newest.storage_groups.items() if header == node.identifier)
+    owned = sorted(
+        name for name, header in newest.storage_groups.items() if node.identifier in newest.buckets.get(name, [header])
+    )
     samples = () if report is None else report.samples
     return NodeStatus(
         identifier=node.identifier,
@@ -217,6 +227,8 @@ def _node_status(node: Node, report: Report | None, newest: Report, silent_ms: i
         release=None if report is None else report.version,
         newest_format=None if report is None else report.newest_format,
         certificate_expiry_days=next((each.value for each in samples if each.name == CERTIFICATE_DAYS), None),
+        data_bytes=newest.bytes_on(node.identifier),
+        share=round(newest.share_of(node.identifier), 3),
     )
 
 

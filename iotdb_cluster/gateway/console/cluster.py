@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
 from starlette.responses import JSONResponse, Response
 
@@ -24,7 +24,7 @@ def overview(call: Call) -> Response:
     """GET `/api/cluster`: what `iotdb-cluster status --json` prints, a verdict, and each node's checks and metrics."""
     with call.session(timeout_ms=LOGIN_TIMEOUT_MS) as session:
         reports = _all_reports(call.gateway.settings.nodes, session)
-    status = merge_reports(reports)
+        status = replace(merge_reports(reports), databases=session.report().databases)
     nodes = {
         report.node.identifier: {
             "version": report.version,

@@ -1,10 +1,11 @@
-// Page "Cluster": nodes, groups, moves and problems, live. The badge in the header shows the same state.
+// Page "Cluster": nodes, databases, groups, moves and problems, live. The badge in the header shows the same state.
 
 import { isAbort, request } from "./api.js";
 import { bytes, failed, h, loading, number } from "./dom.js";
 
 const PAGE_REFRESH_MS = 2000;
 const BADGE_REFRESH_MS = 5000;
+const DATABASES_SHOWN = 20;
 const TIMEOUT_MS = 20000; // A gateway that hangs must not leave the badge green.
 
 let latest = null; // the last response of the gateway, or {error}
@@ -56,22 +57,27 @@ function draw(place, now, previous) {
   };
   const tile = (name, value, note = "") => h("div", { class: "card tile" }, h("small", {}, name), h("b", {}, value), h("span", {}, note));
   const total = (count) => { const rates = Object.keys(nodes).map((id) => rate(id, count)); return rates.some((each) => each !== null) ? rates.reduce((a, b) => a + (b ?? 0), 0) : null; };
+  const databases = Object.entries(cluster.databases).sort(([, a], [, b]) => sizeOf(b) - sizeOf(a));
+  const advice = databases.map(([, each]) => each.advice).filter(Boolean);
   place.replaceChildren(h("div", {},
     h("h1", {}, cluster.cluster_name === "default" ? "Cluster" : cluster.cluster_name),
-    health.problems.length ? h("ul", { class: `card problems ${health.state}`, role: "alert" }, health.problems.map((text) => h("li", {}, text))) : h("p", { class: "card fine" }, "Everything is in order."),
+    health.problems.length ? h("ul", { class: `card problems ${health.state}`, role: "alert" }, health.problems.map((text) => h("li", {}, text))) : !advice.length && h("p", { class: "card fine" }, "Everything is in order."),
+    advice.map((text) => h("p", { class: "card advice" }, text)),
     h("div", { class: "tiles" },
       tile("Nodes", `${alive} of ${cluster.nodes.length}`, alive === cluster.nodes.length ? "all respond" : "respond"),
       tile("Groups", `${cluster.groups.filter(isLed).length} of ${cluster.groups.length}`, "have a leader"),
       tile("Requests", total(calls) === null ? "…" : `${number(Math.round(total(calls)))}/s`, "from clients"),
-      tile("Rebalancing", cluster.moves.length ? `${number(cluster.slots_to_move)} slots` : "none", cluster.change ?? "no data is moving")),
+      tile("Rebalancing", cluster.slots_to_move ? `${number(cluster.slots_to_move)} slots` : cluster.change ? "pending" : "none", cluster.change ?? "no data is moving")),
     h("h2", {}, "Nodes"),
     h("div", { class: "nodes" }, cluster.nodes.map((node) => nodeCard(node, nodes[node.identifier], cluster, rate, calls))),
+    databases.length ? h("h2", {}, databases.length > DATABASES_SHOWN ? `The largest of ${number(databases.length)} databases` : "Databases") : null,
+    databases.length ? databaseTable(databases.slice(0, DATABASES_SHOWN), nameOf) : null,
     cluster.moves.length ? h("h2", {}, "Moving slots") : null,
     cluster.moves.length ? h("div", { class: "card rows" }, h("table", {},
-      h("thead", {}, h("tr", {}, ["From", "To", "Slots", "State", "Copied"].map((text) => h("th", {}, text)))),
+      h("thead", {}, h("tr", {}, ["From", "To", "Slots", "State", "Copied"].map((text, at) => h("th", { class: at === 2 ? "number" : "" }, text)))),
       h("tbody", {}, cluster.moves.map((move) => {
         const [copied, all] = ["copied_bytes", "total_bytes"].map((name) => move.copies.reduce((a, copy) => a + copy[name], 0));
-        return h("tr", {}, h("td", {}, nameOf(move.source)), h("td", {}, nameOf(move.target)), h("td", { class: "number" }, move.slots), h("td", {}, move.state), h("td", {}, h("progress", { max: all || 1, value: copied }), ` ${bytes(copied)}`));
+        return h("tr", {}, h("td", {}, nameOf(move.source)), h("td", {}, nameOf(move.target)), h("td", { class: "number" }, move.slots), h("td", {}, move.state), move.state === "copying" && !move.copies.length ? h("td", {}, "the source prepares its files") : h("td", {}, h("progress", { max: all || 1, value: copied }), ` ${bytes(copied)}`));
       })))) : null,
     h("h2", {}, "Groups"),
     h("div", { class: "card rows" }, h("table", {},
@@ -82,6 +88,18 @@ function draw(place, now, previous) {
         h("td", { class: "number" }, group.term),
         h("td", { class: "number" }, number(group.commit)),
         h("td", {}, members[group.group].map((id) => member(group, id))))))))));
+}
+
+const sizeOf = (database) => Object.values(database.region_bytes).reduce((a, b) => a + b, 0);
+
+function databaseTable(databases, nameOf) {
+  return h("div", { class: "card rows databases" }, h("table", {},
+    h("thead", {}, h("tr", {}, ["Database", "Size", "Still to move", "Regions, by data group"].map((text, at) => h("th", { class: at === 1 || at === 2 ? "number" : "" }, text)))),
+    h("tbody", {}, databases.map(([path, each]) => h("tr", {},
+      h("td", {}, path),
+      h("td", { class: "number" }, bytes(sizeOf(each))),
+      h("td", { class: "number" }, each.moving_bytes ? bytes(each.moving_bytes) : "–"),
+      h("td", {}, Object.entries(each.region_bytes).map(([header, size]) => h("span", { class: "member" }, `${nameOf(Number(header))} · ${bytes(size)}`))))))));
 }
 
 function nodeCard(node, own, cluster, rate, calls) {
@@ -97,6 +115,7 @@ function nodeCard(node, own, cluster, rate, calls) {
     fact("Client port", node.client_port),
     fact("Leads", `${leads} ${leads === 1 ? "group" : "groups"}`),
     fact("Slots", number(node.slots)),
+    fact("Data", `${bytes(node.data_bytes)} (${Math.round(node.share * 100)} %)`),
     fact("Requests", rate(id, calls) === null ? "…" : `${number(Math.round(rate(id, calls)))}/s`),
     fact("CPU", busy === null ? "…" : `${Math.round(busy * 100)} %`),
     fact("Memory", bytes(sum(own, "process_resident_memory_bytes"))),

@@ -39,6 +39,11 @@ DATABASES: Columns = {
         Heading("TimePartitionInterval", "partition_length", INT64),
     ],
 }
+DATABASE_DETAILS = [
+    Heading(f"{bound}{kind}RegionGroupNum", fact, INT32)
+    for kind in ("Schema", "Data")
+    for bound, fact in (("", "groups"), ("Min", "least_groups"), ("Max", "most_groups"))
+]
 _STORAGE = _texts(database="storage group", stored_type="dataType", encoding="encoding", compression="compression")
 TIMESERIES: Columns = {
     Dialect.V2020: [*_texts(path="timeseries"), *_STORAGE],

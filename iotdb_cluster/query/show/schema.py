@@ -17,13 +17,14 @@ from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.show import columns
 from iotdb_cluster.query.show.columns import Columns, Row, answer_of
-from iotdb_cluster.query.show.server import replicas
+from iotdb_cluster.query.show.server import show_regions
 from iotdb_cluster.sql.expressions import Call, Expression, Path
 from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowTarget, TimeFilter
 from iotdb_cluster.sql.times import LEAST_TIME
 from iotdb_cluster.sql.tree import Item, Query
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern, rule_for
@@ -74,9 +75,11 @@ class SchemaListing:
             return await self._count()
         match statement.target:
             case ShowTarget.DATABASES:
-                facts = {"replicas": replicas(self._node), "partition_origin": 0, "partition_length": _WEEK_MS}
-                found = await self._databases()
-                return self._answer(columns.DATABASES, [{"database": self._text(path), **facts} for path in found])
+                details = columns.DATABASE_DETAILS if statement.with_details else []
+                rows = map(self._database_row, await self._databases())
+                return answer_of(columns.DATABASES[self._dialect] + details, rows)
+            case ShowTarget.REGIONS:
+                return await show_regions(self._node, {path: self._text(path) for path in await self._databases()})
             case ShowTarget.TIMESERIES:
                 return self._answer(columns.TIMESERIES, map(self._series_row, await self._series(self._cut)))
             case ShowTarget.DEVICES:
@@ -130,8 +133,17 @@ class SchemaListing:
     # ---- databases
 
     async def _databases(self) -> list[str]:
-        matches = self._rules.matcher(self._pattern)
-        return list(filter(matches, filter(self._sees, (await self._catalog.level_with_meta()).storage_groups)))
+        matchers = [self._rules.matcher(pattern) for pattern in self._statement.patterns]
+        seen = filter(self._sees, (await self._catalog.level_with_meta()).storage_groups)
+        return [path for path in seen if any(matches(path) for matches in matchers)]
+
+    def _database_row(self, path: str) -> Row:
+        table, placement = self._node.cluster.ready_table(), self._node.cluster.ready_state().placement
+        return {
+            "database": self._text(path), "replicas": table.replica_num, "partition_origin": 0,
+            "partition_length": _WEEK_MS, "groups": len(table.regions_of(path)), "least_groups": 1,
+            "most_groups": placement.limits.get(path, 1) or BUCKETS,
+        }  # fmt: skip
 
     async def _ttls(self) -> Answer:
         """In 2020 the statement names whole databases, and those without a time to live have a row, too."""

@@ -1,6 +1,6 @@
 """SHOW for the cluster and for this node."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.errors import RequestError
@@ -20,6 +20,10 @@ _ADDRESS = (("RpcAddress", TEXT), ("RpcPort", INT32))
 """Java clients ask for the addresses regularly, and use them when their node fails."""
 _DATA_NODES = (("NodeID", INT32), ("Status", TEXT), *_ADDRESS, ("DataRegionNum", INT32), ("SchemaRegionNum", INT32))
 _CLUSTER = (("NodeID", INT32), ("NodeType", TEXT), ("Status", TEXT), ("InternalAddress", TEXT), ("InternalPort", INT32))
+_REGIONS = (
+    ("RegionId", INT32), ("Type", TEXT), ("Status", TEXT), ("Database", TEXT), ("SeriesSlotNum", INT32),
+    ("DataNodeId", INT32), *_ADDRESS, ("SizeBytes", INT64),
+)  # fmt: skip
 _PARAMETERS = ("memtable_limit_mb", "log_keep_mb", "query_memory_limit_mb", "query_timeout_ms", "fetch_size")
 _NEVER_EXIST = {
     "triggers": ("TriggerName", "Event", "Type", "State", "PathPattern", "ClassName", "NodeID"),
@@ -36,7 +40,7 @@ class _Member(NamedTuple):
     node: Node
     status: str
     client_port: int | None
-    groups: int
+    groups: list[int]
 
 
 async def show_server(what: str, node: NodeParts, dialect: Dialect, user: str) -> Answer:
@@ -47,15 +51,16 @@ async def show_server(what: str, node: NodeParts, dialect: Dialect, user: str) -
             versions = {"version": CURRENT_INTERFACE_VERSION, "version_2020": INTERFACE_VERSION}
             return answer_of(VERSIONS[dialect], [{**versions, "build": f"iotdb-cluster {VERSION}"}])
         case "datanodes" | "cluster" | "available urls":
-            return _members(what, await gather([_member(node, each) for each in node.cluster.ready_state().nodes]))
+            return _members(what, await _all_members(node))
         case "functions":
             rows = [(name.upper(), "native", "", "AVAILABLE") for name in sorted(AGGREGATES)]
             rows += [(name.upper(), "built-in scalar", "", "AVAILABLE") for name in sorted(SCALARS)]
             return _texts(("FunctionName", "FunctionType", "ClassName(UDF)", "State"), rows)
         case "variables":
+            replicas = node.cluster.ready_table().replica_num
             variables: dict[str, Cell] = {
-                "ClusterName": "iotdb-cluster", "DataReplicationFactor": replicas(node),
-                "SchemaReplicationFactor": replicas(node), "ReadConsistencyLevel": settings.read_consistency,
+                "ClusterName": "iotdb-cluster", "DataReplicationFactor": replicas,
+                "SchemaReplicationFactor": replicas, "ReadConsistencyLevel": settings.read_consistency,
                 "TimestampPrecision": node.precision,
             }  # fmt: skip
             return _texts(("Variable", "Value"), variables.items())
@@ -73,11 +78,18 @@ async def show_server(what: str, node: NodeParts, dialect: Dialect, user: str) -
     return _texts(_NEVER_EXIST[what], [])
 
 
-def replicas(node: NodeParts) -> int:
-    """The number of copies of each point."""
-    table = node.cluster.ready_state().table
-    assert table is not None, "a ready state has a table"
-    return table.replica_num
+async def show_regions(node: NodeParts, databases: Mapping[str, str]) -> Answer:
+    """A row for each replica of each region. `databases` has the text of each path."""
+    members = await _all_members(node)
+    size_of, table = node.cluster.ready_state().placement.bytes_in, node.cluster.ready_table()
+    rows = [
+        (group, "DataRegion", status, text, len(slots), at.identifier, at.ip, port, size_of(path, slots))
+        for path, text in databases.items()
+        for group, slots in table.regions_of(path)
+        for at, status, port, groups in members
+        if group in groups
+    ]
+    return table_answer(_REGIONS, rows)
 
 
 def _texts(labels: Sequence[str], rows: Iterable[Sequence[Cell]]) -> Answer:
@@ -91,9 +103,12 @@ def _members(what: str, found: Sequence[_Member]) -> Answer:
         return table_answer(
             _CLUSTER, [(node.identifier, "DataNode", status, node.ip, node.meta_port) for node, status, _, _ in found]
         )
-    return table_answer(
-        _DATA_NODES, [(node.identifier, status, node.ip, port, groups, groups) for node, status, port, groups in found]
-    )
+    rows = [(node.identifier, status, node.ip, port, len(groups), len(groups)) for node, status, port, groups in found]
+    return table_answer(_DATA_NODES, rows)
+
+
+async def _all_members(node: NodeParts) -> list[_Member]:
+    return await gather([_member(node, each) for each in node.cluster.ready_state().nodes])
 
 
 async def _member(parts: NodeParts, node: Node) -> _Member:
@@ -106,12 +121,12 @@ async def _member(parts: NodeParts, node: Node) -> _Member:
             port = (await context.peers.introduce(node.ip, node.meta_port, ALIVE_TIMEOUT_MS)).client_port
         except RequestError:
             status = "Unknown"
-    return _Member(node, status, port, sum(node.identifier in record.members for record in roster.groups))
+    groups: list[int] = [each.header.identifier for each in roster.groups if node.identifier in each.members]
+    return _Member(node, status, port, groups)
 
 
 def _flush_tasks(node: NodeParts) -> list[tuple[str, int]]:
-    table = node.cluster.ready_state().table
-    groups = [node.groups.serving(GroupId(header)) for header in table.identifiers] if table else []
+    groups = [node.groups.serving(GroupId(header)) for header in node.cluster.ready_table().identifiers]
     working = sum(member.store.is_busy for member in groups if member is not None)
     return [
         ("total number of flush tasks", working),

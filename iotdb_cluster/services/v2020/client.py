@@ -88,8 +88,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
 
     def report(self, session_id: int, session: Session) -> structs.NodeReport:
         report, sees = self._own.report(), Permissions(self._node, session).visible()
-        seen = {path: header for path, header in report.storage_groups.items() if sees is None or sees(path)}
-        return structs.NodeReport(json=replace(report, storage_groups=seen).to_json())
+        return structs.NodeReport(json=(report.seen(sees) if sees else report).to_json())
 
     async def health(self, confirm: bool, connection: Caller) -> structs.NodeReport:
         """The report without storage groups. Needs no login.
@@ -104,7 +103,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 quorum_ms = self._node.context.clock.now_ms() - begun_at_ms
             except RequestError as error:
                 log.debug("no_majority", reason=error.message)
-        report = replace(self._own.report(), storage_groups={}, quorum_ms=quorum_ms)
+        report = replace(self._own.report().seen(lambda path: False), quorum_ms=quorum_ms)
         return structs.NodeReport(json=report.to_json())
 
     def get_time_zone(self, session_id: int, session: Session) -> structs.TSGetTimeZoneResp:

@@ -24,8 +24,11 @@ _SYNONYMS = {"QUERY PROCESSLIST": "QUERIES", "SCHEMA TEMPLATES": "DEVICE TEMPLAT
 def show(reader: Reader) -> Statement | None:
     """SHOW; None if it names nothing known."""
     if reader.accept("DATABASES") or reader.accept("STORAGE", "GROUP"):
-        reader.accept_new("DETAILS")
-        return Show(ShowTarget.DATABASES) if reader.is_strict else Show(ShowTarget.DATABASES, _pattern(reader))
+        details = reader.accept_new("DETAILS")
+        return Show(ShowTarget.DATABASES, ("root.**",) if reader.is_strict else _pattern(reader), with_details=details)
+    if reader.accept_new("REGIONS") or reader.accept_new("DATA", "REGIONS"):
+        has_patterns = reader.accept("OF", "DATABASE") or reader.accept("OF", "STORAGE", "GROUP")
+        return Show(ShowTarget.REGIONS, reader.patterns() if has_patterns else ("root.**",))
     if reader.accept("TIMESERIES"):
         return _listing(reader, ShowTarget.TIMESERIES)
     if reader.accept_new("LATEST", "TIMESERIES"):
