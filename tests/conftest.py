@@ -81,7 +81,15 @@ def logging_as_before() -> Iterator[None]:
 LONG_TIMEOUT_S = 900
 """When a test that starts processes, or a long one, is taken to hang."""
 
-LONGEST_FIRST = ("test_moves.py", "test_membership.py", "test_rolling_restart.py", "test_wheel.py", "sim", "nodes")
+LONGEST_FIRST = (
+    "test_moves.py",
+    "test_membership.py",
+    "test_rolling_restart.py",
+    "test_wheel.py",
+    "test_fixtures.py",
+    "sim",
+    "nodes",
+)
 """Files and folders that take longest. Begun last, one of them would keep a worker busy when the others are done."""
 
 

@@ -1,4 +1,4 @@
-"""One node with a gateway in front of it, for the whole run."""
+"""One node with a gateway in front of it, for all tests of a folder."""
 
 from collections.abc import Iterator
 
@@ -9,19 +9,19 @@ from tests.gateway.rig import Http, gateway
 from tests.nodes.rig import RunningNode, one_node
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
     with one_node(tmp_path_factory.mktemp("one")) as started:
         yield started
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def http(node: RunningNode) -> Iterator[Http]:
     with gateway([node.client_address]) as started:
         yield started
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def session(node: RunningNode) -> Iterator[Session]:
     """A session at the node itself, to see what the gateway has written."""
     with Session([node.client_address]) as opened:

@@ -10,7 +10,6 @@ from structlog.testing import capture_logs
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, RowsRefused, StatusError
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.requests import logins
 from iotdb_cluster.types.dialect import forwarded_for
 from iotdb_cluster.types.plans import SetTtlPlan
 from tests.backup.conftest import Server
@@ -40,11 +39,6 @@ def http(node):
 def root(node):
     with Session([node.client_address], dialect="current") as opened:
         yield opened
-
-
-@pytest.fixture(autouse=True)
-def no_delays(monkeypatch):
-    monkeypatch.setattr(logins, "DELAYS_MS", (0,))
 
 
 class User:

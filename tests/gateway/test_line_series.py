@@ -109,7 +109,9 @@ def test_a_database_that_sql_dropped_gets_new_owners(http, session, database):
     assert {"m.a.v": [1], "m,zone.a.v": [2]} == stored(session, database)
 
 
-def test_known_measurements_cost_no_entry_in_the_meta_log(node, session, database):
+def test_known_measurements_cost_no_entry_in_the_meta_log(node, session, database, monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.controllers.loop.changed_sizes", lambda *_: {})  # They come at any time.
+
     def entries() -> int:
         return next(group.last_index for group in ask_report(node.meta_address).groups if group.header is None)
 

@@ -1,4 +1,4 @@
-"""One cluster of one node and one of three, for the whole run; each test writes to storage groups of its own."""
+"""One cluster of one node and one of three, for all these tests; each test writes to storage groups of its own."""
 
 import itertools
 from collections.abc import Callable, Iterator, Sequence
@@ -24,14 +24,14 @@ from tests.nodes.rig import (
 FETCH_SIZE = 100
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
     """A cluster of one node."""
     with one_node(tmp_path_factory.mktemp("one"), fetch_size=FETCH_SIZE) as started:
         yield started
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def trio(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sequence[RunningNode]]:
     """A cluster of three nodes of which two keep each point."""
     with running(new_nodes(tmp_path_factory.mktemp("three"), 3, replica_num=2, **CALM)) as nodes:

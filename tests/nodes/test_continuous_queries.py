@@ -1,5 +1,6 @@
 """CREATE, SHOW and DROP CONTINUOUS QUERY on a real node. tests/sim/test_rollup_scenes.py has the faults."""
 
+import threading
 import time
 
 import pytest
@@ -14,11 +15,20 @@ from tests.nodes.rig import one_node, wait_for
 pytestmark = pytest.mark.slow
 
 HOUR = 3_600_000
+RUN = threading.Lock()
+"""Held during a run. One that has begun goes on after a DROP CQ or a REVOKE, like any other statement."""
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
+    advance = rollups.RollupController._advance
+
+    async def locked(*arguments):
+        with RUN:
+            return await advance(*arguments)
+
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(rollups.RollupController, "_advance", locked)
         patch.setattr(rollups, "CHECK_MS", 20)
         patch.setattr(rollups, "GRACE_MS", 40)
         with one_node(tmp_path_factory.mktemp("rollups"), enable_auto_create_schema=True) as running:
@@ -29,8 +39,9 @@ def node(tmp_path_factory):
 def db(node):
     with Session([node.client_address], time_zone="UTC", dialect="current") as session:
         yield session
-        for name, *_ in rows(session, "SHOW CQS"):
-            session.execute(f"DROP CQ {name}")
+        with RUN:
+            for name, *_ in rows(session, "SHOW CQS"):
+                session.execute(f"DROP CQ {name}")
         session.execute("CREATE DATABASE root.last")
         session.execute("DROP DATABASE root.**")
 
@@ -41,7 +52,7 @@ def rows(session, text):
 
 def becomes(session, text, expected):
     try:
-        wait_for(lambda: rows(session, text) == expected, text, 20)
+        wait_for(lambda: rows(session, text) == expected, text)
     finally:
         assert expected == rows(session, text), rows(session, "SHOW CQS")
 
@@ -193,7 +204,7 @@ def test_a_time_to_live_below_one_window_is_reported(db):
         "CREATE CQ c RESAMPLE BOUNDARY now() - 11h "
         "BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(10h) END",
     )
-    wait_for(lambda: "TTL" in str(rows(db, "SHOW CQS")[0][-1]), "the warning", 20)
+    wait_for(lambda: "TTL" in str(rows(db, "SHOW CQS")[0][-1]), "the warning")
     assert [] == rows(db, "SELECT s FROM root.out.d")
 
 
@@ -226,7 +237,8 @@ def test_a_query_has_the_privileges_of_its_creator(db, node):
             run(db, f"GRANT {privilege} ON {path}.** TO USER maker")
         maker.execute(create)
     becomes(db, "SELECT s FROM root.out.d", [(0, 1)])
-    run(db, "REVOKE READ_DATA ON root.raw.** FROM USER maker", "INSERT INTO root.raw.d(time, s) VALUES (2, 2)")
+    with RUN:
+        run(db, "REVOKE READ_DATA ON root.raw.** FROM USER maker", "INSERT INTO root.raw.d(time, s) VALUES (2, 2)")
     wait_for(lambda: "READ_DATA on [root.raw.d.s]" in str(rows(db, "SHOW CQS")[0][-1]), "the error")
     assert [(0, 1)] == rows(db, "SELECT s FROM root.out.d")
     run(db, "GRANT READ_DATA ON root.raw.** TO USER maker")
@@ -350,6 +362,6 @@ def test_a_delete_before_the_first_report_of_its_database_removes_the_result(db,
 
 def test_a_query_without_series_says_so_until_they_come(db):
     run(db, "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1h) END")
-    wait_for(lambda: "no series" in str(rows(db, "SHOW CQS")[0][-1]), "the warning", 20)
+    wait_for(lambda: "no series" in str(rows(db, "SHOW CQS")[0][-1]), "the warning")
     run(db, "INSERT INTO root.raw.d(time, s) VALUES (1, 1)")
-    wait_for(lambda: rows(db, "SHOW CQS")[0][-1] is None, "no warning", 20)
+    wait_for(lambda: rows(db, "SHOW CQS")[0][-1] is None, "no warning")

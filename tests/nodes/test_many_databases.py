@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RowsRefused
+from tests.nodes.rig import one_node
 
 FUTURE = 4_102_444_800_000
 
@@ -20,6 +21,13 @@ def counts(session: Session, databases: list[str]) -> list[int]:
 
 def entries(node: Any) -> int:
     return sum(group.commit_index for group in node.report().groups if group.header is not None)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Any:
+    """Without the entries by which the points of other tests expire."""
+    with one_node(tmp_path_factory.mktemp("many"), ttl_check_interval_ms=3_600_000) as started:
+        yield started
 
 
 @pytest.fixture

@@ -126,9 +126,9 @@ def test_the_most_specific_time_to_live_applies_to_a_device(tmp_path):
 
 def test_the_points_of_a_pattern_expire_as_time_passes(tmp_path):
     with one_node(tmp_path, ttl_check_interval_ms=20) as node, Session([node.client_address]) as session:
-        session.execute("SET TTL TO root.a.short.** 500")
         for device in ("short.d", "long.d"):
-            session.insert_row(f"root.a.{device}", time.time_ns() // 1_000_000 + 500, ["s"], [1])
+            session.insert_row(f"root.a.{device}", time.time_ns() // 1_000_000, ["s"], [1])
+        session.execute("SET TTL TO root.a.short.** 1000")
         wait_for(
             lambda: [(0, 1)] == list(session.query("SELECT count(s) FROM root.a.short.d, root.a.long.d")), "expiry"
         )
