@@ -44,7 +44,7 @@ def _bug(owner, attribute, replacement, budget, also=None):
 
 BUGS = [
     _bug(GroupStore, "release_buckets", released_buckets_stay, 40),
-    _bug(store, "_own_files", mixed_files_are_left_behind, 40),
+    _bug(store, "own_files", mixed_files_are_left_behind, 40),
     _bug(store, "of_buckets", moved_deletions_reach_all_buckets, 40),
 ]
 
