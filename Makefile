@@ -137,7 +137,7 @@ bench-history: $(VENV)/.has-test
 	$(BIN)/python -m bench history --beside duckdb --page
 
 bench-moves: $(VENV)/.has-test
-	$(BIN)/python -m bench moves --page
+	$(BIN)/python -m bench moves spread --page
 
 bench-peers: $(VENV)/.has-peers
 	$(BIN)/python -m bench lines --beside influxdb --beside questdb --page

@@ -83,15 +83,17 @@ def _strings(items: Sequence[str]) -> bytes:
     return struct.pack(">bi", 11, len(items)) + b"".join(_sized(item.encode()) for item in items)
 
 
-def _requests(*, changing: bool) -> Iterator[tuple[int, list[int]]]:
+def _requests(*, changing: bool, begin_ms: int = BEGIN_MS) -> Iterator[tuple[int, list[int]]]:
     """The time and the devices of each request: a random quarter of the fleet, or the four quarters in turn."""
     random = np.random.default_rng(1)
     for number in itertools.count():
         devices = random.permutation(FLEET)[:ROWS] if changing else np.arange(ROWS) + number * ROWS % FLEET
-        yield BEGIN_MS + number * STEP_MS, devices.tolist()
+        yield begin_ms + number * STEP_MS, devices.tolist()
 
 
-def records(port: int, database: str, *, changing: bool = True, kinds: int = 1) -> Iterator[None]:
+def records(
+    port: int, database: str, *, changing: bool = True, kinds: int = 1, begin_ms: int = BEGIN_MS
+) -> Iterator[None]:
     """`insertRecords` with a row for each of 1,000 devices. Each kind of device has its own list of measurements."""
     thrift, random = _Thrift(port, is_current=True), np.random.default_rng(2)
     empty = structs_v3.TSInsertRecordsReq(
@@ -105,7 +107,7 @@ def records(port: int, database: str, *, changing: bool = True, kinds: int = 1) 
     names = [_strings([f"s{kind * FIELDS + field}" for field in range(FIELDS)]) for kind in range(kinds)]
     rows = np.zeros(ROWS, [("size", ">i4"), ("cells", _CELL, FIELDS)])
     rows["size"], rows["cells"]["type"] = FIELDS * _CELL.itemsize, DataType.DOUBLE
-    for time_ms, devices in _requests(changing=changing):
+    for time_ms, devices in _requests(changing=changing, begin_ms=begin_ms):
         rows["cells"]["value"] = random.normal(20, 5, (ROWS, FIELDS))
         lists = (
             b"".join([paths[device] for device in devices]),

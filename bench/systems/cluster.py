@@ -23,7 +23,7 @@ from iotdb_cluster.types.report import Report
 
 TIMEOUT_MS = 600_000
 IDLE_S, IDLE_MS = 5, 150
-"""Nodes that use less CPU time in so many seconds have finished their background work."""
+"""A node that uses less CPU time in so many seconds has finished its work. One with peers needs twice as much."""
 
 
 class Cluster(System):
@@ -99,9 +99,12 @@ class Cluster(System):
         wait_for(leads, f"{node.name} leads its group")
         return node
 
+    def cpu_s_by_node(self) -> list[float]:
+        """The CPU time of each node so far, by the clocks that `clock_getcpuclockid` gives on Linux."""
+        return [time.clock_gettime((~node.pid << 3) | 2) for node in self.local.nodes if node.pid]
+
     def cpu_s(self) -> float:
-        """The CPU time of all nodes so far, by the clocks that `clock_getcpuclockid` gives on Linux."""
-        return sum(time.clock_gettime((~node.pid << 3) | 2) for node in self.local.nodes if node.pid)
+        return sum(self.cpu_s_by_node())
 
     def cpu_ms(self, work: Callable[[], object]) -> float:
         before = self.cpu_s()
@@ -130,7 +133,8 @@ class Cluster(System):
     def flush(self) -> None:
         """Write the points in memory to files, and wait for the compactions that follow."""
         self.session.execute("FLUSH")
-        wait_for(lambda: self.cpu_ms(lambda: time.sleep(IDLE_S)) < IDLE_MS, "the nodes are idle", 3_600)
+        idle_ms = IDLE_MS * len(self.local.nodes) * (1 if len(self.local.nodes) == 1 else 2)
+        wait_for(lambda: self.cpu_ms(lambda: time.sleep(IDLE_S)) < idle_ms, "the nodes are idle", 3_600)
 
     def peak_mb(self) -> float:
         """The most memory that a node has used since its start."""

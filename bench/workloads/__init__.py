@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from bench.run import Run
-from bench.workloads import cardinality, history, membership, queries, writes
+from bench.workloads import cardinality, history, membership, queries, spread, writes
 
 
 class Workload(NamedTuple):
@@ -33,4 +33,5 @@ WORKLOADS = {
     "databases": Workload(cardinality.databases),
     "failover": Workload(membership.failover, (3,), ()),
     "moves": Workload(membership.moves, (3,), ()),
+    "spread": Workload(spread.spread, (6, 3), ()),
 }

@@ -89,6 +89,16 @@ def from_format_4(session, turn):
     values = [turn, turn / 4, f"text {turn}", True]
     session.insert_rows([("root.wide.d", 100 * turn + at, [f"s{at}"], [values[at % 4]]) for at in range(40)])
     session.insert_rows([(f"root.db{database}.a", 100 * turn + 50, ["n"], [database]) for database in range(8)])
+    # Buckets of a database with files and deletions move, and one is spread from its creation.
+    if turn == 2:
+        session.execute("ALTER DATABASE root.db1 WITH DATA_REGION_GROUP_NUM=4")
+    if turn == 1:
+        session.execute("CREATE DATABASE root.fleet WITH DATA_REGION_GROUP_NUM=4")
+    for database in ("db1", "fleet"):
+        rows = [(f"root.{database}.m{at % 20}", 100 * turn + at, ["v"], [turn + at / 4]) for at in range(60)]
+        session.insert_rows(rows)
+        session.execute(f"DELETE FROM root.{database}.m{turn}.v WHERE time < {100 * turn + 30}")
+        session.execute(f"DELETE TIMESERIES root.{database}.m{turn + 10}.v")
     if turn == 1:
         session.execute("SET TTL TO root.expiring.kept INF")
         session.insert_row("root.expiring.kept", 5, ["v"], [1])
