@@ -15,9 +15,18 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.move_files import CopyProgress, MoveCopier, MoveSettings, MoveSource, Pace
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import Busy, Corruption, MalformedInput, RequestError, UnknownGroup
+from iotdb_cluster.errors import (
+    Busy,
+    Corruption,
+    MalformedInput,
+    OutcomeUnknown,
+    RequestError,
+    UnknownGroup,
+    Unreachable,
+)
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.moves import RANK, MoveRecord, MoveStep
+from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
@@ -174,11 +183,17 @@ class CopyController:
 
     async def _copy(self, member: DataGroupMember, record: MoveRecord, *, fenced: bool) -> None:
         """Copy the bulk of a move, or with `fenced` the rest of it."""
-        progress = self.progress[record.move.number]
-        nodes: Sequence[Node] = self._cluster.state.members_of(NodeId(record.move.source))
+        progress, group = self.progress[record.move.number], record.move.source
+        nodes = self._cluster.state.members_of(NodeId(group))
         if fenced:
-            nodes = self._sources_behind_fence(progress, nodes)
-        source = await self._find_source(record.move.source, nodes, record, fenced=fenced)
+            source = await self._find_source(group, self._sources_behind_fence(progress, nodes), record, fenced=True)
+        elif record.move.slots[-1] < SLOT_COUNT:
+            source = await self._find_source(group, nodes, record, fenced=False)
+        else:
+            # All members wait for the cut of one source, since another one has other files. Moves take turns at them,
+            # so that a source which cannot cut does not stop the move that follows an abort.
+            first = record.move.number % max(1, len(nodes))
+            source = await self._find_source(group, [*nodes[first:], *nodes[:first]], record, fenced=False, waits=True)
         await self._pull(member, record.move.number, source, pace=Pace.AT_ONCE if fenced else Pace.BULK)
         if fenced:
             progress.ready = source.content
@@ -222,9 +237,16 @@ class CopyController:
         await self._pull(member, step.move, source, pace=Pace.AT_ONCE if has_bulk else Pace.LATE)
 
     async def _find_source(
-        self, group: GroupId, nodes: Sequence[Node], record: MoveRecord, *, fenced: bool, timeout_ms: int | None = None
+        self,
+        group: GroupId,
+        nodes: Sequence[Node],
+        record: MoveRecord,
+        *,
+        fenced: bool,
+        timeout_ms: int | None = None,
+        waits: bool = False,
     ) -> MoveSource:
-        """The first of these members of a group that offers the files."""
+        """The first of these members of a group that offers the files. With `waits`, the first that answers."""
         context = self._context
         timeout_ms = timeout_ms or self._copier.call_timeout_ms
         refusal: RequestError = RequestError(f"group {group} has no members")
@@ -243,6 +265,8 @@ class CopyController:
                     raise MalformedInput(f"{len(paths)} paths for {len(content.files)} files")
                 return MoveSource(node, group, content, paths)
             except RequestError as error:
+                if waits and not isinstance(error, Unreachable | OutcomeUnknown):
+                    raise
                 refusal = error
         raise refusal
 

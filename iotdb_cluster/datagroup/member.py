@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from threading import Lock
 from typing import cast
 
 import numpy as np
@@ -53,6 +54,8 @@ log = structlog.get_logger()
 
 MOVE_SEAL_BYTES = 8 * MIB
 """A bulk copy seals first only if this much is in memory, because every seal creates small files."""
+
+OFFER_WAIT_S = 2
 
 CALL_MAX_BYTES = 4_096
 """The size of a call that sends an entry to a follower, without the entry itself."""
@@ -106,6 +109,7 @@ class DataGroupMember(RaftMember):
             entry_max_bytes=context.settings.frame_max_mb * MIB - CALL_MAX_BYTES,
         )
         self._hooks = hooks
+        self._offering = Lock()
         self.room = DiskRoom(context, self.group)
         self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up, self._format, hooks.cuts)
         self.moves = GroupMoveState(
@@ -370,7 +374,13 @@ class DataGroupMember(RaftMember):
             await self.sealing.seal_up_to(self.moves.fence_index(number), deadline)
         elif self.store.memory_bytes >= MOVE_SEAL_BYTES:
             await self.sealing.seal_up_to(self.applied.index, deadline)
-        offer = self.store.offer_move(self.slots.in_slots(slots))
+        if not self._offering.acquire(timeout=OFFER_WAIT_S):
+            # Callers give up and ask again. Their calls would pile up, and leave no time for anything else.
+            raise Busy(f"the data group of header {self.group} is making another offer")
+        try:
+            offer = self.store.offer_move(self.slots.in_slots(slots), is_final=fenced)
+        finally:
+            self._offering.release()
         self.moves.offer(record.move, offer.snapshot)
         paths_here = {file.folder_path: file.path for file in offer.snapshot.files}
         return offer.content, tuple(paths_here[file.folder_path] for file in offer.content.files)

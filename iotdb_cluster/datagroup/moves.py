@@ -19,7 +19,6 @@ from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.offers import Offer
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, LogIndex
-from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.plans import PlanKind
 
 log = structlog.get_logger()
@@ -120,13 +119,11 @@ class GroupMoveState:
         content = self._member.store.staging(move).content()
         if content is None:
             return False
-        states = self._slots.states
-        for group in content.storage_groups:
-            slots = [states.names.slot_of(group.path, split_series(each.schema.path)[0]) for each in group.series[:1]]
-            ranks = [states.state_of(slot).rank for slot in slots or states.names.slots_of(group.path)]
-            if max(ranks) < (move, LAST_RANK):
-                return False
-        return True
+        states, log = self._slots.states, self._member.raft.log
+        if last_install(log.entries(max(self._member.store.applied.index, log.snapshot.index) + 1, log.last_index)):
+            return False  # A later move of other buckets may have ended first.
+        slots = [states.names.slots_of(group.path) for group in content.storage_groups]
+        return all(any(states.state_of(slot).rank >= (move, LAST_RANK) for slot in own) for own in slots)
 
     def last_ended_install(self, applied: LogIndex) -> LogIndex:
         """The last applied install entry whose move is over; 0 if there is none.

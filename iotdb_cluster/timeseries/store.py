@@ -347,12 +347,13 @@ class GroupStore(StoreReads):
 
     # -- snapshots
 
-    def snapshot(self, storage_groups: Iterable[str] | None = None) -> StoreSnapshot:
+    def snapshot(self, storage_groups: Iterable[str] | None = None, *, with_series: bool = True) -> StoreSnapshot:
         """The state at `covered`, of all or some storage groups. Its files stay on disk until `release`."""
         with self._content.lock:
             manifest, indexed = self._manifest, self._indexed
             if storage_groups is not None:
                 manifest = restricted(manifest, set(storage_groups))
+            manifest = manifest if with_series else replace(manifest, schema=None)
             self._content.pins.update(manifest.paths)
         if manifest.schema is not None:
             schema = load_schema(self._place.disk, self._place.folder, manifest.schema)
@@ -411,20 +412,27 @@ class GroupStore(StoreReads):
         if any(parts.values()):
             own_files(self._indexed.values(), parts)
 
-    def offer_move(self, parts: Mapping[str, Buckets | None]) -> MoveOffer:
+    def offer_move(self, parts: Mapping[str, Buckets | None], *, is_final: bool = True) -> MoveOffer:
         """Storage groups, or buckets of them, at `covered`. Their files stay until `release(offer.snapshot)`.
 
-        Once `covered` has reached the fence, this is the final state. An earlier offer may be outdated when it arrives,
-        but unchanged files keep their MD5, so they are not pulled again.
+        An offer before the fence has no series, and may be outdated when it arrives. But unchanged files keep their
+        digest, so they are not pulled again. A final one has the present series, which the fence keeps from changing.
         """
-        snapshot = self.snapshot(parts)
+        snapshot = self.snapshot(parts, with_series=False)
         try:
             own = own_files([(each.file, each.index) for each in snapshot.files], parts)
         except Busy:
             self.release(snapshot)
             raise
         content = of_buckets(move_content_of(snapshot.manifest, snapshot.storage_groups), parts)
-        groups = [replace(each, files=tuple(filter(own.__contains__, each.files))) for each in content.storage_groups]
+        groups = [
+            replace(
+                each,
+                files=tuple(filter(own.__contains__, each.files)),
+                runs=runs_in(self._content.schema, each.path, parts[each.path]) if is_final else (),
+            )
+            for each in content.storage_groups
+        ]
         return MoveOffer(replace(content, storage_groups=tuple(groups)), snapshot)
 
     def staging(self, move: int) -> MoveStaging:

@@ -130,6 +130,7 @@ class StoreMoves:
         """The end of a move was applied. Its staged files are removed after the next manifest."""
         self._indexes.pop(move, None)
         self._ended.add(move)
+        MoveContent.decode.cache_clear()
 
     def remover(self, manifest: Manifest, kept: frozenset[str]) -> Callable[[], None] | None:
         """A function that removes the files of moves whose end a durable manifest covers; None if there are none."""

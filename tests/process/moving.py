@@ -11,6 +11,8 @@ from tests.process.clusters import owners_of_slots, report_of
 
 STRANGER = 2**31 - 1
 TABLET = 20_000
+UNWEIGHED_POINTS = 90_000
+"""A database with more would be placed by its bytes, and not by the count of slots."""
 
 
 def moving_groups(cluster, *, without=None):
@@ -41,15 +43,23 @@ def groups_that_will_move(cluster, count):
 
 
 def random_points(groups, count):
-    """Values that no encoding makes small, by storage group."""
-    generator = np.random.default_rng(7)
-    return {group: generator.random(count) for group in groups}
+    """Values that no encoding makes small. Each storage group shares them with others in nearby slots."""
+    generator, found = np.random.default_rng(7), {}
+    for group in groups:
+        names = (f"{group}n{number}" for number in itertools.count())
+        nearby = {}
+        while (1 + len(nearby)) * UNWEIGHED_POINTS < count:
+            name = next(name for name in names if 0 < abs(slot_of(name) - slot_of(group)) <= 16)
+            nearby[slot_of(name)] = name
+        found |= {name: generator.random(UNWEIGHED_POINTS) for name in (group, *nearby.values())}
+    return found
 
 
 def written(cluster, values):
     """Write the values of each storage group to its series `bulk.v`, at times from 0 on, and into files."""
     with Session([(node.ip, node.client_port) for node in cluster.nodes], timeout_ms=30_000) as session:
         for group, column in values.items():
+            session.execute(f"CREATE DATABASE {group} WITH DATA_REGION_GROUP_NUM=1")
             times = np.arange(len(column), dtype=np.int64)
             for at in range(0, len(column), TABLET):
                 part = slice(at, at + TABLET)

@@ -161,8 +161,8 @@ def test_what_is_deleted_while_its_slot_moves_is_gone_on_every_replica_and_nothi
     cluster = cluster_of(3, slot_move_mb_per_second=1)
     steady, busy, expiring, dropped = moving = groups_that_will_move(cluster, 4)
     groups = (*moving, "root.other")
-    columns = random_points(groups, POINTS)
-    columns[groups[-1]] = columns[groups[-1]][:FEW_POINTS]
+    columns = random_points(moving, POINTS)
+    columns["root.other"] = columns[steady][:FEW_POINTS]
     written(cluster, columns)
     points = {f"{group}.bulk.v": dict(enumerate(column.tolist())) for group, column in columns.items()}
     with session_of(cluster) as session:

@@ -88,8 +88,9 @@ def test_moves_end_when_coordinator_or_target_leader_or_source_leader_is_killed_
             each for each in moving_groups(cluster, **change) if coordinator not in each and each[0] not in values
         )
         group, source, target = next(moving)
-        values[group] = random_points([group], FEWER_POINTS)[group]
-        written(cluster, {group: values[group]})
+        more = random_points([group], FEWER_POINTS)
+        written(cluster, more)
+        values.update(more)
         rows.extend(writers(cluster, [group]))
         return source, target
 

@@ -21,7 +21,7 @@ from typing import Any
 
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
 from iotdb_cluster.timeseries.schema.tree import SchemaTree, SeriesRun
-from iotdb_cluster.types.buckets import Buckets
+from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.paths import Pattern, check_device, check_series, check_storage_group, is_prefix
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
@@ -240,10 +240,11 @@ def decoded_runs(group: str, changes: Any) -> tuple[SeriesRun, ...]:
     return tuple(runs)
 
 
-def runs_in(tree: SchemaTree, group: str) -> tuple[SeriesRun, ...]:
-    """The series of a storage group."""
+def runs_in(tree: SchemaTree, group: str, buckets: Buckets | None = None) -> tuple[SeriesRun, ...]:
+    """The series of a storage group, or of some buckets. Another thread may change the other ones meanwhile."""
     return runs_of(
         (created, device.path, measurement)
-        for device in tree.storage_groups[group].values()
+        for device in list(tree.storage_groups.get(group, {}).values())
+        if is_in(device.path, buckets)
         for created, measurement in zip(device.created, device.template.measurements.values(), strict=False)
     )
