@@ -11,7 +11,7 @@ from iotdb_cluster.timeseries.jobs.choice import Chooser, next_cut, undamaged
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.timeseries.jobs.leftovers import STAGED_FOLDER, remove_leftovers
 from iotdb_cluster.timeseries.jobs.migration import migrate
-from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.timeseries.jobs.seal import GroupToSeal, Job, SealJob, SealTask, StoreFolder
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
@@ -29,6 +29,7 @@ from iotdb_cluster.timeseries.parquet.reader import (
 )
 from iotdb_cluster.timeseries.read.storage_group import Indexed, StorageGroup
 from iotdb_cluster.timeseries.schema.file import load_schema, runs_in
+from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves, own_files
 from iotdb_cluster.timeseries.store_reads import StoreReads
@@ -420,20 +421,10 @@ class GroupStore(StoreReads):
         """
         snapshot = self.snapshot(parts, with_series=False)
         try:
-            own = own_files([(each.file, each.index) for each in snapshot.files], parts)
+            return MoveOffer.of(snapshot, parts, self._content.schema if is_final else SchemaTree())
         except Busy:
             self.release(snapshot)
             raise
-        content = of_buckets(move_content_of(snapshot.manifest, snapshot.storage_groups), parts)
-        groups = [
-            replace(
-                each,
-                files=tuple(filter(own.__contains__, each.files)),
-                runs=runs_in(self._content.schema, each.path, parts[each.path]) if is_final else (),
-            )
-            for each in content.storage_groups
-        ]
-        return MoveOffer(replace(content, storage_groups=tuple(groups)), snapshot)
 
     def staging(self, move: int) -> MoveStaging:
         """The staged files of a move, including those from earlier starts."""

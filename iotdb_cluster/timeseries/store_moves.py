@@ -11,7 +11,13 @@ from threading import Lock
 
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.timeseries.jobs.migration import converted_move
-from iotdb_cluster.timeseries.jobs.move_content import MoveContent, check_narrow, translated
+from iotdb_cluster.timeseries.jobs.move_content import (
+    MoveContent,
+    check_narrow,
+    move_content_of,
+    of_buckets,
+    translated,
+)
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.timeseries.jobs.seal import StoreFolder
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
@@ -19,6 +25,8 @@ from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile
 from iotdb_cluster.timeseries.parquet.reader import load_index, verify_file
 from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.schema.file import runs_in
+from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import MIB
 from iotdb_cluster.timeseries.state import Content
 from iotdb_cluster.types.buckets import Buckets
@@ -32,6 +40,17 @@ class MoveOffer:
 
     content: MoveContent
     snapshot: StoreSnapshot
+
+    @classmethod
+    def of(cls, snapshot: StoreSnapshot, parts: Mapping[str, Buckets | None], schema: SchemaTree) -> "MoveOffer":
+        """Raises `Busy` while the buckets share files with others."""
+        own = own_files([(each.file, each.index) for each in snapshot.files], parts).__contains__
+        content = of_buckets(move_content_of(snapshot.manifest, snapshot.storage_groups), parts)
+        groups = tuple(
+            replace(each, files=tuple(filter(own, each.files)), runs=runs_in(schema, each.path, parts[each.path]))
+            for each in content.storage_groups
+        )
+        return cls(replace(content, storage_groups=groups), snapshot)
 
 
 def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None]) -> set[SealedFile]:

@@ -127,7 +127,8 @@ def orphans(cluster):
                 found.append(group)
                 continue
             found.extend(group.glob("moves/*"))
-            owned = {path for path, header in report.storage_groups.items() if header == int(group.name)}
+            headers = {path: report.buckets.get(path, [header]) for path, header in report.storage_groups.items()}
+            owned = {path for path in headers if int(group.name) in headers[path]}
             found.extend(
                 folder for folder in group.glob("root.*") if folder.name not in owned and any(folder.iterdir())
             )
@@ -139,7 +140,7 @@ def check_on_every_member(cluster, rows):
     nodes = running(cluster)
     report = report_of(next(iter(nodes.values())))
     for writer in rows:
-        for member in report.group_members[report.storage_groups[writer.group]]:
+        for member in report.group_members[report.header_of(f"{writer.group}.d")]:
             node = nodes[member]
             promised = dict(writer.acknowledged)  # the writer may go on
             with SeriesReader((node.ip, node.meta_port)) as reader:
