@@ -143,6 +143,7 @@ class SpreadWorld(MovingWorld):
     async def _drop_and_create(self) -> None:
         while self._is_fighting:
             await self.dropper.step()
+            self.dropped.add(self.dropper.database)
             await self.dropper.client.sleep(self._orders.randint(0, self.short_ms // 2))
 
     def _alter_soon(self) -> None:

@@ -119,6 +119,7 @@ class World:
         ]
         self.space = self._space(Random(f"{seed}/space"))
         self.oracle = Oracle()
+        self.dropped: set[str] = set()
         self.clients = self._clients(codec)
         self.nemesis = Nemesis(self._battlefield(), faults_for(self.knobs.nodes, Random(f"{seed}/mix")))
         self._pace = Random(f"{seed}/pace")
@@ -427,7 +428,7 @@ class World:
                 self.violated(f"31: {count} readers are open on {node.place}, all are idle for long")
             if node.is_alive and len(node.disk.open_files) > MOST_OPEN_FILES:
                 self.violated(f"30: {node.place} has {sorted(node.disk.open_files.values())} open for writing")
-            if node.is_alive and (left_behind := orphans(node.disk, node.node.groups)):
+            if node.is_alive and (left_behind := orphans(node.disk, node.node.groups, self.dropped)):
                 self.violated(f"23: {node.place} has files of nobody: {left_behind}")
 
     def serve(self) -> None:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from iotdb_cluster.datagroup import held_slots, moves
 from iotdb_cluster.datagroup.held_slots import HeldSlots, check_served
 from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.timeseries import store
+from iotdb_cluster.timeseries import store, store_moves
 from iotdb_cluster.timeseries.jobs.move_content import of_buckets
 from iotdb_cluster.timeseries.store import GroupStore
 from tests.sim.bugs.group.bugs import Bug
@@ -42,10 +42,12 @@ def _bug(owner, attribute, replacement, budget, also=None):
     return Bug(replacement.__name__, owner, attribute, replacement, budget, also)
 
 
+_BEFORE_THE_SEAL = _bug(store, "own_files", mixed_files_are_left_behind, 0)
+
 BUGS = [
     _bug(GroupStore, "release_buckets", released_buckets_stay, 40),
-    _bug(store, "own_files", mixed_files_are_left_behind, 40),
-    _bug(store, "of_buckets", moved_deletions_reach_all_buckets, 40),
+    _bug(store_moves, "own_files", mixed_files_are_left_behind, 60, also=_BEFORE_THE_SEAL),
+    _bug(store_moves, "of_buckets", moved_deletions_reach_all_buckets, 40),
 ]
 
 _IN_THE_LOG = _bug(held_slots, "check_served", the_name_stands_for_all_buckets, 0)
