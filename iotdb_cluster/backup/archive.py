@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import islice
 
-from iotdb_cluster.backup.parts import ALL_BUCKETS, Part, group_of, uncovered
+from iotdb_cluster.backup.parts import ALL_BUCKETS, Part, uncovered
 from iotdb_cluster.backup.places import Place, open_place
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, UnknownVersion
 from iotdb_cluster.metagroup.state import MetaState
@@ -50,15 +50,15 @@ class Generation:
     @property
     def nodes(self) -> dict[int, int]:
         """The replica that gave the files of each data group."""
-        found = self.databases.items()
-        return {group_of(self.state, path, min(part.buckets)): part.node for path, parts in found for part in parts}
+        found, group_of = self.databases.items(), self.state.group_of_bucket
+        return {group_of(path, min(part.buckets)): part.node for path, parts in found for part in parts}
 
     @property
     def missing(self) -> list[str]:
         """The databases and regions that were not found, in words."""
         found = [path for path in self.state.storage_groups if path not in self.databases]
         for path, parts in self.databases.items():
-            left = Counter(group_of(self.state, path, bucket) for bucket in sorted(uncovered(parts)))
+            left = Counter(self.state.group_of_bucket(path, bucket) for bucket in sorted(uncovered(parts)))
             for group, count in left.items():
                 where = f" (data group {group})" * self.state.names.is_spread(path)
                 found.append(f"{count} of the {BUCKETS} buckets of {path}{where}")
@@ -162,11 +162,6 @@ class Archive:
 
     def save(self, generation: Generation) -> None:
         self.place.write(f"{GENERATIONS}/{generation.name}", generation.encode())
-
-    def stored(self, database: str) -> dict[str, int]:
-        """The size of each file of a database, by its path."""
-        folder = f"{FILES}/{database}"
-        return {f"{folder}/{name}": size for name, size in self.place.sizes(folder).items()}
 
     def fetch(self, file: SealedFile) -> None:
         """Bring a file to the place's disk. Raises `Corruption` unless it has its checksums."""

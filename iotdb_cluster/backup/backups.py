@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
-from iotdb_cluster.backup.archive import Archive, Generation, archived, path_of
+from iotdb_cluster.backup.archive import FILES, Archive, Generation, archived, path_of
 from iotdb_cluster.backup.parts import OfferedPart, Part
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.sources import Source
@@ -46,8 +46,8 @@ def back_up(
 
 
 def _lacking(archive: Archive, database: str, files: tuple[SealedFile, ...]) -> set[SealedFile]:
-    stored = archive.stored(database)
-    return {file for file in files if stored.get(path_of(file)) != file.size}
+    stored = archive.place.sizes(f"{FILES}/{database}")
+    return {file for file in files if stored.get(file.name) != file.size}
 
 
 def _copy(archive: Archive, progress: Progress, database: str, part: OfferedPart) -> None:

@@ -16,6 +16,7 @@ from iotdb_cluster.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow, 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.types.paths import name_of, split_series
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
@@ -25,16 +26,6 @@ FIRST_DAY, LAST_DAY = (date.min - _EPOCH).days, (date.max - _EPOCH).days
 """Days are counted from 1970. These two also have the points before and after them."""
 CELLS_IN_MEMORY = 1 << 21
 ROW_GROUP_ROWS = 1 << 17
-
-
-def day_of(time: int, precision: Precision) -> int:
-    return min(max(time // precision.per_day, FIRST_DAY), LAST_DAY)
-
-
-def times_of(days: Span, precision: Precision) -> Span:
-    first = LEAST_TIME if days[0] == FIRST_DAY else days[0] * precision.per_day
-    last = GREATEST_TIME if days[1] == LAST_DAY else (days[1] + 1) * precision.per_day - 1
-    return max(first, LEAST_TIME), min(last, GREATEST_TIME)
 
 
 def folder_of(day: int) -> str:
@@ -55,6 +46,15 @@ class DayFormat:
         measurements = zip(_distinct_names(list(self._types)), self._types.values(), strict=True)
         self.schema = pa.schema([("device", pa.string()), ("time", time_type(precision)), *measurements])
         self.rows_in_memory = max(1, CELLS_IN_MEMORY // len(self.schema))
+
+    def days_of(self, file: SealedFile) -> Span:
+        first, last = file.min_time // self.precision.per_day, file.max_time // self.precision.per_day
+        return min(max(first, FIRST_DAY), LAST_DAY), min(max(last, FIRST_DAY), LAST_DAY)
+
+    def times_of(self, days: Span) -> Span:
+        first = LEAST_TIME if days[0] == FIRST_DAY else days[0] * self.precision.per_day
+        last = GREATEST_TIME if days[1] == LAST_DAY else (days[1] + 1) * self.precision.per_day - 1
+        return max(first, LEAST_TIME), min(last, GREATEST_TIME)
 
     def tables_of(self, rows: DeviceRows) -> Iterator[Any]:
         """Rows with few columns are cut before they get all columns of the database."""

@@ -7,14 +7,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
 from iotdb_cluster.transfer.pull import pull_file
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.identity import GroupId
 
 ALL_BUCKETS = frozenset(range(BUCKETS))
 
@@ -51,11 +49,6 @@ class OfferedPart(Part):
 
 def content_in(manifest: Manifest, database: str, buckets: Buckets) -> MoveContent:
     return of_buckets(move_content_of(manifest, [database]), {database: None if buckets == ALL_BUCKETS else buckets})
-
-
-def group_of(state: MetaState, database: str, bucket: int) -> GroupId:
-    assert state.table is not None, "only a founded cluster is copied"
-    return state.table.group_of_bucket(database, bucket)
 
 
 def uncovered(parts: Iterable[Part]) -> Buckets:

@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from iotdb_cluster.backup.day_files import FIRST_DAY, LAST_DAY, DayFormat, by_day, day_of, folder_of, times_of
+from iotdb_cluster.backup.day_files import FIRST_DAY, LAST_DAY, DayFormat, by_day, folder_of
 from iotdb_cluster.backup.parts import OfferedPart, Part
 from iotdb_cluster.backup.places import Place
 from iotdb_cluster.backup.progress import Progress
@@ -98,7 +98,7 @@ class Publisher:
         before = self.records.get(path, Record())
         series = (one.schema for part in parts for group in part.content.storage_groups for one in group.series)
         form = DayFormat(series, self.source.state.precision)
-        days_of = {(part, file): _days_of(file, form) for part in parts for file in part.content.files}
+        days_of = {(part, file): form.days_of(file) for part in parts for file in part.content.files}
         inputs = {_input_digest(*each, form): days for each, days in days_of.items()}
         folders = {name for name in self.place.sizes(path) if name.startswith("date=")}
         present = self.place.files_below(path)
@@ -113,7 +113,7 @@ class Publisher:
         self.scratch.remove_folder("files")  # another replica has other files under the same names
         for days, files in windows:
             streams = [
-                self._rows(part, f"files/{number}", path, files, times_of(days, form.precision))
+                self._rows(part, f"files/{number}", path, files, form.times_of(days))
                 for number, part in enumerate(parts)
             ]
             rows = streams[0] if len(streams) == 1 else interleaved(streams, form.rows_in_memory)
@@ -157,10 +157,6 @@ class Publisher:
         place.disk.rename(_PART, path)
         place.store(path)
         return True
-
-
-def _days_of(file: SealedFile, form: DayFormat) -> Span:
-    return day_of(file.min_time, form.precision), day_of(file.max_time, form.precision)
 
 
 def _input_digest(part: Part, file: SealedFile, form: DayFormat) -> str:

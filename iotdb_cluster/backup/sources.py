@@ -6,7 +6,7 @@ from functools import partial
 from time import sleep
 from typing import Any, Protocol, TypeVar
 
-from iotdb_cluster.backup.parts import ALL_BUCKETS, OfferedPart, content_in, group_of, uncovered
+from iotdb_cluster.backup.parts import ALL_BUCKETS, OfferedPart, content_in, uncovered
 from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.client.logins import Account, Login, Logins
 from iotdb_cluster.client.statuses import is_transient
@@ -163,7 +163,7 @@ class RunningCluster:
         return ALL_BUCKETS if slots and not self.state.names.is_spread(path) else frozenset()
 
     def _new_offer(self, path: str, bucket: int) -> _Offer:
-        group = group_of(self.state, path, bucket)
+        group = self.state.group_of_bucket(path, bucket)
         answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None)
         image, self.preferred[group] = decode_data_snapshot(answer.snapshot), answer.node
         paths = {"/".join(file.path.split("/")[-2:]): file.path for _, slot in image.slots for file in slot.files}

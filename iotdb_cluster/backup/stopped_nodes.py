@@ -11,7 +11,7 @@ from functools import partial
 from itertools import islice
 from pathlib import Path
 
-from iotdb_cluster.backup.parts import OfferedPart, content_in, group_of, uncovered
+from iotdb_cluster.backup.parts import OfferedPart, content_in, uncovered
 from iotdb_cluster.backup.sources import Work
 from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
 from iotdb_cluster.controllers.group_maker import FOUNDING_ID, log_of, store_folder, stored_image
@@ -98,7 +98,7 @@ class StoppedNodes:
         parts: list[OfferedPart] = []
         for group, region in regions.items():
             is_known = self.state.names.is_spread(path) or len(region) == BUCKETS
-            if is_known and any(group_of(self.state, path, bucket) != group for bucket in region):
+            if is_known and any(self.state.group_of_bucket(path, bucket) != group for bucket in region):
                 self._say(f"{path} was moving, or had moved, to other nodes. It lacks what was written there")
             for each in self._readable(group):
                 buckets = uncovered(parts).intersection(region, self._ranks(each, path))

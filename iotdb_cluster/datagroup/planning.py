@@ -56,6 +56,7 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.SET_STORAGE_GROUP: paths.check_storage_group,
     PlanKind.CREATE_TIMESERIES: paths.check_series,
     PlanKind.CREATE_SERIES: paths.check_storage_group,
+    PlanKind.COPY_SERIES: paths.check_storage_group,
     PlanKind.CHANGE_PROPERTIES: paths.check_series,
     PlanKind.DELETE_TIMESERIES: paths.check_pattern,
     PlanKind.DELETE_STORAGE_GROUP: paths.check_storage_group,

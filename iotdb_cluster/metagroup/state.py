@@ -197,6 +197,12 @@ class MetaState:
             raise MetadataRefused("the cluster is not founded yet")
         return slot_of(storage_group, self.table.slot_count, self.founding.hash_seed)
 
+    def group_of_bucket(self, database: str, bucket: int) -> GroupId:
+        """The group of some devices of a database, whether it is spread or not."""
+        assert self.table is not None, "only a founded cluster has databases"
+        slots = self.names.slots_of(database)
+        return GroupId(self.table.header_of(slots[bucket % len(slots)]))
+
     # -- applying ----------------------------------------------------------------------------------------------------
 
     def apply(self, entry: Entry) -> "tuple[MetaState, Outcome]":

@@ -128,11 +128,6 @@ class PartitionTable:
         slot = self.names.slot_of(database, device)
         return Region(GroupId(self.owners[slot]), (slot,))
 
-    def group_of_bucket(self, database: str, bucket: int) -> GroupId:
-        """The group of some devices of a database, whether it is spread or not."""
-        slots = self.names.slots_of(database)
-        return GroupId(self.owners[slots[bucket % len(slots)]])
-
     def with_spread(self, database: str, headers: Sequence[NodeId]) -> "PartitionTable":
         """Give a database slots of its own, in equal runs for these headers."""
         owners = tuple(headers[bucket * len(headers) // BUCKETS] for bucket in range(BUCKETS))

@@ -153,7 +153,8 @@ def _encode_tablet(plan: TabletPlan) -> bytes:
 
 
 def _encode_create_series(plan: CreateSeriesPlan) -> bytes:
-    parts = [_kind(PlanKind.CREATE_SERIES), text(plan.storage_group), i32(len(plan.measurements))]
+    kind = PlanKind.COPY_SERIES if plan.is_copy else PlanKind.CREATE_SERIES
+    parts = [_kind(kind), text(plan.storage_group), i32(len(plan.measurements))]
     for one in plan.measurements:
         parts += (text(one.name), bytes((one.data_type, one.encoding, one.compression)), _props(one.props))
     parts.append(text("\n".join(plan.devices)))
@@ -237,6 +238,7 @@ _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.TAKE_CHANGES: lambda reader: TakeChangesPlan(reader.text(), reader.i64()),
     PlanKind.BLOCK: read_block,
     PlanKind.CREATE_SERIES: _read_create_series,
+    PlanKind.COPY_SERIES: lambda reader: replace(_read_create_series(reader), is_copy=True),
     PlanKind.DELETE_BETWEEN: _read_delete_between,
     PlanKind.CHANGE_PROPERTIES: lambda reader: ChangePropertiesPlan(
         reader.text(), _read_props(reader), _read_props(reader)

@@ -73,7 +73,7 @@ class BackupService:
 
     async def _first_offer(self, database: str, bucket: int, preferred: int, deadline: Deadline) -> structs.OfferAnswer:
         await self._node.cluster.catch_up(deadline)
-        group, me = self._node.cluster.ready_table().group_of_bucket(database, bucket), self._context.me.identifier
+        group, me = self._node.cluster.ready_state().group_of_bucket(database, bucket), self._context.me.identifier
         members = sorted(
             self._node.cluster.members_of(group),
             key=lambda node: (node.identifier == -preferred, node.identifier != preferred, node.identifier != me),
@@ -173,7 +173,7 @@ class BackupService:
 
 def _by_region(table: PartitionTable, database: str, plans: Sequence[bytes]) -> dict[GroupId, list[bytes]]:
     """Divide series and blocks among the groups of their devices."""
-    found: dict[GroupId, list[bytes]] = {}
+    found, is_spread = dict[GroupId, list[bytes]](), table.names.is_spread(database)
     for plan in (cast(BlockPlan | CreateSeriesPlan, decode_plan(data)) for data in plans):
         devices = plan.block.devices if isinstance(plan, BlockPlan) else plan.devices
         groups = [table.region_of(database, device).group for device in devices]
@@ -182,6 +182,6 @@ def _by_region(table: PartitionTable, database: str, plans: Sequence[bytes]) -> 
             if isinstance(plan, BlockPlan):
                 part = replace(plan, block=PlacedBlock(plan.block, np.arange(plan.block.rows)).of_devices(own).block)
             else:
-                part = replace(plan, devices=tuple(devices[place] for place in own))
+                part = replace(plan, devices=tuple(devices[place] for place in own), is_copy=is_spread)
             found.setdefault(group, []).append(in_slots(slots, encode_plan(part)))
     return found

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from threading import Lock
 from typing import assert_never
 
@@ -433,9 +434,8 @@ class Content:
             check_device(device)
             if not is_prefix(plan.storage_group, device):
                 raise PathIllegal(f"{device} does not lie in {plan.storage_group}")
-        missing = {
-            device: self.schema.missing(plan.storage_group, device, plan.measurements) for device in plan.devices
-        }
+        lacking = self.schema.lacking if plan.is_copy else partial(self.schema.missing, plan.storage_group)
+        missing = {device: lacking(device, plan.measurements) for device in plan.devices}
         if plan.measurements and missing and not any(missing.values()):
             raise PathExists(f"{plan.devices[0]}.{plan.measurements[0].name} exists, or its path is taken")
         with self.lock:

@@ -51,6 +51,8 @@ class PlanKind(IntEnum):
     """Data group, format 4. `str path | i64 round`: a step of the backlog of a storage group."""
     IN_SLOTS = 82
     """Data group, format 4. `slots | plan`: a plan for some buckets of spread databases."""
+    COPY_SERIES = 83
+    """Data group, format 4. Like CREATE_SERIES, for the restore of a spread database."""
 
 
 @value
@@ -116,6 +118,8 @@ class CreateSeriesPlan:
     storage_group: str
     devices: tuple[str, ...]
     measurements: tuple[Measurement, ...]
+    is_copy: bool = False
+    """A series may then have the path of a device, because different groups had created the originals."""
 
 
 @value

@@ -391,3 +391,35 @@ def test_a_database_that_is_dropped_during_a_backup_is_not_saved_as_empty(server
     assert (0, True) == (done.status, "root.plant was dropped meanwhile" in done.err)
     other.run("restore", dest)
     assert ["root.empty"] == [row[0] for row in other.sql("SHOW DATABASES")]
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_files_that_compaction_replaces_during_a_backup_are_not_missed(server, other, dest, monkeypatch, has_ended):
+    """An offer keeps its files. If it has ended, the next one has the new files."""
+    fill_plant(server)
+    read, offered = RunningCluster._read, []
+
+    def after_a_fold(source, offer, *arguments):
+        if not offered:
+            offered.extend(offer.manifest.files)
+            monkeypatch.setattr("iotdb_cluster.datagroup.sealing.FOLD_DELAY_MS", 0)
+            node = server.node._process._node
+            (member,) = node.groups
+            wait_for(lambda: set(offered) - set(member.store._manifest.files), "a fold")
+            for each in list(node.offered_files._offers) if has_ended else ():
+                node.offered_files.withdraw(each)
+        return read(source, offer, *arguments)
+
+    monkeypatch.setattr(RunningCluster, "_read", after_a_fold)
+    server.run("backup", dest)
+    assert has_ended != ({file.stem for file in data_files(dest)} == {file.digest.hex() for file in offered})
+    other.run("restore", dest)
+    assert server.content("root.plant") == other.content("root.plant")
+
+
+def test_files_with_the_same_rows_are_both_restored(server, other, dest):
+    for value in (1, 2, 1):
+        server.sql(f"INSERT INTO root.a.d(time, v) VALUES (1, {value})", "FLUSH")
+    server.run("backup", dest)
+    other.run("restore", dest)
+    assert [(1, 1)] == other.sql("SELECT v FROM root.a.d")

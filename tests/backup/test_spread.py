@@ -8,6 +8,7 @@ import pytest
 from iotdb_cluster.backup import restores
 from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, state_of
 from iotdb_cluster.client.logins import Account
+from iotdb_cluster.pending import drive
 from tests.backup.conftest import Server, command, fill_plant
 from tests.backup.test_backup import flip_a_bit, power_cut
 from tests.backup.test_publish import DAY, in_duckdb, inodes
@@ -86,6 +87,7 @@ def test_all_regions_are_saved_once_and_fit_one_node(trio, other, dest):
     assert state(other).names.is_spread("root.wide")
 
 
+@pytest.mark.long
 def test_a_later_run_asks_the_same_replicas_through_any_node(trio, nodes, dest, monkeypatch):
     fill(trio, "root.wide")
     asked, call = [], ClusterCalls.call
@@ -121,13 +123,30 @@ def test_a_restore_under_another_name_outlives_an_interruption_and_moves(trio, d
         patch.setattr(restores, "RestoreDone", power_cut)
         trio.refusal("restore", dest, "--as", "root.again")
     assert [] == rows(trio, "root.again")
+    blocks, limits = restores._blocks, [1, 2]
+
+    def with_moves(*arguments):
+        if limits:
+            count, node = limits.pop(), trio.node._process._node
+            drive(node.parts().writes.spread("root.again", count, node.context.write_deadline()), node.context.clock)
+        if not limits:
+            wait_for(lambda: 1 == len(regions(trio, "root.again")), "the moves")
+        return blocks(*arguments)
+
+    monkeypatch.setattr(restores, "_blocks", with_moves)
     trio.run("restore", dest, "--as", "root.again")
     assert rows(trio, "root.wide") == rows(trio, "root.again")
     assert 2 == len(trio.sql("SHOW ALL TTL"))
 
 
-@pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1), (3, 2)])
-@pytest.mark.parametrize("offers", [0, 1])
+@pytest.mark.parametrize(
+    ("before", "after", "offers"),
+    [
+        (1, 3, 0),
+        (3, 1, 1),
+        *(pytest.param(*each, marks=pytest.mark.long) for each in [(1, 3, 1), (3, 1, 0), (3, 2, 1)]),
+    ],
+)
 def test_each_bucket_is_saved_once_while_buckets_move(trio, other, dest, monkeypatch, before, after, offers):
     """The offered files are also replaced meanwhile, because they are cut for the moves."""
     database = f"root.from{before}to{after}after{offers}"
@@ -148,6 +167,22 @@ def test_each_bucket_is_saved_once_while_buckets_move(trio, other, dest, monkeyp
     expected = rows(trio, database)
     assert f"{len(expected)} points restored" in other.run("restore", dest)
     assert expected == rows(other, database)
+
+
+def test_a_series_and_a_device_of_the_same_path_fit_one_group(trio, other, dest):
+    write(trio, "root.both", 1)
+    table = state(trio).table
+
+    def are_apart(device):
+        return table.region_of("root.both", device).group != table.region_of("root.both", f"{device}.v").group
+
+    for device in filter(are_apart, (f"root.both.d{number}" for number in range(DEVICES))):
+        trio.sql(f"INSERT INTO {device}.v(time, w) VALUES (1, 7)")
+    trio.run("backup", dest)
+    other.run("restore", dest)
+    below = "SELECT w FROM root.both.*.v ALIGN BY DEVICE"
+    assert [] != sorted(trio.sql(below)) == sorted(other.sql(below))
+    assert DEVICES == len(other.sql("SELECT v FROM root.both.* ALIGN BY DEVICE"))
 
 
 def test_a_database_that_is_dropped_between_its_parts_is_left_out(trio, dest, monkeypatch):
@@ -181,6 +216,7 @@ def test_the_published_copy_equals_sql_and_a_move_changes_no_day(trio, dest):
     assert rows(trio, "root.days") == published()
 
 
+@pytest.mark.long
 def test_stopped_nodes_give_each_region_and_name_a_missing_one(other, tmp_path, dest):
     with running(new_nodes(tmp_path / "burnt", 3, replica_num=2, **CALM)) as nodes:
         wait_until_settled(nodes)

@@ -366,17 +366,15 @@ class SchemaTree:
             self._check_place(group, device)
         except PathExists:
             return ()
-        here = self.devices.get(device)
-        # True if no other device lies below this one. Then nothing lies below its series.
-        is_leaf = device not in self.branches
-        if is_leaf and here is None:
+        new = self.lacking(device, measurements)
+        if device not in self.branches:  # No other device lies below this one, so nothing lies below its series.
+            return new
+        return tuple(each for each in new if not self._has_node(series_path(device, each.name)))
+
+    def lacking(self, device: str, measurements: Sequence[Measurement]) -> tuple[Measurement, ...]:
+        if (here := self.devices.get(device)) is None:
             return tuple(measurements)
-        known = {} if here is None else here.template.measurements
-        return tuple(
-            each
-            for each in measurements
-            if each.name not in known and (is_leaf or not self._has_node(series_path(device, each.name)))
-        )
+        return tuple(each for each in measurements if each.name not in here.template.measurements)
 
     def add_run(self, group: str, run: SeriesRun) -> None:
         for number, device in enumerate(run.devices):
