@@ -237,8 +237,10 @@ def test_stopped_nodes_give_each_region_and_name_a_missing_one(other, tmp_path, 
     kept = [row for row in expected if table.region_of("root.wide", f"root.wide{row[0]}").group != lost]
     assert kept == rows(other, "root.rest")
 
+    assert "nothing is damaged" in command("check", first).out
     for file in first.glob("data/*/root.wide/*.parquet"):
         flip_a_bit(file)
+    assert "other nodes have its points" in command("check", first, "--set-aside").err
     done = command("backup", dest, *(word for each in (first, second, third) for word in ("--from-dir", each)))
     assert 0 == done.status, done.err
     other.run("restore", dest)
