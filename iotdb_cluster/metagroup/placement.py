@@ -8,12 +8,13 @@ from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.placement import Placement, Sizes, spaced
 from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.partition.slots import SlotMap, slot_of
+from iotdb_cluster.partition.slots import SLOT_COUNT, SlotMap, slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, pairs, text
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import NodeId, Slot
+from iotdb_cluster.types.paths import ROOT
 
 SPREAD_MAX_COUNT = 1_000
 """The most paths that were ever spread. Each keeps its slots in the table."""
@@ -90,10 +91,15 @@ def encode_placement(names: SlotMap, placement: Placement) -> bytes:
     return limits + _sizes(placement.sizes) + plan
 
 
-def read_placement(reader: PayloadReader) -> tuple[SlotMap, Placement]:
+def read_placement(reader: PayloadReader, table: PartitionTable) -> tuple[PartitionTable, Placement]:
+    """The table comes back with the names of its spread databases."""
     limits = dict(reader.each(lambda: (reader.text(), reader.i32()), 8))
     sizes, wanted, due = _read_sizes(reader), _read_owners(reader), frozenset(reader.each(reader.text, 4))
-    return SlotMap(tuple(limits)), Placement(limits, sizes, wanted, due, reader.i64())
+    names, slots = SlotMap(tuple(limits)), range(len(table.owners))
+    fits = names.slot_count == max(SLOT_COUNT, len(slots)) and all(slot in slots for slot in wanted)
+    if not fits or due - {ROOT, *limits} or min(limits.values(), default=0) < 0:
+        raise MalformedInput("the placement of slots does not fit the partition table")
+    return replace(table, names=names), Placement(limits, sizes, wanted, due, reader.i64())
 
 
 def _sizes(sizes: Sizes) -> bytes:

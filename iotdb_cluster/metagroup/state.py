@@ -7,7 +7,7 @@ every node gets the same error as its outcome.
 from bisect import bisect_left
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from functools import cached_property, reduce
+from functools import cached_property, partial, reduce
 from typing import TypeVar
 
 from iotdb_cluster.errors import (
@@ -35,6 +35,7 @@ from iotdb_cluster.metagroup.entries import (
     decode_change,
 )
 from iotdb_cluster.metagroup.founding import Founding, read_precision
+from iotdb_cluster.metagroup.moves import after_intent, after_progress
 from iotdb_cluster.metagroup.placement import (
     Measured,
     Planned,
@@ -52,19 +53,19 @@ from iotdb_cluster.metagroup.rollups import (
     read_rollup_step,
 )
 from iotdb_cluster.metagroup.tag_keys import TagKeys
-from iotdb_cluster.partition.moves import Decision, MoveBook
+from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.partition.slots import SlotMap, slot_of
+from iotdb_cluster.partition.slots import SlotMap
 from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, encode_book, read_book
+from iotdb_cluster.payloads.moves import Intent, Progress, encode_book, read_book
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
 from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, NEWEST_FORMAT, release_too_old
-from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Start
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.paths import is_prefix
@@ -191,12 +192,6 @@ class MetaState:
             last += 1
         return self.storage_groups[first:last]
 
-    def slot_of(self, storage_group: str) -> Slot:
-        """The slot of a storage group; raises `MetadataRefused` before the founding."""
-        if self.table is None or self.founding is None:
-            raise MetadataRefused("the cluster is not founded yet")
-        return slot_of(storage_group, self.table.slot_count, self.founding.hash_seed)
-
     def group_of_bucket(self, database: str, bucket: int) -> GroupId:
         """The group of some devices of a database, whether it is spread or not."""
         assert self.table is not None, "only a founded cluster has databases"
@@ -246,9 +241,10 @@ class MetaState:
             case GroupMembers():
                 return replace(self, roster=roster.after_report(*change))
             case Intent():
-                return self._after_intent(change, roster)
+                return replace(self, moves=after_intent(change, roster, self.moves, self.placement))
             case Progress():
-                return self._after_progress(change, roster, index)
+                roster, moves, placement = after_progress(change, roster, self.moves, self.placement, index)
+                return replace(self, roster=roster, moves=moves, placement=placement)
             case FormatChange():
                 return self._after_format(change)
             case BackupMade(time_ms):
@@ -323,38 +319,6 @@ class MetaState:
     def _moving(self) -> str | None:
         """The first slot move that is not over, in words."""
         return f"move {self.moves.records[0].move.number} of slots is not over" if self.moves.records else None
-
-    def _after_intent(self, intent: Intent, roster: Roster) -> "MetaState":
-        """Start a move, if its source owns the slots and its target stays in the cluster."""
-        table = roster.table
-        source, target = NodeId(intent.source), NodeId(intent.target)
-        if target not in table.identifiers or target in roster.leaving | roster.tombstones:
-            raise MetadataRefused(f"no slots move to the data group of header {target}, which does not stay")
-        if self.placement.due:
-            raise MetadataRefused("no move starts until the next plan, which would not know of it")
-        foreign = [slot for slot in intent.slots if slot >= len(table.owners) or table.header_of(slot) != source]
-        if foreign:
-            raise MetadataRefused(f"slot {foreign[0]} is not owned by the data group of header {source}")
-        return replace(self, moves=self.moves.plan(intent.source, intent.target, intent.slots))
-
-    def _after_progress(self, progress: Progress, roster: Roster, index: LogIndex) -> "MetaState":
-        """Record the progress or the decision of a move. Late reports have no effect."""
-        before = self.moves.record(progress.move)
-        match progress.step:
-            case MetaStep.COPIED:
-                return replace(self, moves=self.moves.report_copied(progress.move))
-            case MetaStep.ENDED:
-                if before is None or before.decision is None or before.move.role_of(progress.group) is None:
-                    return self
-                return replace(self, moves=self.moves.report_ended(progress.move, progress.group))
-            case MetaStep.ABORT:
-                return replace(self, moves=self.moves.decide(progress.move, Decision.ABORTED))
-        if before is None or before.decision is not None:
-            return self
-        table = roster.table.with_owner(before.move.slots, NodeId(before.move.target)).at(index)
-        moves = self.moves.decide(progress.move, Decision.FLIPPED)
-        placement = self.placement.after_flip(before.move.slots, NodeId(before.move.target))
-        return replace(self, moves=moves, roster=replace(roster, table=table), placement=placement)
 
     def _after_membership(self, change: NewMembership, index: LogIndex) -> "MetaState":
         membership, founding = change
@@ -509,9 +473,8 @@ class MetaState:
         if name == ROLLUPS_SECTION and isinstance(saved := read_all(read_rollup_step, name, data), RulesAdded):
             return replace(self, rollups=Rollups(saved.queries, saved.expired))
         if name == PLACEMENT_SECTION and self.roster is not None:
-            names, placement = read_all(read_placement, name, data)
-            roster = replace(self.roster, table=replace(self.roster.table, names=names))
-            return replace(self, roster=roster, placement=placement)
+            table, placement = read_all(partial(read_placement, table=self.roster.table), name, data)
+            return replace(self, roster=replace(self.roster, table=table), placement=placement)
         if name == TAG_KEYS_SECTION:
             return replace(self, tag_keys=TagKeys.decode(data))
         if name == PRECISION_SECTION and self.founding is not None:

@@ -107,7 +107,8 @@ class Placement:
 
     def cuts(self, table: PartitionTable, book: MoveBook) -> dict[GroupId, dict[str, Cut]]:
         """How each group must divide its files, so that every planned move can take whole ones."""
-        ways = {slot: -header for slot, header in self.wanted.items() if header != table.header_of(slot)}
+        # Headers have 32 bits and a sign, so these numbers differ from 0 and from those of moves.
+        ways = {slot: header - 2**32 for slot, header in self.wanted.items() if header != table.header_of(slot)}
         ways |= {slot: each.move.number for each in book.records if not each.decision for slot in each.move.slots}
         found: dict[GroupId, dict[str, list[int]]] = {}
         for slot in (slot for slot in ways if slot >= SLOT_COUNT):
@@ -139,7 +140,8 @@ def evened(weights: Mapping[Slot, int], owners: Sequence[NodeId], groups: Sequen
         if not useful or loads[heavy] <= mean or _TOLERANCE * gap <= mean:
             givers.remove(heavy)
             continue
-        slot = min([(abs(weights[each] - best), each) for each in useful])[1]
+        # Any slot that fits. If the largest went first, one group would keep all small buckets and get most devices.
+        slot = min([(max(0, weights[each] - best), each) for each in useful])[1]
         held[heavy].remove(slot)
         held[light].append(slot)
         loads[heavy] -= weights[slot]

@@ -59,7 +59,8 @@ def slots_to_move(
         if slot < table.slot_count:
             counts[table.header_of(slot)] -= 1
             counts[header] += 1
-    headers = sorted(staying, key=lambda header: -counts[header])
+    pinned = Counter([header for slot, header in wanted.items() if slot < table.slot_count])
+    headers = sorted(staying, key=lambda header: (-counts[header], header))
     least, larger_shares = divmod(table.slot_count, len(headers))
-    kept = sum(min(counts[header], least + (rank < larger_shares)) for rank, header in enumerate(headers))
+    kept = sum(min(counts[it], max(pinned[it], least + (rank < larger_shares))) for rank, it in enumerate(headers))
     return len(planned) + table.slot_count - kept

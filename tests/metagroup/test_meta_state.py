@@ -11,7 +11,6 @@ from iotdb_cluster.metagroup.entries import decode_change
 from iotdb_cluster.metagroup.founding import Founding
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import encode_path_keys
-from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.moves import MetaStep, intend_payload, progress_payload
 from iotdb_cluster.payloads.plans import encode_plan
@@ -83,7 +82,6 @@ def test_the_first_entry_founds_the_cluster() -> None:
     assert Membership(ids(1, 2, 3)) == state.roster.membership
     assert [1, 2, 3] == [each.identifier for each in state.nodes]
     assert 1 == state.table.meta_index
-    assert slot_of("root.sg0", 100) == state.slot_of("root.sg0")
 
 
 def test_the_order_of_the_founders_makes_no_difference() -> None:

@@ -5,17 +5,21 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.partition.moves import Decision, GroupSlots, MoveBook, MoveStep
+from iotdb_cluster.partition.moves import Adoption, Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.payloads.moves import (
     GroupStep,
     Intent,
     MetaStep,
     Progress,
+    adoption_payload,
     encode_book,
     encode_group_slots,
+    in_slots,
     install_in,
     intend_payload,
+    named_slots,
     progress_payload,
+    read_adoption,
     read_book,
     read_group_slots,
     read_meta_step,
@@ -95,3 +99,32 @@ def test_an_impossible_run_of_slots_reserves_no_memory() -> None:
     data = b"\0" + i32(1) + i32(0) + i32(2_000_000_000) + bytes(10)
     with pytest.raises(MalformedInput):
         read_group_slots(PayloadReader(data, "test"))
+
+
+def test_an_adoption_comes_back_and_no_part_of_it_is_taken() -> None:
+    adoption = Adoption(1, ("root.a", "root.b"), (10_120, 10_121, 10_300))
+    body = adoption_payload(adoption).body
+    assert adoption == read_adoption(body)
+    for bad in [*(body[:length] for length in range(len(body))), body + b"\0"]:
+        with pytest.raises(MalformedInput):
+            read_adoption(bad)
+
+
+def test_a_group_adopts_each_database_once_and_in_order() -> None:
+    founded, first = GroupSlots.founded([5]), Adoption(0, ("root.a",), (10_000, 10_001))
+    assert founded == founded.after_adoption(Adoption(1, ("root.b",), (10_120,)))
+    released, _ = founded.after_adoption(first).after(MoveStep.RELEASE, 1, [10_001])
+    assert released == released.after_adoption(first)
+    both = released.after_adoption(Adoption(0, ("root.a", "root.b"), (10_000, 10_001, 10_002, 10_120)))
+    assert ([10_000], [10_120]) == (both.served("root.a"), both.served("root.b"))
+    assert both == read_group_slots(PayloadReader(encode_group_slots(both), "test"))
+    assert {0, 119} == both.names.buckets_in("root.b", [5, 10_119, 10_120, 10_239, 10_240])
+    assert None is both.names.buckets_in("root.c", [5])
+
+
+def test_a_plan_names_only_slots_of_buckets() -> None:
+    assert b"plan" == in_slots([9_999], b"plan")
+    assert ((), b"plan") == named_slots(b"plan")
+    assert ((10_000, 10_007), b"plan") == named_slots(in_slots([10_007, 3, 10_000], b"plan"))
+    with pytest.raises(MalformedInput):
+        named_slots(in_slots([10_000], b"")[:-1])

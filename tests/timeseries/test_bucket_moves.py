@@ -429,3 +429,19 @@ def test_a_series_and_a_device_of_one_path_both_expire_by_a_pattern():
     group.apply(ExpirePlan(DATABASE, 0, (("root.a", 0), ("root.a.**", 5), ("root.a.e", 0))))
     world.forget(group, list(group.series), LEAST_TIME, 5)
     world.check(group, group.replicas[0])
+
+
+def test_a_file_without_room_or_with_damage_is_not_cut_and_the_move_waits():
+    world = World(Random(0))
+    group = world.groups[0]
+    world.send(group, [(device, 1, [f"s{bucket_of(device)}"]) for device in DEVICES if bucket_of(device) in group.held])
+    move, replica = Move(1, group, world.groups[1], frozenset(USED[:1])), group.replicas[0]
+    replica.seal()
+    replica.cuts = {DATABASE: move.cut()}
+    assert not replica.begin(seals=False, most_bytes=100, only_cuts=True)
+    (path,) = [name for name in replica.disk.files if name.endswith(".parquet")]
+    replica.disk.files[path][10] ^= 1
+    replica.compact(only_cuts=True)
+    assert replica.store.damage is not None
+    with pytest.raises(Busy, match="still being divided"):
+        replica.store.offer_move({DATABASE: move.buckets})
