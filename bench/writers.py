@@ -137,11 +137,14 @@ def text_rows(port: int, database: str) -> Iterator[None]:
         yield thrift.write("insertRowInBatch", before + time_ms.to_bytes(8) * ROWS + after)
 
 
-def tablets(port: int, database: str, *, is_current: bool) -> Iterator[None]:
-    """`insertTablet`, or `insertBatch` of 2020, with 1,000 rows of one device."""
-    thrift, random, device = _Thrift(port, is_current=is_current), np.random.default_rng(2), f"root.{database}.d"
+def tablets(
+    port: int, database: str, *, is_current: bool, devices: int = 1, begin_ms: int = BEGIN_MS
+) -> Iterator[None]:
+    """`insertTablet`, or `insertBatch` of 2020, with 1,000 rows of one of some devices."""
+    thrift, random = _Thrift(port, is_current=is_current), np.random.default_rng(begin_ms)
     fields = {"sessionId": thrift.session, "measurements": NAMES, "types": [DataType.DOUBLE] * FIELDS, "size": ROWS}
-    for first in itertools.count(BEGIN_MS, ROWS):
+    for first in itertools.count(begin_ms, ROWS):
+        device = f"root.{database}.d{random.integers(devices)}"
         fields["timestamps"] = np.arange(first, first + ROWS, dtype=">i8").tobytes()
         fields["values"] = random.random(ROWS * FIELDS).astype(">f8").tobytes()
         if is_current:

@@ -2,7 +2,8 @@
 
 import itertools
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from bench import writers
@@ -10,41 +11,40 @@ from bench.load import Load
 from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
-from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.admin.node_changes import Removal, RemovalResult
 
 REPLICAS, GROWN = 3, 6
+CLIENTS, WARM_UP = 24, 2
 CHANGE_TIMEOUT_S, PAUSE_S = 1_200, 0.1
 
 
 def spread(run: Run) -> None:
     """The CPU time and the bytes of each node for one database. The cluster of three nodes then grows and shrinks."""
-    requests = run.scaled(1_000)
+    each_count = run.scaled(1_200) // CLIENTS
+    tablets = partial(writers.tablets, is_current=True, devices=writers.FLEET)
     for cluster in run.clusters:
-        nodes = list(cluster.local.nodes)
-        for name, entrances in (("single", nodes[:1]), ("plant", nodes)):
-            cluster.session.execute(f"CREATE DATABASE root.{name}")
-            through = "one node" if len(entrances) == 1 else "all nodes"
-            run.add(f"busiest node, CPU s, requests to {through}", cluster, _load(cluster, name, entrances, requests))
-        cluster.session.execute("DROP DATABASE root.single")
+        for name, writer in (("tablets", tablets), ("1,000 devices a request", writers.records)):
+            cluster.restart(empty=True)
+            cluster.session.execute("CREATE DATABASE root.plant")
+            run.add(f"{name}, CPU s of the busiest node", cluster, _load(cluster, writer, each_count))
         _add_shares(run, cluster, "")
-        if len(nodes) == REPLICAS:
+        if len(cluster.local.nodes) == REPLICAS:
             _grow_and_shrink(run, cluster)
-        rows = writers.ROWS * -(-requests // len(nodes))
-        cluster.query_ms("SELECT count(s1) FROM root.plant.* GROUP BY LEVEL = 1", [rows * len(nodes)])
+        rows = writers.ROWS * CLIENTS * (each_count + WARM_UP)
+        cluster.query_ms("SELECT count(s1) FROM root.plant.* GROUP BY LEVEL = 1", [rows])
         cluster.stop()
 
 
-def _load(cluster: Cluster, database: str, entrances: Sequence[LocalNode], requests: int) -> float:
-    """The most CPU time that a node needs for the requests and their files. Each entrance gets as many of them."""
-    each_count = -(-requests // len(entrances))
+def _load(cluster: Cluster, writer: Callable[..., Iterator[None]], each_count: int) -> float:
+    """The most CPU time that a node needs for the requests and their files. The clients use all nodes alike."""
+    nodes, span_ms = itertools.cycle(cluster.local.nodes), (each_count + WARM_UP) * writers.STEP_MS
     clients = [
-        writers.records(node.client_port, database, begin_ms=writers.BEGIN_MS + at * each_count * writers.STEP_MS)
-        for at, node in enumerate(entrances)
+        writer(next(nodes).client_port, "plant", begin_ms=writers.BEGIN_MS + at * span_ms) for at in range(CLIENTS)
     ]
-    before = cluster.cpu_s_by_node()
-    for client in itertools.islice(itertools.cycle(clients), each_count * len(clients)):
-        next(client)
+    with ThreadPoolExecutor(CLIENTS) as threads:
+        for count in (WARM_UP, each_count):
+            before = cluster.cpu_s_by_node()
+            list(threads.map(list, [itertools.islice(client, count) for client in clients]))
     cluster.session.execute("FLUSH")
     return max(after - begun for after, begun in zip(cluster.cpu_s_by_node(), before, strict=True))
 
