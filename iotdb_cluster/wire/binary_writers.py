@@ -65,6 +65,9 @@ def _write_text(value: str, put: Put) -> None:
     put(LENGTH.pack(len(data)) + data)
 
 
+_FEW = 32
+
+
 def _list_writer(element: FieldType) -> Writer:
     write_item, kind, code = _writer(element), element.kind, FIXED.get(element.kind)
 
@@ -72,9 +75,16 @@ def _list_writer(element: FieldType) -> Writer:
         put(LIST_HEAD.pack(kind, len(items)))
         if code is not None:
             put(struct.pack(f">{len(items)}{code}", *items))
-            return
-        for item in items:
-            write_item(item, put)
+        elif len(items) > _FEW and len(distinct := {id(item): item for item in items}) <= _FEW:
+            # A response has a status for each row, but only a few different ones.
+            pieces: dict[int, list[bytes]] = {key: [] for key in distinct}
+            for key, item in distinct.items():
+                write_item(item, pieces[key].append)
+            encoded = {key: b"".join(each) for key, each in pieces.items()}
+            put(b"".join([encoded[id(item)] for item in items]))
+        else:
+            for item in items:
+                write_item(item, put)
 
     return write
 

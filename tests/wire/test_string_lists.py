@@ -58,3 +58,8 @@ def test_a_very_long_list_takes_little_more_memory_than_its_bytes() -> None:
         assert tracemalloc.get_traced_memory()[1] < 6 * len(data)
     finally:
         tracemalloc.stop()
+
+
+@given(st.lists(st.sampled_from(["", "a", "größer", "a b"]), min_size=33, max_size=80))
+def test_a_long_list_of_few_objects_is_written_in_its_order(names: list[str]) -> None:
+    assert names == outcome(message(names), by_walk=True)[0]

@@ -140,11 +140,11 @@ class Statuses:
         if self._is_v0_13 or not any(leaders):
             return self.success
         nodes = {each: structs.TEndPoint(ip=each[0], port=each[1]) for each in set(leaders) if each is not None}
-        parts = [
-            structs.TSSubStatus(code=SUCCESS, message="", redirectNode=None if each is None else nodes[each])
-            for each in leaders
-        ]
-        return structs.TSStatus(code=REDIRECTION_RECOMMEND, message="", subStatus=parts)
+        parts = {
+            each: structs.TSSubStatus(code=SUCCESS, message="", redirectNode=None if each is None else nodes[each])
+            for each in set(leaders)
+        }
+        return structs.TSStatus(code=REDIRECTION_RECOMMEND, message="", subStatus=[parts[each] for each in leaders])
 
     def _code_of(self, error: RequestError) -> int:
         if isinstance(error, SqlError) and error.code is StatusCode.SQL_PARSE_ERROR:
