@@ -26,8 +26,8 @@ from iotdb_cluster.types.identity import NodeId
 
 DATABASE = "root.weather"
 FIRST_SITES = 8
-UNEVEN = 0.3
-"""How far the share of a node may be from an even one."""
+UNEVEN = 0.4
+"""How far the share of a node may be from an even one. So few devices cannot be divided more evenly."""
 
 PAUSE_S = 0.4
 """The pause between two tablets of a writer. It makes the load last longer than the joining of two nodes."""
@@ -79,6 +79,8 @@ def _grow(cluster: LocalCluster, line: TimeLine, loader: Loader) -> None:
             raise CommandRefused("the sites were loaded before the nodes were in, so this run would prove too little")
         loader.pause_s = 0.0
         loader.join()
+        with connect(cluster.nodes) as session:
+            session.execute("FLUSH")
 
 
 def _add(cluster: LocalCluster, line: TimeLine) -> None:

@@ -293,6 +293,7 @@ def test_changes_leave_one_line_with_user_and_address(http, root, new_user, data
         "GrantPrivileges": f"GRANT READ ON {path}.** TO USER {name}",
         "RevokePrivileges": f"REVOKE READ ON {path}.** FROM USER {name}",
         "DropUser": f"DROP USER {name}",
+        "AlterDatabase": f"ALTER DATABASE {path} WITH DATA_REGION_GROUP_NUM=1",
         "SetTtl": f"SET TTL TO {path} 1000000000000000",
         "UnsetTtl": f"UNSET TTL TO {path}",
         "DeleteData": f"DELETE FROM {path}.d.v",

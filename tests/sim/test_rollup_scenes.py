@@ -247,10 +247,11 @@ def test_the_statements_are_refused_until_all_nodes_are_upgraded():
     plant = Plant()
     plant.nodes[2].old_starts, plant.nodes[2].old_format = 1, FORMAT_3
     plant.boot()
-    plant.sql("CREATE DATABASE root.a")
+    plant.sql("CREATE DATABASE root.a WITH DATA_REGION_GROUP_NUM=3")
     plant.sql("SET TTL TO root.a.** 1d")
     plant.sql("SET TTL TO root.a INF")
-    for text in (CREATE, "SET TTL TO root.a.d 1d", "SET TTL TO root.** 1d"):
+    spread = "ALTER DATABASE root.a WITH DATA_REGION_GROUP_NUM=3"
+    for text in (CREATE, "SET TTL TO root.a.d 1d", "SET TTL TO root.** 1d", spread):
         refusal = plant.attempt(text, plant.nodes[0])
         assert isinstance(refusal, Unsupported)
         assert "finish the upgrade" in refusal.message
