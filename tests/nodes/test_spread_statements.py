@@ -58,7 +58,7 @@ def test_alter_spreads_a_database_of_a_plain_client_and_warns_once(trio, session
 
 @pytest.mark.parametrize(
     ("statement", "words"),
-    [("CREATE DATABASE {} WITH DATA_REGION_GROUP_NUM=0", "DATA_REGION_GROUP_NUM '0' is not between 1 and"),
+    [("ALTER DATABASE {} WITH DATA_REGION_GROUP_NUM=0", "needs DATA_REGION_GROUP_NUM=1 or more"),
      ("ALTER DATABASE {} WITH DATA_REGION_GROUP_NUM=2", "is not a database"),
      ("ALTER DATABASE {} WITH DATA_REGION_NUM=2", "needs DATA_REGION_GROUP_NUM"),
      ("ALTER DATABASE {}", "expected.* WITH")],
@@ -66,6 +66,11 @@ def test_alter_spreads_a_database_of_a_plain_client_and_warns_once(trio, session
 def test_a_wrong_statement_is_explained(session, path, statement, words):
     with pytest.raises(RequestError, match=words):
         session.execute(statement.format(path))
+
+
+def test_create_takes_0_groups_for_the_default(trio, session, path):
+    session.execute(f"CREATE DATABASE {path} WITH DATA_REGION_GROUP_NUM=0")
+    assert 3 == groups_of(trio, path)
 
 
 def test_create_says_that_it_does_not_change_an_existing_database(trio, path):

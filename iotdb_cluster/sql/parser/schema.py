@@ -44,15 +44,15 @@ def create_database(reader: Reader) -> sql.Statement:
     """CREATE DATABASE, or SET STORAGE GROUP TO."""
     path = reader.pattern()
     options = _database_options(reader) if reader.accept_new("WITH") else {}
-    return _with_ttl(sql.SetStorageGroup(path, options.get(_GROUPS)), options)
+    return _with_ttl(sql.SetStorageGroup(path, options.get(_GROUPS) or None), options)
 
 
 def alter_database(reader: Reader) -> sql.Statement:
     path = reader.pattern()
     reader.expect("WITH")
     token, options = reader.next, _database_options(reader)
-    if _GROUPS not in options:
-        reader.invalid(token, f"ALTER DATABASE needs {_GROUPS}=number; SET TTL changes the time to live")
+    if not options.get(_GROUPS):
+        reader.invalid(token, f"ALTER DATABASE needs {_GROUPS}=1 or more; SET TTL changes the time to live")
     return _with_ttl(sql.AlterDatabase(path, options[_GROUPS]), options)
 
 
@@ -62,7 +62,7 @@ def _database_options(reader: Reader) -> dict[str, int]:
     while reader.next.kind == "word":
         key = reader.name().upper().removeprefix("MAX_")
         reader.expect("=")
-        options[key] = min(reader.integer(key, least=1), BUCKETS) if key == _GROUPS else reader.integer(key)
+        options[key] = min(reader.integer(key), BUCKETS) if key == _GROUPS else reader.integer(key)
         reader.accept(",")
     return options
 
