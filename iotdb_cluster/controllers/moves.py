@@ -15,6 +15,7 @@ from iotdb_cluster.metagroup.placement import Planned, placement_payload
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.moves import (
     Adoption,
+    GroupSlots,
     Move,
     MoveBook,
     MoveRecord,
@@ -126,7 +127,7 @@ class MoveController:
             self._propose(group, (group, new), adoption_payload(Adoption(len(known.spread), new, own)), now_ms)
             return
         for step, move in due_steps(member.slots.states, book, group):
-            payload = self._payload_of(step, move)
+            payload = self._payload_of(step, move, member.slots.states)
             if payload is not None:
                 self._propose(group, (group, step, move.number), payload, now_ms)
         for report, move in due_reports(member.slots.states, book, group):
@@ -136,12 +137,15 @@ class MoveController:
             if is_target and not record.copied and self._copies.is_copied(member, record.move.number):
                 self._report(MetaStep.COPIED, record.move, group, now_ms)
 
-    def _payload_of(self, step: MoveStep, move: Move) -> Payload | None:
-        """The entry of a step; None for an install whose files are not durable here yet."""
+    def _payload_of(self, step: MoveStep, move: Move, slots: GroupSlots) -> Payload | None:
+        """The entry of a step; None for an install that must wait.
+
+        Its files must be durable here. And the copy of an earlier move must be dropped, because an install only adds.
+        """
         if step is not MoveStep.INSTALL:
             return step_payload(GroupStep(step, move.number, move.slots))
         content = self._copies.content_to_install(move.number)
-        if content is None:
+        if content is None or any(slots.state_of(slot).is_held for slot in move.slots):
             return None
         return step_payload(GroupStep(step, move.number, move.slots, content.covered.index, content.encode()))
 

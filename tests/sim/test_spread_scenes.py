@@ -15,6 +15,7 @@ from iotdb_cluster.controllers.rollups import RollupController
 from iotdb_cluster.partition import placement
 from iotdb_cluster.partition.moves import Decision, MoveStep
 from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.payloads.moves import MetaStep
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
@@ -286,3 +287,30 @@ def test_a_continuous_query_hears_of_changes_that_move_with_their_buckets(before
         scene.balanced()
     scene.run_ms(2 * WINDOW_MS)
     assert [{window: 7} for window in windows] == [points(scene, each) for each in results]
+
+
+def test_the_copy_of_an_aborted_move_brings_no_deleted_point_back_though_its_discard_is_lost():
+    """A leader repeats a lost proposal only after a while, and the next move is faster."""
+    scene = SpreadScene(election_timeout_max_ms=5_000).begin()
+    scene.sql("FLUSH")
+    propose, report, lost = MoveController._propose, MoveController._report, []
+
+    def abort_the_first(self, step, move, group, now_ms):
+        is_aborted = step is MetaStep.FLIP and move.number == 1
+        report(self, MetaStep.ABORT if is_aborted else step, move, group, now_ms)
+
+    def lose_a_discard(self, group, key, payload, now_ms):
+        if MoveStep.DISCARD in key and not lost:
+            lost.append(self._repeats.allows(key, now_ms))
+        if MoveStep.FENCE not in key or key[2] == 1 or is_deleted:
+            propose(self, group, key, payload, now_ms)
+
+    is_deleted = False
+    with patch.multiple(MoveController, _propose=lose_a_discard, _report=abort_the_first):
+        scene.alter(2)
+        scene.until(lambda: bool(lost))
+        scene.sql(f"DROP DATABASE {scene.database}")
+        scene.sql(f"CREATE DATABASE {scene.database} WITH DATA_REGION_GROUP_NUM=2")
+        is_deleted = True
+        scene.balanced()
+    assert 0 == len(scene.sql(f"SELECT * FROM {scene.database}.**"))
