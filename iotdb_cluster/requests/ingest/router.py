@@ -257,6 +257,8 @@ def _divided(given: PlacedBlock, places: Places, table: PartitionTable, *, may_s
 
     A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
     """
+    if len(places) == 1 and len(regions := table.regions_of(only := next(iter(places)))) == 1:
+        return [_Part(regions[0].group, only, regions[0].slots, given.of_devices(places[only]))]
     found: dict[tuple[GroupId, str], tuple[str, list[Slot], list[int]]] = {}
     for storage_group, own in places.items():
         regions = table.regions_of(storage_group)
