@@ -10,7 +10,7 @@ from functools import partial
 from itertools import chain, groupby
 
 from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of
-from iotdb_cluster.backup.parts import Part
+from iotdb_cluster.backup.parts import ALL_BUCKETS, Part
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.rows import final_rows, overlapping
 from iotdb_cluster.backup.sources import Calls, state_of
@@ -21,6 +21,7 @@ from iotdb_cluster.metagroup.backups import AccountsRestored, RestoreBegun, Rest
 from iotdb_cluster.metagroup.rollups import RulesAdded, latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.partition.placement import ALL_GROUPS
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
@@ -96,7 +97,9 @@ class Restorer:
         saved, parts = self.generation.state, self.generation.databases[path]
         renamed = partial(_renamed, path, target)
         send = partial(self.calls.call, "restorePlans", source)
-        self.calls.call("backupStep", encode_step(RestoreBegun(target, source)), saved.placement.limits.get(path))
+        # The parts may be newer than the saved state, which then does not know that the database is spread.
+        limit = saved.placement.limits.get(path, None if parts[0].buckets == ALL_BUCKETS else ALL_GROUPS)
+        self.calls.call("backupStep", encode_step(RestoreBegun(target, source)), limit)
         for creations in chain.from_iterable(_creations(part.content) for part in parts):
             send([encode_plan(CreateSeriesPlan(target, (renamed(device),), new)) for device, new in creations])
         self.progress.begin(target, sum(file.rows for part in parts for file in part.content.files))

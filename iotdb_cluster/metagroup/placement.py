@@ -50,7 +50,7 @@ def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -
     new = replace(old, limits={**old.limits, database: step.limit})
     if database in old.limits:
         return table, new.with_due(database)
-    if step.limit == 1:
+    if step.limit == 1 and not step.is_for_new:
         return table, old
     if len(old.limits) >= SPREAD_MAX_COUNT:
         raise MetadataRefused(f"{SPREAD_MAX_COUNT} databases were spread, which is the most: use the name of one again")

@@ -127,14 +127,15 @@ class Writes:
         if spread:
             await self._cluster.catch_up(deadline)
 
-    def spread_of_new(self, path: str, limit: int | None = None) -> list[bytes]:
-        """The plan, if any, that must come before a database is created."""
+    def spread_of_new(self, path: str, limit: int | None = None, *, needs_buckets: bool = False) -> list[bytes]:
+        """The plan, if any, that must come before a database is created. `needs_buckets`: even in one group."""
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
         is_known = table.names.is_spread(path)
         if limit is None:
             has_room = state.format >= FORMAT_4 and (is_known or len(table.names.spread) < SPREAD_MAX_COUNT)
             limit = ALL_GROUPS if self._spreads and has_room and len(table.nodes) > table.replica_num else 1
-        return [self._spread_plan(Spread(path, limit, is_for_new=True))] if is_known or limit != 1 else []
+        has_buckets = needs_buckets or is_known or limit != 1
+        return [self._spread_plan(Spread(path, limit, is_for_new=True))] if has_buckets else []
 
     async def spread(self, path: str, limit: int, deadline: Deadline) -> None:
         """Spread an existing database over at most `limit` data groups. Its points move in the background."""

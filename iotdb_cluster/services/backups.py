@@ -144,7 +144,8 @@ class BackupService:
             step = BackupMade(self._context.clock.wall_ns() // 1_000_000)
         if isinstance(step, RestoreBegun):
             paths.check_storage_group(step.path)
-            for plan in self._parts.writes.spread_of_new(step.path, limit):
+            # Only buckets keep a series and a device of the same path apart.
+            for plan in self._parts.writes.spread_of_new(step.path, limit, needs_buckets=limit is not None):
                 await self._node.reach.one(META_GROUP, plan, deadline)
         await self._node.reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
 

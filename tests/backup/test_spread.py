@@ -169,20 +169,37 @@ def test_each_bucket_is_saved_once_while_buckets_move(trio, other, dest, monkeyp
     assert expected == rows(other, database)
 
 
-def test_a_series_and_a_device_of_the_same_path_fit_one_group(trio, other, dest):
-    write(trio, "root.both", 1)
-    table = state(trio).table
+@pytest.mark.parametrize("when", ["spread", "gathered", pytest.param("spread meanwhile", marks=pytest.mark.long)])
+def test_a_series_and_a_device_of_the_same_path_fit_one_group(trio, other, dest, monkeypatch, when):
+    database, new_offer = f"root.both_{when.replace(' ', '_')}", RunningCluster._new_offer
+    trio.sql(f"CREATE DATABASE {database} WITH DATA_REGION_GROUP_NUM={1 if when == 'spread meanwhile' else 3}")
+    write(trio, database, 1)
 
     def are_apart(device):
-        return table.region_of("root.both", device).group != table.region_of("root.both", f"{device}.v").group
+        table = trio.node._process._node.cluster.state.table
+        return table.region_of(database, device).group != table.region_of(database, f"{device}.v").group
 
-    for device in filter(are_apart, (f"root.both.d{number}" for number in range(DEVICES))):
-        trio.sql(f"INSERT INTO {device}.v(time, w) VALUES (1, 7)")
+    def write_below():
+        spread(trio, database, 3)
+        for device in list(filter(are_apart, (f"{database}.d{number}" for number in range(DEVICES))))[:5]:
+            trio.sql(f"INSERT INTO {device}.v(time, w) VALUES (1, 7)")
+
+    def after_the_catalog(*arguments):
+        monkeypatch.setattr(RunningCluster, "_new_offer", new_offer)
+        write_below()
+        return new_offer(*arguments)
+
+    if when == "spread meanwhile":
+        monkeypatch.setattr(RunningCluster, "_new_offer", after_the_catalog)
+    else:
+        write_below()
+    if when == "gathered":
+        spread(trio, database, 1)
     trio.run("backup", dest)
     other.run("restore", dest)
-    below = "SELECT w FROM root.both.*.v ALIGN BY DEVICE"
+    below = f"SELECT w FROM {database}.*.v ALIGN BY DEVICE"
     assert [] != sorted(trio.sql(below)) == sorted(other.sql(below))
-    assert DEVICES == len(other.sql("SELECT v FROM root.both.* ALIGN BY DEVICE"))
+    assert DEVICES == len(other.sql(f"SELECT v FROM {database}.* ALIGN BY DEVICE"))
 
 
 def test_a_database_that_is_dropped_between_its_parts_is_left_out(trio, dest, monkeypatch):

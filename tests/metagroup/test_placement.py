@@ -38,8 +38,10 @@ class Cluster(Story):
         return self.enter(placement_payload(step))
 
     def create(self, database, limit=ALL_GROUPS, devices=()):
-        """`devices` are the bytes of each device."""
-        assert (200, 200) == (self.step(Spread(database, limit, is_for_new=True)), self.set(database))
+        """`devices` are the bytes of each device. As in `Writes`, one group needs no SPREAD entry."""
+        if limit != 1:
+            assert 200 == self.step(Spread(database, limit, is_for_new=True))
+        assert 200 == self.set(database)
         self.measure(database, devices)
 
     def measure(self, database, devices):
