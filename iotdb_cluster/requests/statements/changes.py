@@ -299,8 +299,8 @@ class Change:
         await self._writes.spread(path, groups, self._deadline)
         if groups > 1 and state.placement.limits.get(path, 1) == 1:
             self._warn(
-                f"clients of 2020 that compute the slot of {path} from its name no longer find all of its series "
-                "there; DATA_REGION_GROUP_NUM=1 brings them back. Other clients need no change"
+                f"clients of 2020 that compute the slot of {path} from its name can still read and write it, but "
+                "pullSnapshot of that slot fails from now on. Other clients need no change"
             )
 
     def _warn(self, text: str) -> None:
