@@ -10,6 +10,7 @@ from iotdb_cluster.client.admin.calls import ask_current_report, ask_health
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from tests.backup.conftest import Server, command
 from tests.nodes.rig import logged_in, wait_for
 
 pytestmark = pytest.mark.slow
@@ -130,3 +131,17 @@ def test_reports_name_only_the_databases_that_the_caller_may_see(trio, session, 
     session.execute(f"CREATE DATABASE {path}")
     assert path in session.report().databases
     assert path not in ask_health(trio[0].client_address, confirm=False).to_json()
+
+
+def test_the_prompt_keeps_the_warning_of_alter_out_of_its_output(trio, path):
+    groups = f"DATABASE {path} WITH DATA_REGION_GROUP_NUM"
+    statements = f"CREATE {groups}=1; ALTER {groups}=2"
+    done = command("sql", "-e", statements, "--node", Server(trio[0].client_address).address)
+    assert (done.status, done.out, done.err.count("warning: clients of 2020")) == (0, "", 1)
+    wait_for(lambda: groups_of(trio, path) == 2 and not trio[0].report().change, "it is spread")
+
+
+@pytest.mark.parametrize("pattern", ["**", "d1.**", "**.s"])
+def test_last_takes_two_stars_in_both_dialects(session, path, pattern):
+    session.insert_row(f"{path}.d1", 1, ["s"], [1])
+    assert [row[1] for row in session.query(f"SELECT LAST {pattern} FROM {path}")] == [f"{path}.d1.s"]

@@ -129,7 +129,7 @@ class CatalogReader:
 
     async def spread_series(self, paths: Iterable[str]) -> Catalog:
         """Those of the paths that are series of spread databases, each with itself as its only match."""
-        wanted = [path for path in paths if self._node.cluster.is_spread(path) and WILDCARD not in nodes_of(path)]
+        wanted = [path for path in paths if self._node.cluster.is_spread(path) and not _has_wildcard(path)]
         catalog = await self.find(wanted, frozenset(wanted)) if wanted else {}
         return {path: (each,) for path, found in catalog.items() for each in found if each.path == path}
 
@@ -363,6 +363,11 @@ def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[Kn
         return devices[device]
 
     return sorted([each for group in sorted(groups) for each in groups[group]], key=place)
+
+
+def _has_wildcard(pattern: str) -> bool:
+    """Between backticks, `*` is part of a name."""
+    return any(WILDCARD in node and not node.startswith("`") for node in nodes_of(pattern))
 
 
 def _names_device(pattern: str) -> bool:
