@@ -5,7 +5,7 @@ Then it copies the rest from a member of the source that has applied the fence. 
 files named in the install entry from the leader of its own group.
 """
 
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
@@ -190,15 +190,25 @@ class CopyController:
         elif record.move.slots[-1] < SLOT_COUNT:
             source = await self._find_source(group, nodes, record, fenced=False)
         else:
-            # All members wait for the cut of one source, since another one has other files. Moves take turns at them,
-            # so that a source which cannot cut does not stop the move that follows an abort.
-            first = record.move.number % max(1, len(nodes))
-            source = await self._find_source(group, [*nodes[first:], *nodes[:first]], record, fenced=False, waits=True)
+            # Moves take turns at the sources, so that one which cannot cut does not stop the move after an abort, too.
+            first, waits = record.move.number % max(1, len(nodes)), partial(self._is_worth_waiting, progress)
+            source = await self._find_source(group, [*nodes[first:], *nodes[:first]], record, fenced=False, waits=waits)
         await self._pull(member, record.move.number, source, pace=Pace.AT_ONCE if fenced else Pace.BULK)
         if fenced:
             progress.ready = source.content
         progress.source = source.node
         progress.is_copied = True
+
+    def _is_worth_waiting(self, progress: CopyProgress, refusal: RequestError) -> bool:
+        """True if a source of buckets is cutting its files, or may hear of the move in a moment.
+
+        All members should copy from the same source, because another one has other files.
+        """
+        now_ms = self._context.clock.now_ms()
+        if progress.refused_since_ms is None:
+            progress.refused_since_ms = now_ms
+        is_soon = refusal.code == Busy.code or now_ms - progress.refused_since_ms < SAME_SOURCE_MS
+        return is_soon and not isinstance(refusal, Unreachable | OutcomeUnknown)
 
     def _sources_behind_fence(self, progress: CopyProgress, members: Sequence[Node]) -> Sequence[Node]:
         """The source of the bulk, and the others only after `SAME_SOURCE_MS`.
@@ -244,9 +254,9 @@ class CopyController:
         *,
         fenced: bool,
         timeout_ms: int | None = None,
-        waits: bool = False,
+        waits: Callable[[RequestError], bool] = lambda refusal: False,
     ) -> MoveSource:
-        """The first of these members of a group that offers the files. With `waits`, the first that answers."""
+        """The first of these members of a group that offers the files. A refusal that `waits` ends the search."""
         context = self._context
         timeout_ms = timeout_ms or self._copier.call_timeout_ms
         refusal: RequestError = RequestError(f"group {group} has no members")
@@ -265,7 +275,7 @@ class CopyController:
                     raise MalformedInput(f"{len(paths)} paths for {len(content.files)} files")
                 return MoveSource(node, group, content, paths)
             except RequestError as error:
-                if waits and not isinstance(error, Unreachable | OutcomeUnknown):
+                if waits(error):
                     raise
                 refusal = error
         raise refusal

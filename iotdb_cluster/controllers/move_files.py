@@ -47,6 +47,8 @@ class CopyProgress:
     """The node that gave the bulk."""
     copied_at: set[NodeId] = field(default_factory=set)
     """Other members of the target that have the bulk, as far as this leader knows."""
+    refused_since_ms: int | None = None
+    """When a source of buckets first refused the bulk."""
     fenced_since_ms: int | None = None
     """When this node first asked for the files behind the fence."""
     ready: MoveContent | None = None

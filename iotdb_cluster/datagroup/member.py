@@ -366,7 +366,7 @@ class DataGroupMember(RaftMember):
         if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
             raise Busy(f"the fence of move {number} is not applied here")
         if slots[-1] >= SLOT_COUNT and not all(state.is_held for state in states):
-            raise Busy(f"the buckets of move {number} are not here yet")
+            raise UnknownGroup(f"the buckets of move {number} are not here yet")
         if fenced and not self.slots.in_slots(slots):
             return MoveContent(self.applied), ()
         self.store.check_cut(self.slots.in_slots(slots))

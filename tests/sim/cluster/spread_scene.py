@@ -83,14 +83,13 @@ class SpreadScene(MovingScene):
 
 def fault_of_old_tables(seed: int) -> str | None:
     """What is wrong after a node has missed that a database was spread, and later that it was gathered."""
-    scene = SpreadScene(6, f"old tables/{seed}", times=1, replica_num=2).begin()
+    scene = SpreadScene(4, f"old tables/{seed}", times=1).begin()
     try:
         scene.run_ms(5 * scene.short_ms)
         home = scene.leader(scene.owner(scene.database))
         taking_part = spaced(scene.table.headers, home.node.context.me.identifier, 2)
-        # The moves would wait for a member of their groups.
-        members = {node for header in taking_part for node in scene.table.group_of(header)}
-        idle = [node for node in scene.nodes if node.node.context.me not in members]
+        # The moves would wait for a leader of their groups.
+        idle = [node for node in scene.nodes if node.node.context.me.identifier not in taking_part]
         late = next(node for node in idle if node is not scene.leader())
         scene.clients[0].around.hosts = lambda: [node.host for node in scene.nodes if node is not late]
         for groups in (2, 1):
