@@ -71,6 +71,7 @@ class GroupStore(StoreReads):
         self._job: Job | None = None
         self._is_seal_requested = False
         self._chooser = Chooser(settings)
+        self._compaction_room = inf
         self._unneeded: set[str] = set()
         self._moves = StoreMoves(self._place)
 
@@ -262,7 +263,7 @@ class GroupStore(StoreReads):
         times. Raise `Busy` if another job runs.
         """
         self._check_idle()
-        content = self._content
+        content, self._compaction_room = self._content, most_bytes
         # While a move is new, the manifest does not name its files yet.
         named = {path: group.files for path, group in content.groups.items() if self._moves.are_named(group.files)}
         groups = {path: undamaged(files, self._place.health.damaged) for path, files in named.items()}
@@ -409,9 +410,9 @@ class GroupStore(StoreReads):
     # -- moves
 
     def check_cut(self, parts: Mapping[str, Buckets | None]) -> None:
-        """Raise `Busy` while these buckets of storage groups share files with others. For any thread."""
+        """Raise like `own_files` while these buckets of storage groups share files with others. For any thread."""
         if any(parts.values()):
-            own_files(self._indexed.values(), parts)
+            own_files(self._indexed.values(), parts, self._compaction_room)
 
     def offer_move(self, parts: Mapping[str, Buckets | None], *, is_final: bool = True) -> MoveOffer:
         """Storage groups, or buckets of them, at `covered`. Their files stay until `release(offer.snapshot)`.

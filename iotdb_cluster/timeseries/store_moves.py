@@ -7,9 +7,10 @@ removed only after a manifest covers its end, because a replay may need them unt
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
+from math import inf
 from threading import Lock
 
-from iotdb_cluster.errors import Busy
+from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.timeseries.jobs.migration import converted_move
 from iotdb_cluster.timeseries.jobs.move_content import (
     MoveContent,
@@ -53,15 +54,18 @@ class MoveOffer:
         return cls(replace(content, storage_groups=groups), snapshot)
 
 
-def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None]) -> set[SealedFile]:
-    """The files of some buckets of storage groups. Raise `Busy` if one of them has other buckets, too."""
+def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None], room: float = inf) -> set[SealedFile]:
+    """The files of some buckets of storage groups. Raise `Busy` if one of them has other buckets, too.
+
+    Raise `DiskNearlyFull` if it is larger than `room`. It will not be cut, so the move should take another source.
+    """
     found = set()
     for file, index in files:
         buckets = parts.get(file.storage_group, frozenset())
         if index.lies_in(buckets):
             found.add(file)
         elif buckets and not buckets.isdisjoint(index.buckets):
-            raise Busy(
+            raise (Busy if file.size <= room else DiskNearlyFull)(
                 f"the files of {file.storage_group} are still being divided for the move; "
                 f"one of them needs {-(-file.size // MIB)} MB of disk above half of disk_reserve_mb"
             )
