@@ -84,6 +84,7 @@ def _nodes(status: ClusterStatus) -> Table:
     table.add_column("release", no_wrap=True, min_width=len("release"))
     for name in ("table", "slots", "share"):
         table.add_column(name, justify="right", no_wrap=True, min_width=len(name))
+    has_sizes = any(node.share for node in status.nodes)  # Earlier releases report none.
     for node, identifier, address in zip(status.nodes, identifiers, addresses, strict=True):
         table.add_row(
             identifier,
@@ -92,7 +93,7 @@ def _nodes(status: ClusterStatus) -> Table:
             escape(node.release or "-"),
             "-" if node.table_version is None else str(node.table_version),
             str(node.slots),
-            f"{node.share:.0%}",
+            f"{node.share:.0%}" if has_sizes else "-",
         )
     return table
 
