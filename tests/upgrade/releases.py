@@ -17,7 +17,7 @@ from tests.process.conftest import wait_for
 
 PROJECT = Path(__file__).resolve().parents[2]
 
-COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "c071894f"}
+COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "1738ebf3"}
 """The release that wrote each format. A new format adds its first commit, then runs `make_fixtures`."""
 
 FORMER_DEPENDENCIES = {1: ["lark==1.3.1"], 2: ["lark==1.3.1"]}
