@@ -16,7 +16,7 @@ def released_buckets_stay(self, entry_id, storage_group, buckets):
     self.mark_applied(entry_id)
 
 
-def mixed_files_are_left_behind(files, parts):
+def mixed_files_are_left_behind(files, parts, room=None):
     """A move does not wait for the cut."""
     return {file for file, index in files if index.lies_in(parts.get(file.storage_group, frozenset()))}
 
