@@ -203,9 +203,12 @@ def test_growing_to_six_nodes_and_removing_one_keeps_the_groups_even_with_few_mo
         return header.node.context.me.identifier if header in scene.nodes else header.identifier, found
 
     for nodes in (4, 5, 6):
+        before = scene.bucket_owners()
         new, found = moved_by(scene.add)
         assert {new} == {target for _, target in found}
-        assert len(found) <= 1.3 * BUCKETS / nodes
+        # All devices have the same size. Many buckets are empty, and cost nothing to move.
+        moved = sum(before[bucket] != scene.bucket_owners()[bucket] for bucket in map(bucket_of, devices))
+        assert moved <= 1.3 * len(devices) / nodes
     gone, found = moved_by(lambda: scene.remove(scene.nodes[1]))
     assert {gone} == {source for source, _ in found}
     assert count == sum(len(scene.sql(f"SELECT bulk FROM {device}")) for device in devices)
