@@ -87,6 +87,8 @@ def play(cut, folder):
         for node in nodes:
             stack.callback(node.kill)
         wait_for(lambda: any(node.poll() for node in nodes) or all(map(takes_writes, IPS)), "all nodes take writes")
+        # Otherwise no write may need the node that is cut off.
+        wait_for(lambda: set(IPS) == {ip for group, (ip, _) in led_groups().items() if group}, "each node leads data")
         leader, _ = led_groups()[None]
         healthy = [ip for ip in IPS if ip != leader]
 
