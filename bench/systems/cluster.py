@@ -9,7 +9,6 @@ from contextlib import ExitStack, chdir
 from pathlib import Path
 from unittest.mock import patch
 
-import psutil
 import pyarrow as pa
 from numpy.typing import ArrayLike
 
@@ -49,8 +48,6 @@ class Cluster(System):
         self._running.callback(self.local.stop)
         self._start_nodes()
         self.local.wait_until_ready()
-        if with_gateways:
-            wait_for(self._has_gateway, "the gateway of the first node listens")
         addresses = [(node.ip, node.client_port) for node in self.local.nodes]
         self.session, self.session_2020 = (
             self._running.enter_context(Session(addresses, timeout_ms=TIMEOUT_MS, time_zone="UTC", todays_sql=each))
@@ -59,12 +56,6 @@ class Cluster(System):
 
     def _start_nodes(self) -> None:
         self.local.start()
-
-    def _has_gateway(self) -> bool:
-        """Another cluster on this machine may have taken the port, and must not get our writes."""
-        node = self.local.nodes[0]
-        sockets = [each for child in psutil.Process(node.pid).children() for each in child.net_connections()]
-        return any(each.status == psutil.CONN_LISTEN and each.laddr.port == node.http_port for each in sockets)
 
     def stop(self) -> None:
         self._running.close()

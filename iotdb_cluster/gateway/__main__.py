@@ -93,7 +93,9 @@ def gateway(
 
 
 def _stop_at_end_of_input(process: GatewayProcess) -> None:
-    sys.stdin.buffer.read()
+    # A thread that waits in `sys.stdin` holds its lock, and Python aborts if it finds that at its exit.
+    while os.read(sys.stdin.fileno(), 1_024):
+        pass
     process.stop()
 
 

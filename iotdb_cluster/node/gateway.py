@@ -63,8 +63,7 @@ class GatewaySupervisor:
         """Run one gateway process until it ends. True if it has listened."""
         path = Path(self._settings.data_dir, LOG_FILE)
         path.parent.mkdir(parents=True, exist_ok=True)
-        mode = "wb" if path.exists() and path.stat().st_size > LOG_MAX_BYTES else "ab"
-        with path.open(mode) as output, self._guard:
+        with path.open("ab" if log_kept(path) else "wb") as output, self._guard:
             if self._end.is_set():
                 return False
             # A separate session keeps Ctrl-C away from the gateway: the node stops it in order.
@@ -88,6 +87,12 @@ class GatewaySupervisor:
         if not self._end.is_set():
             log.warning("gateway_ended", exit_status=status, port=self._settings.http_port, log=str(path))
         return bool(address)
+
+
+def log_kept(path: Path) -> int:
+    """How many bytes of its log the next gateway keeps."""
+    size = path.stat().st_size if path.exists() else 0
+    return size if size <= LOG_MAX_BYTES else 0
 
 
 def command(settings: Settings) -> list[str]:

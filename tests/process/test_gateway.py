@@ -3,7 +3,9 @@
 import json
 import os
 import signal
+import socket
 import subprocess
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from http.client import HTTPConnection
@@ -15,7 +17,9 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
 from iotdb_cluster.cli.local.single_node import FOLDER, conf_to_start
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import StartRefused
 from tests.gateway.rig import Http, gateway
+from tests.ports import unused_ports
 from tests.process.clusters import report_of
 from tests.process.conftest import COMMAND, home_with_free_ports, wait_for
 
@@ -109,6 +113,32 @@ def test_local_clusters_have_a_gateway_for_each_node(tmp_path: Path, default_por
     finally:
         process.terminate()
         process.communicate(timeout=120)
+
+
+def test_a_local_cluster_does_not_take_another_program_for_its_gateway(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("iotdb_cluster.cli.local.cluster.FIRST_HTTP_PORT", next(unused_ports()))
+    cluster = LocalCluster.open(tmp_path, node_count=1, with_gateways=True)
+    (node,) = cluster.nodes
+    try:
+        cluster.start()
+        cluster.wait_until_ready()
+        cluster.stop()
+        with socket.create_server((LOOPBACK, node.http_port)):
+            cluster.start()
+            with pytest.raises(StartRefused, match=f"cannot listen on {LOOPBACK}:{node.http_port}: .* in use"):
+                cluster.wait_until_ready()
+    finally:
+        cluster.stop()
+
+
+def test_a_gateway_that_waits_for_the_end_of_its_input_stops_cleanly_at_a_signal() -> None:
+    ports = unused_ports()
+    port = next(ports)
+    options = ["--until-input-ends", f"--port={port}", f"--node={LOOPBACK}:{next(ports)}"]
+    with subprocess.Popen([sys.executable, "-m", "iotdb_cluster.gateway", *options], stdin=subprocess.PIPE) as process:
+        wait_for(lambda: get(port, "/") == 200, "the gateway serves")
+        process.terminate()
+        assert 0 == process.wait(120)
 
 
 class Collector:

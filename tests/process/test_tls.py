@@ -75,7 +75,7 @@ def test_a_node_with_a_foreign_certificate_gets_no_vote_and_no_entry(cluster_of,
     assert f"no TLS with {IP}:{foreign.meta_port}: the certificate is refused" in status.stderr
 
 
-def test_local_serves_every_door_with_tls_and_takes_a_renewed_certificate(run_command, tmp_path):
+def test_local_serves_every_door_with_tls_and_takes_a_renewed_certificate(run_command, tmp_path, default_ports):
     def output(*arguments):
         done = run_command(*map(str, arguments))
         assert 0 == done.returncode, done.stderr

@@ -9,6 +9,7 @@ import itertools
 import json
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -26,6 +27,7 @@ from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.files.new_files import write_file
+from iotdb_cluster.node import gateway
 from iotdb_cluster.node.config import load
 from iotdb_cluster.rpc.listener import is_outgoing
 from iotdb_cluster.settings import RPC_PORT, Settings, new_secret
@@ -59,6 +61,8 @@ class LocalNode:
     process: subprocess.Popen[bytes] | None = None
     identifier: int | None = None
     scheme: str = "http"
+    gateway_log_start: int = 0
+    """Where the lines of this start begin in the gateway's log."""
 
     @property
     def name(self) -> str:
@@ -81,6 +85,19 @@ class LocalNode:
     def console(self) -> str:
         """The address to open in a browser."""
         return f"{self.scheme}://{self.ip}:{self.http_port}"
+
+    def why_no_gateway(self) -> str:
+        """Empty once its gateway serves. The log tells: what answers at the port may be another program.
+
+        Raises `StartRefused` if the gateway has refused to start.
+        """
+        path = self.folder / gateway.LOG_FILE
+        said = path.read_bytes()[self.gateway_log_start :].decode(errors="replace") if path.exists() else ""
+        if not self.http_port or "gateway_serves" in said:
+            return ""
+        if refusal := re.search(r"^iotdb-cluster gateway: (.*)\n", said, re.MULTILINE):
+            raise StartRefused(f"the gateway of {self.name}: {refusal[1]}; start again, which chooses another port")
+        return f"{self.console} is not served ({path})"
 
     def report(self) -> Report:
         return ask_current_report((self.ip, self.meta_port))
@@ -174,14 +191,15 @@ class LocalCluster:
 
     def start_node(self, node: LocalNode, *, mode: str = "-s") -> None:
         """Start the process of a node. Its output goes to `output.txt` in its folder."""
+        node.gateway_log_start = gateway.log_kept(node.folder / gateway.LOG_FILE)
         node.process = spawn_node(node.folder / "conf", node.folder / "output.txt", mode, detached=self.detached)
 
     def wait_until_ready(
         self, timeout_s: float = READY_TIMEOUT_S, *, give_up: Callable[[], bool] = lambda: False
     ) -> None:
-        """Wait until every node knows the table and agrees on a leader for every group; raises `StartRefused`.
+        """Wait until every node knows the table, agrees on a leader for every group, and has its gateway.
 
-        Returns early if `give_up` returns True.
+        Returns early if `give_up` returns True. Raises `StartRefused`.
         """
         ends_at = time.monotonic() + timeout_s
         missing = "no node has responded"
@@ -192,7 +210,7 @@ class LocalCluster:
                 if not node.is_running:
                     raise StartRefused(f"{node.name} ended: {last_output(node)}")
             reports = [ask_report((node.ip, node.meta_port), timeout_ms=ANSWER_TIMEOUT_MS) for node in self.nodes]
-            missing = why_not_ready(reports)
+            missing = why_not_ready(reports) or max(node.why_no_gateway() for node in self.nodes)
             if not missing:
                 for node, report in zip(self.nodes, reports, strict=True):
                     if report is not None:
@@ -202,15 +220,6 @@ class LocalCluster:
                 return
             time.sleep(POLL_S)
         raise StartRefused(f"not ready after {timeout_s:.0f} s: {missing}; see output.txt in {self.folder}/node*")
-
-    def wait_for_gateways(self, *, give_up: Callable[[], bool]) -> None:
-        """Wait until all gateways listen, which is a little after their nodes; raises `StartRefused`."""
-        ends_at = time.monotonic() + READY_TIMEOUT_S
-        for node in self.nodes:
-            while not _listens(node.http_port) and not give_up():
-                if time.monotonic() > ends_at:
-                    raise StartRefused(f"{node.console} is not served; see {node.folder}/log/gateway.log")
-                time.sleep(POLL_S)
 
     def kill(self, node: LocalNode) -> None:
         """Kill the process of a node (SIGKILL), like a crash."""
@@ -392,11 +401,6 @@ def _free_ports(taken: Container[int]) -> Iterator[int]:
 def _free_among(candidates: Sequence[int], taken: Container[int]) -> Iterator[int]:
     yield from (port for port in candidates if port not in taken and _is_free(port))
     raise StartRefused(f"no free port from {min(candidates)} to {max(candidates)}")
-
-
-def _listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex((LOOPBACK, port)) == 0
 
 
 def _is_free(port: int) -> bool:

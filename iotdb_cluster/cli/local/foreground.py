@@ -28,7 +28,6 @@ def run_local(node_count: int, folder: Path, client_port: int | None, *, with_tl
     try:
         cluster.start()
         cluster.wait_until_ready(give_up=lambda: bool(told))
-        cluster.wait_for_gateways(give_up=lambda: bool(told))
         if told:
             return
         note_cluster(cluster.folder)
