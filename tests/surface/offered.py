@@ -21,18 +21,23 @@ import typer.main
 
 import iotdb_cluster
 from iotdb_cluster import errors
+from tests.backup.conftest import Server
 from tests.gateway.rig import ROOT, Http
+from tests.project import generated
 from tests.project.installing import local_node
 
 PROJECT = Path(__file__).resolve().parents[2]
 RELEASED = Path(__file__).with_name("released.txt")
 PACKAGE = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
 COMMAND = Path(sys.executable).with_name("iotdb-cluster")
+IDENTIFIER = re.compile(r"(?<!\S)-?\d+$")
+"""Of a node or a group, in a key. It differs from run to run."""
 
 ROW = {"device": "root.surface.d", "timestamps": [1], "measurements": ["v"], "values": [[1]]}
 RECORD = {"devices": ["root.surface.d"], "timestamps": [2]}
 FLUSH = {"sql": "FLUSH"}
 SELECT = {"sql": "SELECT v FROM root.surface.d"}
+ROLLUP = "CREATE CQ c BEGIN SELECT sum(v) INTO root.surface.sums(v) FROM root.surface.d GROUP BY(1h) END"
 REQUESTS = {
     **dict.fromkeys(["GET /", "GET /ping", "HEAD /ping", "GET /health", "GET /metrics", "GET /settings"], b""),
     **dict.fromkeys(["GET /livez", "GET /livez/serializable_read", "GET /readyz", "GET /readyz/leaders"], b""),
@@ -60,6 +65,8 @@ REQUESTS = {
     **dict.fromkeys(["POST /rest/v1/nonQuery", "POST /rest/v2/nonQuery"], FLUSH),
     "POST /rest/v1/fastLastQuery": {"prefixPaths": ["root", "surface"]},
     "POST /rest/v2/fastLastQuery": {"prefix_paths": ["root", "surface"]},
+    **dict.fromkeys(["GET /api/tree?parent=root.surface.d", "GET /api/search?text=surface"], b""),
+    "POST /api/sql": SELECT["sql"],
     "POST /grafana/v1/node": ["root"],
     "POST /grafana/v1/query/expression": {
         "expression": ["v"],
@@ -138,6 +145,7 @@ def commands() -> Iterator[str]:
     module = import_module(PACKAGE["scripts"]["iotdb-cluster"].partition(":")[0])
     app = next(each for each in vars(module).values() if isinstance(each, typer.Typer))
     yield from flags("iotdb-cluster", typer.main.get_command(app))
+    yield from flags("iotdb-cluster demo", generated.commands()["demo"])
     for name, command in (
         ("iotdb-cluster gateway", [COMMAND, "gateway"]),
         ("python -m iotdb_cluster", [sys.executable, "-m", "iotdb_cluster"]),
@@ -206,6 +214,9 @@ def answers(folder: Path) -> Iterator[str]:
         yield from routes(http)
         yield from json_keys("an error of /write: ", http.post("/write", "m", db="lines").json)
         yield from json_keys("an error of /rest: ", http.post("/rest/v2/query", {"sql": "SELECT"}).json)
+        # These two add a metric each.
+        http.post("/rest/v2/nonQuery", {"sql": ROLLUP})
+        Server((node["ip"], node["client_port"])).run("backup", folder / "backup")
         for name, labels in re.findall(r"(?m)^(iotdb_\w+|process_\w+)(\S*) ", http.get("/metrics").body.decode()):
             yield f"metric {name}"
             yield from (f"metric {name}{{{label}}}" for label in re.findall(r'(\w+)="', labels))
@@ -227,7 +238,7 @@ def json_keys(path: str, found: object) -> Iterator[str]:
             yield from json_keys(f"{path}[]", item)
     elif isinstance(found, dict):
         for key, value in found.items():
-            below = f"{path}.{'N' if key.lstrip('-').isdigit() else key}"
+            below = f"{path}.{IDENTIFIER.sub('N', key)}"
             yield f"json {below}"
             yield from json_keys(below, value)
 
