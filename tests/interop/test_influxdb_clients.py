@@ -71,8 +71,8 @@ def test_questdb(http: Http, session: Session) -> None:
     assert [(NEW_YEAR_MS, 2615.54, 7, True)] == list(found)
 
 
-@pytest.mark.skipif(shutil.which("influx") is None, reason="influx comes with Debian's influxdb-client")
 def test_the_shell_of_influxdb(http: Http, session: Session) -> None:
+    assert shutil.which("influx"), "influx is missing: install Debian's influxdb-client"
     host, port = http.address
     command = ["influx", "-host", host, "-port", str(port), "-username", "root", "-password", "root", "-database", "sh"]
     for statement in ("CREATE DATABASE sh", f"INSERT weather,city=ulm temp=12.5 {NEW_YEAR_MS * 1_000_000}"):

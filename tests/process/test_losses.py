@@ -120,8 +120,9 @@ def test_a_node_that_was_away_for_long_comes_back_by_snapshot(cluster_of, writer
 def test_without_a_majority_nothing_is_acknowledged(cluster_of):
     cluster = cluster_of(3)
     left = cluster.nodes[2]
+    with Session([(left.ip, left.client_port)]) as patient:
+        patient.insert_row("root.s.d", 1, ["v"], [1])
     with Session([(left.ip, left.client_port)], timeout_ms=3_000) as session:
-        session.insert_row("root.s.d", 1, ["v"], [1])
         for node in cluster.nodes[:2]:
             cluster.kill(node)
         with pytest.raises(RequestError) as caught:

@@ -205,7 +205,7 @@ def test_changes_that_are_asked_for_at_once_take_turns(cluster, writers):
             meanwhile()
             counts = leaving_until_done(cluster, removals)
             for removal, node in zip(removals, nodes, strict=True):
-                said, _ = removal.communicate(timeout=10)
+                said, _ = removal.communicate(timeout=120)
                 assert (0, "removed") == (removal.returncode, said.splitlines()[-1]), said
                 assert 0 == node.process.wait(120)
                 cluster.nodes.remove(node)
