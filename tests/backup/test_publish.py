@@ -27,6 +27,7 @@ def inodes(dest):
     return {file.parent.name: file.stat().st_ino for file in dest.glob("root.*/*/*")}
 
 
+@pytest.mark.slow
 def test_the_copy_follows_late_points_overwrites_and_deletions(server, dest, monkeypatch):
     monkeypatch.setattr(publishing, "WINDOW_BYTES", 1)
     monkeypatch.setattr(day_files, "CELLS_IN_MEMORY", 20)

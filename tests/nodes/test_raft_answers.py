@@ -357,7 +357,8 @@ def test_a_follower_commits_what_it_matched_and_heard(left):
 def impatient(survivor):
     """The survivor, which now gives up soon. Its start and the other tests need the usual time."""
     node, _ = survivor
-    usual = {name: getattr(node.settings, name) for name in ("connection_time_out_ms", "write_deadline_ms")}
+    limits = ("connection_time_out_ms", "write_deadline_ms", "query_timeout_ms")
+    usual = {name: getattr(node.settings, name) for name in limits}
     for name in usual:
         object.__setattr__(node.settings, name, 300)
     yield node

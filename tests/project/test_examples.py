@@ -11,6 +11,7 @@ ELSEWHERE = {"README.md", "deploy.md"}
 PAGES = [page for page in MANUAL if page.name not in ELSEWHERE and examples_of(page)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_the_examples_of_a_page_work(page, tmp_path):
     with one_node(tmp_path, enable_auto_create_schema=True) as node, gateway([node.client_address]) as http:

@@ -18,6 +18,8 @@ from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.metagroup.state import MetaState
 from tests.sim.cluster.moving_scene import MovingScene
 
+pytestmark = pytest.mark.slow
+
 LOOKS = 20
 
 
