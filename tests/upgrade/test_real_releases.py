@@ -95,6 +95,34 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     assert f"install release {VERSION} or later" in newcomer.log()
 
 
+def test_the_release_of_format_3_refuses_later_backups_and_changes_nothing(machines, tmp_path):
+    old, (newer, older, _) = Release.unpacked(3, tmp_path), machines
+    for machine, release in ((newer, THIS), (older, old)):
+        machine.start(release, [machine])
+        wait_until_settled([machine])
+    wait_for(lambda: upgrade_of(newer)[1], "the cluster has the newest format", 120)
+
+    def files():
+        return {path: path.read_bytes() for path in tmp_path.glob("backup*/*/**/*") if path.is_file()}
+
+    for groups, found in ((1, f"a meta snapshot of format {NEWEST_FORMAT}"), (2, "a backup of version 2")):
+        dest = tmp_path / f"backup{groups}"
+        with Session(newer.address, dialect="current") as session:
+            session.execute(f"CREATE DATABASE root.in{groups} WITH DATA_REGION_GROUP_NUM={groups}")
+            session.execute(f"INSERT INTO root.in{groups}.d(time, v) VALUES (1, 1)")
+        assert 0 == command("backup", dest, "--node", newer.address).returncode
+        before = files()
+        for words in (["restore"], ["backup", "--list"], ["backup", "--verify"], ["backup", "--keep", "1"]):
+            arguments = ("-m", "iotdb_cluster.cli.main", *words, dest, "--node", older.address)
+            process = old.python(*arguments, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+            said = process.communicate(timeout=120)[0].partition(" has ")[2]
+            advice = f"Nothing is damaged: install release {VERSION} or later\n"
+            assert (1, f"{found}, which release 0.2.0 cannot read. {advice}") == (process.returncode, said)
+        assert {} != before == files()
+    with Session(older.address, dialect="current") as session:
+        assert [] == list(session.query("SHOW DATABASES"))
+
+
 def without_writers(found):
     return {path: points for path, points in found["points"].items() if not path.startswith("root.s0")} | {
         key: value for key, value in found.items() if not key.isupper() and key != "points"
