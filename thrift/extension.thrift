@@ -301,6 +301,7 @@ struct ClaimedTagKeys {
 struct CatalogAnswer {
   1: required binary state  // a snapshot of the meta group
   2: required list<string> nodes  // client ports, as HOST:PORT
+  3: optional map<string, i64> createdAt  // the index in the meta log that created a database, if this node knows it
 }
 
 struct OfferAnswer {

@@ -1,7 +1,6 @@
 """Makes and verifies the generations of a backup."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
@@ -12,6 +11,7 @@ from iotdb_cluster.backup.sources import Source
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.transfer.pull import discard_if_damaged
+from iotdb_cluster.types.plans import DeleteStorageGroupPlan
 
 
 def back_up(
@@ -22,20 +22,14 @@ def back_up(
         raise CommandRefused(
             f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
         )
-    copies = {path: source.use(path, partial(_copy, archive, progress, path)) for path in source.state.storage_groups}
-    found = {
-        path: [Part(part.node, archived(part.content), part.buckets) for part in parts]
-        for path, parts in copies.items()
-        if parts
-    }
-    emptied = [path for path, parts in found.items() if not all(part.content.storage_groups for part in parts)]
-    dropped = [path for path in emptied if source.has_dropped(path)]
-    for path in dropped:
+    state, found = source.state, dict[str, list[Part]]()
+    for path in state.storage_groups:
+        if offered := source.use(path, partial(_copy, archive, progress, path)):
+            found[path] = [Part(part.node, archived(part.content), part.buckets) for part in offered]
+    for path in sorted(source.lost_to_drops()):
         progress.say(f"{path} was dropped meanwhile, so it is not in this generation")
+        state = state.after_plan(DeleteStorageGroupPlan(path))
         del found[path]
-    state = replace(
-        source.state, storage_groups=tuple(path for path in source.state.storage_groups if path not in dropped)
-    )
     for path, parts in found.items():
         # A bucket has no lock, so another run may have pruned them.
         if any(_lacking(archive, path, part.content.files) for part in parts):

@@ -65,7 +65,6 @@ class Bucket(Place):
         from pyarrow import fs  # loading its S3 client takes a while
 
         super().__init__(uri.partition("?")[0], disk)
-        self._local = disk.root
         self._fs = fs
         with self._errors():
             self._remote, root = fs.FileSystem.from_uri(uri)
@@ -83,7 +82,7 @@ class Bucket(Place):
         return {info.path.removeprefix(f"{self._root}/") for info in found if info.is_file}
 
     def fetch(self, path: str) -> None:
-        target = self._local / path
+        target = self.disk.root / path
         with self._errors():
             if target.exists() or not self._remote.get_file_info(f"{self._root}/{path}").is_file:
                 return
@@ -95,7 +94,7 @@ class Bucket(Place):
                 shutil.copyfileobj(source, copy, _COPY_BYTES)
 
     def store(self, path: str) -> None:
-        with self._errors(), (self._local / path).open("rb") as source:
+        with self._errors(), (self.disk.root / path).open("rb") as source:
             # Closing completes the upload, so an error must not close it.
             copy: Any = self._remote.open_output_stream(f"{self._root}/{path}", compression=None)
             shutil.copyfileobj(source, copy, _COPY_BYTES)

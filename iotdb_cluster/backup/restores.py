@@ -7,10 +7,10 @@ with its final value only. So a call may be repeated, or arrive late, and so may
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import chain, groupby
+from itertools import accumulate, chain, groupby
 
 from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of
-from iotdb_cluster.backup.parts import ALL_BUCKETS, Part
+from iotdb_cluster.backup.parts import Part
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.rows import final_rows, overlapping
 from iotdb_cluster.backup.sources import Calls, state_of
@@ -27,8 +27,9 @@ from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.schema.tree import measurement_of
 from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.node_patterns import BELOW, rule_for
-from iotdb_cluster.types.paths import ROOT, check_storage_group, is_prefix, split_series
+from iotdb_cluster.types.paths import ROOT, check_storage_group, is_prefix, nodes_of, series_path, split_series
 from iotdb_cluster.types.plans import FOR_EVER, BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
 
@@ -81,6 +82,13 @@ class Restorer:
         refusal = None if is_same else state.storage_group_error(target)
         if refusal is not None:
             raise CommandRefused(refusal.message)
+        for pair in _twins(self.generation.databases[path]) if target != path else ():
+            series, device = (_renamed(path, target, each) for each in pair)
+            if bucket_of(split_series(series)[0]) == bucket_of(device):
+                raise CommandRefused(
+                    f"the series {series} and the device {device} would share a bucket, where a delete of the series "
+                    f"deletes the device, too. Nothing was restored: choose another name with --as, or keep {path}"
+                )
         return True
 
     def would_expire(self, path: str, now_ms: int) -> bool:
@@ -98,7 +106,7 @@ class Restorer:
         renamed = partial(_renamed, path, target)
         send = partial(self.calls.call, "restorePlans", source)
         # The parts may be newer than the saved state, which then does not know that the database is spread.
-        limit = saved.placement.limits.get(path, None if parts[0].buckets == ALL_BUCKETS else ALL_GROUPS)
+        limit = saved.placement.limits.get(path, ALL_GROUPS if any(_twins(parts)) else None)
         self.calls.call("backupStep", encode_step(RestoreBegun(target, source)), limit)
         for creations in chain.from_iterable(_creations(part.content) for part in parts):
             send([encode_plan(CreateSeriesPlan(target, (renamed(device),), new)) for device, new in creations])
@@ -163,6 +171,14 @@ class Restorer:
 
 def _renamed(database: str, target: str, path: str) -> str:
     return target + path[len(database) :]
+
+
+def _twins(parts: Sequence[Part]) -> Iterator[tuple[str, str]]:
+    """Pairs of a series and a device at or below its path. Only different buckets keep them independent."""
+    runs = [run for part in parts for group in part.content.storage_groups for run in group.runs]
+    series = {series_path(device, each.name) for run in runs for device in run.devices for each in run.measurements}
+    for device in sorted({device for run in runs for device in run.devices}):
+        yield from ((above, device) for above in accumulate(nodes_of(device), series_path) if above in series)
 
 
 def _creations(content: MoveContent) -> Iterator[list[tuple[str, tuple[Measurement, ...]]]]:

@@ -1,6 +1,6 @@
 """Where the points of a backup or a published copy come from, and the first such source: a running cluster."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from time import sleep
@@ -39,8 +39,8 @@ class Source(Protocol):
         Returns the parts for which it succeeded. They have no bucket in common, and lack those that the source lacks.
         """
 
-    def has_dropped(self, path: str) -> bool:
-        """True if a database of `state` is gone by now."""
+    def lost_to_drops(self) -> set[str]:
+        """The databases of `state` that were dropped, perhaps before `use` had all their parts."""
 
 
 class Calls(Protocol):
@@ -55,12 +55,11 @@ class Calls(Protocol):
 class ClusterCalls:
     """Implements `Calls`. After the first call, it also uses the nodes that were not named."""
 
-    def __init__(self, addresses: Iterable[tuple[str, int]], account: Account) -> None:
-        self._addresses, self._account = list(addresses), account
-        self._logins = Logins(self._addresses, account, CALL_TIMEOUT_MS, direct=False)
+    def __init__(self, addresses: Sequence[tuple[str, int]], account: Account) -> None:
+        self._logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False)
         others = map(parse_address, self.call("backupCatalog").nodes)
         self.close()
-        self._logins = Logins(list(dict.fromkeys([*self._addresses, *others])), account, CALL_TIMEOUT_MS, direct=False)
+        self._logins = Logins(list(dict.fromkeys([*addresses, *others])), account, CALL_TIMEOUT_MS, direct=False)
 
     def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
         def attempt(login: Login, left_ms: int) -> Any:
@@ -88,6 +87,7 @@ class _Offer:
     manifest: Manifest
     slots: GroupSlots
     paths: Mapping[str, str]
+    dropped: set[str]
 
 
 class RunningCluster:
@@ -103,6 +103,7 @@ class RunningCluster:
         self._offers: list[_Offer] = []
         """One offer serves all databases of its group, so that the group flushes only once."""
         self._in_use: _Offer | None = None
+        self._doubtful: set[str] = set()
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         def attempt() -> OfferedPart:
@@ -125,8 +126,14 @@ class RunningCluster:
 
         self._retried(attempt)
 
-    def has_dropped(self, path: str) -> bool:
-        return path not in state_of(self._calls).storage_groups
+    def lost_to_drops(self) -> set[str]:
+        return self._doubtful & self._dropped()
+
+    def _dropped(self) -> set[str]:
+        """The databases of `state` that were dropped since, even if a write has created them again."""
+        catalog = self._calls.call("backupCatalog")
+        newer = {path for path, index in (catalog.createdAt or {}).items() if index > self.state.applied}
+        return set(self.state.storage_groups) - (set(MetaState.from_snapshot(catalog.state).storage_groups) - newer)
 
     def _retried(self, action: Callable[[], T]) -> T:
         for attempt in range(1, ATTEMPTS):
@@ -152,7 +159,11 @@ class RunningCluster:
         if not (buckets := self._served(offer, path) & left):
             self._offers.remove(offer)
             raise SlotMoving(f"{path} moves to other nodes")
-        return OfferedPart(offer.node, content_in(offer.manifest, path, buckets), buckets, partial(self._read, offer))
+        content = content_in(offer.manifest, path, buckets)
+        # A drop empties the data groups before it enters the meta log.
+        if path in offer.dropped or not content.storage_groups:
+            self._doubtful.add(path)
+        return OfferedPart(offer.node, content, buckets, partial(self._read, offer))
 
     def _served(self, offer: _Offer, path: str) -> Buckets:
         """The offer decides, because the database may have been spread or moved since `state`."""
@@ -168,7 +179,7 @@ class RunningCluster:
         image, self.preferred[group] = decode_data_snapshot(answer.snapshot), answer.node
         paths = {"/".join(file.path.split("/")[-2:]): file.path for _, slot in image.slots for file in slot.files}
         manifest = decode_snapshot(image.extension)
-        self._offers.append(_Offer(group, answer.node, manifest, slots_in(manifest.context), paths))
+        self._offers.append(_Offer(group, answer.node, manifest, slots_in(manifest.context), paths, self._dropped()))
         return self._offers[-1]
 
     def _read(self, offer: _Offer, file: SealedFile, offset: int) -> bytes:

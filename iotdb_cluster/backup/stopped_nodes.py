@@ -125,8 +125,8 @@ class StoppedNodes:
             return {}
         return dict.fromkeys(range(BUCKETS), (-1, states[0].move) if is_spread else states[0].rank)
 
-    def has_dropped(self, path: str) -> bool:
-        return False
+    def lost_to_drops(self) -> set[str]:
+        return set()
 
     def _read(self, group: _Group, file: SealedFile, offset: int) -> bytes:
         return self._scratch.read(f"{group.folder}/{file.folder_path}", offset, PULL_BYTES)

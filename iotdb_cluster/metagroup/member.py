@@ -93,6 +93,8 @@ class MetaGroupMember(RaftMember):
     ) -> None:
         super().__init__(context, META_GROUP, None, raft)
         self.state = state
+        self.created_at: dict[str, LogIndex] = {}
+        """The entry that created each storage group; 0 or absent if it is in a snapshot. It is never behind `state`."""
         self._file = file
         self._listener = listener
         self._old_index = raft.log.last_index
@@ -137,7 +139,11 @@ class MetaGroupMember(RaftMember):
 
     def apply_entry(self, entry: Entry) -> Outcome:
         before = self.state
-        self.state, outcome = before.apply(entry)
+        after, outcome = before.apply(entry)
+        if after.storage_groups is not before.storage_groups:
+            known = {path: self.created_at.get(path, 0) for path in before.storage_groups}
+            self.created_at = {path: known.get(path, entry.index) for path in after.storage_groups}
+        self.state = after
         self._listener.meta_changed(before, self.state, is_news=entry.index > self._old_index)
         return outcome
 

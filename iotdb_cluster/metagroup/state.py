@@ -270,7 +270,7 @@ class MetaState:
                     raise MetadataRefused("the plan names a slot that does not exist, or a node that does not stay")
                 return replace(self, placement=self.placement.after_plan(number, wanted))
             case _:
-                return self._after_plan(change)
+                return self.after_plan(change)
 
     def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
         exists = self.claimed_group_of(step.database) == step.database
@@ -334,7 +334,7 @@ class MetaState:
         founding = replace(founding, table=table)
         return replace(self, founding=founding, roster=Roster.founded(table))
 
-    def _after_plan(self, plan: Plan) -> "MetaState":
+    def after_plan(self, plan: Plan) -> "MetaState":
         match plan:
             case SetStorageGroupPlan(path):
                 refusal = self.storage_group_error(path)

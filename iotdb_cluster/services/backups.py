@@ -58,7 +58,8 @@ class BackupService:
         state = self._node.cluster.ready_state()
         ports = [(node.ip, self._context.directory.client_port_of(node.identifier)) for node in state.nodes]
         nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
-        return structs.CatalogAnswer(state=state.to_snapshot(), nodes=nodes)
+        created_at = member.created_at if (member := self._node.cluster.member) else None
+        return structs.CatalogAnswer(state=state.to_snapshot(), nodes=nodes, createdAt=created_at)
 
     async def offer(
         self, session_id: int, database: str, preferred: int, bucket: int | None, session: Session
@@ -69,25 +70,22 @@ class BackupService:
         A negative number names a member to ask last.
         """
         with audited("CopyDatabase", database, session.user, session.login.address):
-            return await self._first_offer(database, bucket or 0, preferred, self._admitted(session))
-
-    async def _first_offer(self, database: str, bucket: int, preferred: int, deadline: Deadline) -> structs.OfferAnswer:
-        await self._node.cluster.catch_up(deadline)
-        group, me = self._node.cluster.ready_state().group_of_bucket(database, bucket), self._context.me.identifier
-        members = sorted(
-            self._node.cluster.members_of(group),
-            key=lambda node: (node.identifier == -preferred, node.identifier != preferred, node.identifier != me),
-        )
-        index = await self._read_index(group, deadline)
-        refusal: RequestError | None = None
-        for node in members:
-            try:
-                return structs.OfferAnswer(
-                    node=node.identifier, snapshot=await self._offer(node, group, index, deadline)
-                )
-            except RequestError as error:
-                refusal = error
-        raise NoLeader(f"no replica of {database} offers its files: {refusal}")
+            deadline, me = self._admitted(session), self._context.me.identifier
+            await self._node.cluster.catch_up(deadline)
+            group = self._node.cluster.ready_state().group_of_bucket(database, bucket or 0)
+            members = sorted(
+                self._node.cluster.members_of(group),
+                key=lambda node: (node.identifier == -preferred, node.identifier != preferred, node.identifier != me),
+            )
+            index = await self._read_index(group, deadline)
+            refusal: RequestError | None = None
+            for node in members:
+                try:
+                    snapshot = await self._offer(node, group, index, deadline)
+                    return structs.OfferAnswer(node=node.identifier, snapshot=snapshot)
+                except RequestError as error:
+                    refusal = error
+            raise NoLeader(f"no replica of {database} offers its files: {refusal}")
 
     async def _read_index(self, group: GroupId, deadline: Deadline) -> LogIndex:
         member = self._node.groups.serving(group)

@@ -22,6 +22,7 @@ class AppendEntryRequest(_Struct):
 class CatalogAnswer(_Struct):
     state: bytes
     nodes: Sequence[str]
+    createdAt: dict[str, int] | None = ...
 
 class ClaimedTagKeys(_Struct):
     status: TSStatus

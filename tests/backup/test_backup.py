@@ -375,14 +375,18 @@ def test_another_directory_replaces_one_with_a_damaged_file(server, other, dest,
     assert [(200_000,)] == other.sql("SELECT count(v) FROM root.z.d")
 
 
-def test_a_database_that_is_dropped_during_a_backup_is_not_saved_as_empty(server, other, dest, monkeypatch):
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "then", [(), ("CREATE DATABASE root.plant",), ("INSERT INTO root.plant.press(time, force) VALUES (9, 9)",)]
+)
+def test_a_database_that_is_dropped_before_its_turn_is_left_out(server, other, dest, monkeypatch, then):
     fill_plant(server)
-    server.sql("CREATE DATABASE root.empty")
+    server.sql("CREATE DATABASE root.empty", "SET TTL TO root.plant 100y", "SET TTL TO root.plant.oven.** 99y")
     use = RunningCluster.use
 
     def after_a_drop(source, path, work):
         if path == "root.empty":
-            server.sql("DROP DATABASE root.plant")
+            server.sql("DROP DATABASE root.plant", *then)
         return use(source, path, work)
 
     monkeypatch.setattr(RunningCluster, "use", after_a_drop)
@@ -391,6 +395,24 @@ def test_a_database_that_is_dropped_during_a_backup_is_not_saved_as_empty(server
     assert (0, True) == (done.status, "root.plant was dropped meanwhile" in done.err)
     other.run("restore", dest)
     assert ["root.empty"] == [row[0] for row in other.sql("SHOW DATABASES")]
+    assert [] == other.sql("SHOW ALL TTL")
+
+
+@pytest.mark.slow
+def test_a_database_that_is_dropped_while_its_files_are_copied_is_saved_whole(server, other, dest, monkeypatch):
+    server.sql("CREATE DATABASE root.plant", "DROP DATABASE root.plant")
+    fill_plant(server)
+    before, read = server.content("root.plant"), RunningCluster._read
+
+    def after_a_drop(*arguments):
+        monkeypatch.setattr(RunningCluster, "_read", read)
+        server.sql("DROP DATABASE root.plant", "INSERT INTO root.plant.press(time, force) VALUES (9, 9)", "FLUSH")
+        return read(*arguments)
+
+    monkeypatch.setattr(RunningCluster, "_read", after_a_drop)
+    server.run("backup", dest)
+    other.run("restore", dest)
+    assert before == other.content("root.plant")
 
 
 @pytest.mark.parametrize("has_ended", [False, True])

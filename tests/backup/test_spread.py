@@ -2,6 +2,7 @@
 
 import json
 from contextlib import closing
+from itertools import count
 
 import pytest
 
@@ -9,6 +10,7 @@ from iotdb_cluster.backup import restores
 from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, state_of
 from iotdb_cluster.client.logins import Account
 from iotdb_cluster.pending import drive
+from iotdb_cluster.types.buckets import bucket_of
 from tests.backup.conftest import Server, command, fill_plant
 from tests.backup.test_backup import flip_a_bit, power_cut
 from tests.backup.test_publish import DAY, in_duckdb, inodes
@@ -111,8 +113,8 @@ def test_a_restore_spreads_by_the_saved_limit_or_else_like_a_new_database(trio, 
     fill(server, "root.pair")
     server.run("backup", dest)
     trio.run("restore", dest)
-    for database, count in (("root.narrow", 3), ("root.pair", 2)):
-        assert (count, rows(server, database)) == (len(regions(trio, database)), rows(trio, database))
+    for database, groups in (("root.narrow", 3), ("root.pair", 2)):
+        assert (groups, rows(server, database)) == (len(regions(trio, database)), rows(trio, database))
 
 
 def test_a_restore_under_another_name_outlives_an_interruption_and_moves(trio, dest, monkeypatch):
@@ -169,10 +171,17 @@ def test_each_bucket_is_saved_once_while_buckets_move(trio, other, dest, monkeyp
     assert expected == rows(other, database)
 
 
-@pytest.mark.parametrize("when", ["spread", "gathered", pytest.param("spread meanwhile", marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "when",
+    [
+        "spread",
+        "gathered",
+        *(pytest.param(f"{each} meanwhile", marks=pytest.mark.long) for each in ("spread", "gathered")),
+    ],
+)
 def test_a_series_and_a_device_of_the_same_path_fit_one_group(trio, other, dest, monkeypatch, when):
     database, new_offer = f"root.both_{when.replace(' ', '_')}", RunningCluster._new_offer
-    trio.sql(f"CREATE DATABASE {database} WITH DATA_REGION_GROUP_NUM={1 if when == 'spread meanwhile' else 3}")
+    trio.sql(f"CREATE DATABASE {database} WITH DATA_REGION_GROUP_NUM={1 if 'meanwhile' in when else 3}")
     write(trio, database, 1)
 
     def are_apart(device):
@@ -183,18 +192,18 @@ def test_a_series_and_a_device_of_the_same_path_fit_one_group(trio, other, dest,
         spread(trio, database, 3)
         for device in list(filter(are_apart, (f"{database}.d{number}" for number in range(DEVICES))))[:5]:
             trio.sql(f"INSERT INTO {device}.v(time, w) VALUES (1, 7)")
+        if "gathered" in when:
+            spread(trio, database, 1)
 
     def after_the_catalog(*arguments):
         monkeypatch.setattr(RunningCluster, "_new_offer", new_offer)
         write_below()
         return new_offer(*arguments)
 
-    if when == "spread meanwhile":
+    if "meanwhile" in when:
         monkeypatch.setattr(RunningCluster, "_new_offer", after_the_catalog)
     else:
         write_below()
-    if when == "gathered":
-        spread(trio, database, 1)
     trio.run("backup", dest)
     other.run("restore", dest)
     below = f"SELECT w FROM {database}.*.v ALIGN BY DEVICE"
@@ -202,18 +211,52 @@ def test_a_series_and_a_device_of_the_same_path_fit_one_group(trio, other, dest,
     assert DEVICES == len(other.sql(f"SELECT v FROM {database}.* ALIGN BY DEVICE"))
 
 
-def test_a_database_that_is_dropped_between_its_parts_is_left_out(trio, dest, monkeypatch):
+@pytest.mark.parametrize("below", ["", ".deep.er"])
+def test_no_new_name_puts_a_series_and_a_device_of_the_same_path_into_one_bucket(trio, dest, below):
+    """A delete of the series would delete the points of the device, too."""
+    trio.sql("CREATE DATABASE root.twins WITH DATA_REGION_GROUP_NUM=3")
+    table, names = state(trio).table, (f"d{number}" for number in count())
+
+    def group_of(device):
+        return table.region_of("root.twins", f"root.twins.{device}").group
+
+    above = next(name for name in names if group_of(name) != group_of(f"{name}.v{below}"))
+    device = f"{above}.v{below}"
+    trio.sql(*(f"INSERT INTO root.twins.{each}(time, v) VALUES (1, 7)" for each in (above, device)))
+    trio.run("backup", dest)
+
+    def new_name(*, is_one_bucket):
+        names = (f"root.copy{number}" for number in count())
+        return next(n for n in names if is_one_bucket == (bucket_of(f"{n}.{above}") == bucket_of(f"{n}.{device}")))
+
+    bad, good = new_name(is_one_bucket=True), new_name(is_one_bucket=False)
+    refusal = trio.refusal("restore", dest, "--as", bad)
+    assert all(each in refusal for each in (f"series {bad}.{above}.v ", f"device {bad}.{device} ", "another name"))
+    assert (None, False) == (state(trio).backups.restore_of(bad), state(trio).names.is_spread(bad))
+
+    trio.run("restore", dest, "--as", good)
+    assert rows(trio, "root.twins") == rows(trio, good)
+    trio.sql(f"DELETE FROM {good}.{above}.v")
+    assert [(f".{device}", 1, 7)] == rows(trio, good)
+
+
+@pytest.mark.parametrize("is_written_again", [False, True])
+def test_a_database_that_is_dropped_between_its_parts_is_left_out(trio, dest, monkeypatch, is_written_again):
+    """A collector that keeps writing creates the database again at once."""
     fill(trio, "root.wide")
     new_offer, taken = RunningCluster._new_offer, []
 
     def after_a_drop(source, *arguments):
         if len(taken) == 1:
             trio.sql("DROP DATABASE root.wide")
+            if is_written_again:
+                write(trio, "root.wide", 3 * DAY)
         taken.append(new_offer(source, *arguments))
         return taken[-1]
 
     monkeypatch.setattr(RunningCluster, "_new_offer", after_a_drop)
-    assert "0 databases" in trio.run("backup", dest)
+    done = command("backup", dest, "--node", trio.address)
+    assert (0, True, True) == (done.status, "0 databases" in done.out, "root.wide was dropped meanwhile" in done.err)
 
 
 def test_the_published_copy_equals_sql_and_a_move_changes_no_day(trio, dest):
