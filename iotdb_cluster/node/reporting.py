@@ -148,6 +148,8 @@ def _resources() -> Iterator[Sample]:
 
 def _moving(state: MetaState, to_move: int) -> str | None:
     """Describe what is left to move; None if there is nothing."""
+    if path := min(filter(state.placement.awaits_sizes, state.placement.due), default=None):
+        return f"all moves wait until data group {state.group_of_bucket(path, 0)} reports the size of {path}"
     if state.placement.due:
         return "the next moves are being planned"
     if to_move:
