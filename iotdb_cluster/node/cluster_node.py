@@ -285,9 +285,7 @@ class ClusterNode:
         """Run continuous queries; runs beside `live`, and returns soon after `end`."""
         parts = self.parts()
         controller = RollupController(self.context, self.cluster, self.groups, self.reach)
-        await controller.run(
-            lambda rollup, windows: RollupRun(parts.node, parts.writes, rollup).compute(windows), self._end
-        )
+        await controller.run(lambda rollup, windows: RollupRun(parts.node, rollup).compute(windows), self._end)
 
     def end(self) -> None:
         """Let `live` and the tasks beside it return soon; from any thread."""

@@ -5,6 +5,7 @@ leader". Otherwise a repeated write could replace a newer value.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
+from copy import copy
 from typing import Protocol, TypeVar
 
 from iotdb_cluster.clock import Deadline
@@ -65,6 +66,13 @@ class Reach:
         self._silent_until_ms: dict[NodeId, int] = {}
         """Members that gave no answer, and until when others are asked first."""
         self._forwarder = PlanForwarder(context.peers, context.clock)
+        self._guard: Callable[[], Awaitable[None]] | None = None
+
+    def guarded(self, guard: Callable[[], Awaitable[None]]) -> "Reach":
+        """A view that awaits `guard` before each attempt to send plans. It raises if they are out of date by then."""
+        view = copy(self)
+        view._guard = guard
+        return view
 
     def last_leader(self, group: GroupId) -> NodeId | None:
         """The member that accepted the last plans from this node."""
@@ -113,6 +121,8 @@ class Reach:
                 rounds += 1
                 continue
             asked.add(target)
+            if self._guard is not None:
+                await self._guard()
             try:
                 outcomes = await self._propose(target, group, plans, deadline, may_share=may_share)
                 self._leaders[group] = target

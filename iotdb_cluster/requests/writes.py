@@ -1,6 +1,7 @@
 """Rows, deletes, storage groups and times to live: to the groups that own them."""
 
 from collections.abc import Container, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import cast
@@ -83,7 +84,7 @@ class Writes:
         if kind in _INSERTS:
             await self._router.insert_plan(path, plan, deadline)
         elif kind == PlanKind.SET_STORAGE_GROUP:
-            await self._to_meta_group([*self.spread_of_new(path), plan], deadline)
+            await self._to_meta_group([*await self.spread_of_new(path, None, deadline), plan], deadline)
         elif kind == PlanKind.SET_TTL:
             await self._reach.one(META_GROUP, plan, deadline)
         elif kind == PlanKind.DELETE_STORAGE_GROUP:
@@ -120,22 +121,32 @@ class Writes:
     async def set_storage_group(self, path: str, deadline: Deadline, limit: int | None = None) -> None:
         """Create a storage group, spread over at most `limit` data groups; does nothing if it exists."""
         state, database = self._cluster.ready_state(), ".".join(paths.nodes_of(path)[:2])
-        spread, plans = self.spread_of_new(path, limit), [encode_plan(SetStorageGroupPlan(path))]
+        spread, plans = await self.spread_of_new(path, limit, deadline), [encode_plan(SetStorageGroupPlan(path))]
         if state.storage_group_error(path) is None and self._would_separate(database):
             plans.insert(0, _tag_keys_plan((database, ())))
         await self._to_meta_group([*spread, *plans], deadline)
         if spread:
             await self._cluster.catch_up(deadline)
 
-    def spread_of_new(self, path: str, limit: int | None = None, *, needs_buckets: bool = False) -> list[bytes]:
-        """The plan, if any, that must come before a database is created. `needs_buckets`: even in one group."""
+    async def spread_of_new(
+        self, path: str, limit: int | None, deadline: Deadline, *, needs_buckets: bool = False
+    ) -> list[bytes]:
+        """The plans, if any, that must come before a database is created. `needs_buckets`: even in one group."""
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
         is_known = table.names.is_spread(path)
         if limit is None:
             has_room = state.format >= FORMAT_4 and (is_known or len(table.names.spread) < SPREAD_MAX_COUNT)
             limit = ALL_GROUPS if self._spreads and has_room and len(table.nodes) > table.replica_num else 1
-        has_buckets = needs_buckets or is_known or limit != 1
-        return [self._spread_plan(Spread(path, limit, is_for_new=True))] if has_buckets else []
+        if not (needs_buckets or is_known or limit != 1):
+            return []
+        plans = [self._spread_plan(Spread(path, limit, is_for_new=True))]
+        if not is_known:
+            # A group that an unfinished DROP has missed takes rows of any device until it adopts the path, and then
+            # deletes those of other groups. So all buckets begin there. No backlog has the round of this plan.
+            question = Errand(path, encode_plan(TakeChangesPlan(path, -1)))
+            if None in await self._to_regions([question], deadline, StorageGroupUnknown):
+                plans.insert(0, self._spread_plan(Spread(path, 1, is_for_new=True)))
+        return plans
 
     async def spread(self, path: str, limit: int, deadline: Deadline) -> None:
         """Spread an existing database over at most `limit` data groups. Its points move in the background."""
@@ -175,8 +186,14 @@ class Writes:
     async def _delete_storage_group(self, path: str, plan: bytes, deadline: Deadline) -> None:
         """Series and data first, then the storage group, then what was written meanwhile.
 
-        Cut short, it leaves an empty storage group, and never data that a new one of the same name would show again.
+        A new storage group of the same name ends the last step, which would delete its data, too.
         """
+
+        async def check_gone() -> None:
+            await self._cluster.catch_up(deadline)
+            if self._cluster.ready_state().claimed_group_of(path) == path:
+                raise MetadataRefused(f"{path} was created again")
+
         has_begun = False
         await self._cluster.catch_up(deadline)  # This node must know whether the storage group is spread.
         try:
@@ -188,20 +205,20 @@ class Writes:
             if any(query.watches(path) for query in self._cluster.ready_state().rollups.queries):
                 await self._record_expiry(deadline)
             if self._cluster.ready_state().claimed_group_of(path) == path:
-                await self._delete_content(path, plan, deadline)
+                await self._delete_content(path, plan, deadline, self._reach)
                 has_begun = True
             await self._reach.one(META_GROUP, plan, deadline)
             has_begun = True
-            await self._cluster.catch_up(deadline)
-            await self._delete_content(path, plan, deadline)
+            with suppress(MetadataRefused):
+                await self._delete_content(path, plan, deadline, self._reach.guarded(check_gone))
         except NoLeader as refusal:
             if has_begun:
                 raise in_part(refusal) from refusal
             raise
 
-    async def _delete_content(self, path: str, plan: bytes, deadline: Deadline) -> None:
+    async def _delete_content(self, path: str, plan: bytes, deadline: Deadline, reach: Reach) -> None:
         # A data group hears of a storage group with its first series only.
-        await self._to_regions([Errand(path, plan)], deadline, MetadataRefused)
+        await to_regions(self._cluster, reach, [Errand(path, plan)], deadline, MetadataRefused)
 
     # -- deletes -----------------------------------------------------------------------------------------------------
 

@@ -143,7 +143,8 @@ class BackupService:
         if isinstance(step, RestoreBegun):
             paths.check_storage_group(step.path)
             # Only buckets keep a series and a device of the same path apart.
-            for plan in self._parts.writes.spread_of_new(step.path, limit, needs_buckets=limit is not None):
+            has_buckets = limit is not None
+            for plan in await self._parts.writes.spread_of_new(step.path, limit, deadline, needs_buckets=has_buckets):
                 await self._node.reach.one(META_GROUP, plan, deadline)
         await self._node.reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
 

@@ -97,6 +97,8 @@ class OneNode:
         if self.fails_after is not None and len(self.plans) >= self.fails_after:
             raise NotLeader("it leads no more", None)
         self.plans += plans
+        if plans[0][0] == PlanKind.DELETE_STORAGE_GROUP and self.plans.count(plans[0]) == 2:  # that for the meta group
+            self.state, _ = self.state.apply(Entry(1, self.state.applied + 1, EntryKind.PHYSICAL_PLAN, plans[0]))
         return [None] * len(plans)
 
     def delete(self, path: str, deadline_ms: int = 1_000) -> None:

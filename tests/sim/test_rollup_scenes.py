@@ -10,6 +10,7 @@ from iotdb_cluster.controllers.rollups import RollupController
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.metagroup.rollups import PointsChanged, Rollup, Rollups
 from iotdb_cluster.pending import Pending
+from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.requests.statements.rollup_run import RollupRun
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.timeseries.parquet import manifest
@@ -140,7 +141,8 @@ def points_change_during_a_run():
 
 def a_former_leader_writes_an_outdated_result():
     plant = Plant().begin()
-    with plant.held_write():
+    # It stalls after its last look at the meta log.
+    with patch.object(Reach, "guarded", lambda reach, guard: reach), plant.held_write():
         former = plant.leader()
         former.pause()
         plant.run_ms(8_000)
@@ -235,6 +237,23 @@ def test_an_error_shows_and_the_work_is_caught_up_afterwards():
     plant.check()
     assert [False] == plant.sql("SHOW CQS").columns[-1].valid.tolist()
     assert lag(plant) < 5
+
+
+def test_a_run_of_a_dropped_query_does_not_create_its_dropped_target_again():
+    plant = Plant().begin()
+    with plant.held_write():
+        plant.sql("DROP CQ sums")
+        plant.sql("DROP DATABASE root.sums")
+    plant.run_ms(3_000)
+    assert tuple(DATABASES) == plant.leader().node.cluster.state.storage_groups
+
+
+@pytest.mark.long
+def test_a_query_that_goes_on_fills_its_dropped_target_again():
+    plant = Plant().begin()
+    with plant.held_write():
+        plant.sql("DROP DATABASE root.sums")
+    plant.check()
 
 
 def lag(plant):

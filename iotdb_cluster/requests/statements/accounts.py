@@ -49,9 +49,7 @@ class AccountStatements:
             statement = self._narrowed(statement)
         change = self._change(statement)
         plan = plan_of(Payload(EntryKind.ACCOUNT, change.encode()))
-        (outcome,) = await self._node.reach.leader(META_GROUP, (plan,), deadline)
-        if outcome is not None:
-            raise outcome
+        await self._node.reach.one(META_GROUP, plan, deadline)
         await self._node.cluster.catch_up(deadline)
 
     def answer(self, statement: sql.Statement, accounts: Accounts) -> Answer:

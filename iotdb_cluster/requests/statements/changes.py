@@ -150,7 +150,7 @@ class Change:
                 for each in statements:
                     await self.carry_out(each)
             case CreateContinuousQuery() | DropContinuousQuery():
-                await change_rollups(statement, self._node, self._writes, self._session)
+                await change_rollups(statement, self._node, self._session)
             case sql.Flush(storage_groups):
                 await self._flush(storage_groups)
             case sql.KillQueries(query_id):

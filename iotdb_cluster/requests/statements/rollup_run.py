@@ -38,14 +38,15 @@ _NO_POINTS = Points(np.empty(0, TIME), np.empty(0, TIME))
 class RollupRun:
     """One run, with the privileges that the creator of the query has now."""
 
-    def __init__(self, node: NodeParts, writes: Writes, rollup: Rollup) -> None:
-        self._node, self._writes, self._rollup = node, writes, rollup
+    def __init__(self, node: NodeParts, rollup: Rollup) -> None:
+        self._node, self._rollup = node, rollup
+        self._writes = Writes(node.context, node.cluster, node.reach.guarded(self._check_current))
         statement = statement_of(rollup, node.precision)
         self._query, self._schedule = statement.query, statement.schedule
         clock, settings = node.context.clock, node.context.settings
         self._context = QueryContext(0, clock, settings, CONSISTENCY_STRONG, self._schedule.zone, node.precision)
         self._planner = QueryPlanner(node, self._context, CURRENT)
-        self._into = SelectInto(node, writes, self._context)
+        self._into = SelectInto(node, self._writes, self._context)
         creator = Session(0, Login(rollup.user, rollup.identity, ""), rollup.time_zone, sql=Dialect.V1)
         self._permissions = Permissions(node, creator)
         self._permissions.require(READ_TIMESERIES, rollup.reads)
@@ -153,13 +154,15 @@ class RollupRun:
             for path, some in parts.items()
         }
 
+    async def _check_current(self) -> None:
+        await self._node.cluster.catch_up(self._node.context.write_deadline())
+        if not any(self._rollup.step == known.step for known in self._node.cluster.state.rollups.queries):
+            raise NoLeader("the query was dropped, or another leader has continued it")
+
     async def _expired(self, copies: Sequence[Copy]) -> Mapping[Copy, int]:
         """The last time that may have expired in a source or the target. Ask after reading, since expiry goes on."""
-        node = self._node
-        await node.cluster.catch_up(self._context.deadline)
-        state = node.cluster.state
-        if not any(self._rollup.step == known.step for known in state.rollups.queries):
-            raise NoLeader("the query was dropped, or another leader has continued it")
+        await self._check_current()
+        node, state = self._node, self._node.cluster.state
         time_ns = await agreed_time_ns(node.context, node.cluster) if state.ttls else 0
         rules = latest_expiry(dict(state.rollups.expired), expiry_of(state, time_ns))
         devices = {copy: {copy.device, *(split_series(path)[0] for path in copy.reads)} for copy in copies}

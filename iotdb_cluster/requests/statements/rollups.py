@@ -13,7 +13,6 @@ from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.into_targets import target_patterns
 from iotdb_cluster.requests.statements.rollup_run import RollupRun
-from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQuery
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.types.backlog import ALL_TIMES
@@ -27,7 +26,7 @@ USE_CQ = "USE_CQ"
 
 
 async def change_rollups(
-    statement: CreateContinuousQuery | DropContinuousQuery, node: NodeParts, writes: Writes, session: Session
+    statement: CreateContinuousQuery | DropContinuousQuery, node: NodeParts, session: Session
 ) -> None:
     deadline = node.context.write_deadline()
     await node.cluster.catch_up(deadline)
@@ -37,7 +36,7 @@ async def change_rollups(
     step: RulesAdded | RollupDropped = RollupDropped(statement.name)
     if isinstance(statement, CreateContinuousQuery):
         step = RulesAdded((_new(statement, session, node),))
-        bound, _ = await RollupRun(node, writes, step.queries[0]).bound(range(1))
+        bound, _ = await RollupRun(node, step.queries[0]).bound(range(1))
         if session.rules.needs_match and not bound.scopes:
             raise PathNotFound(
                 "the query finds no series. It is in the current dialect, where ** matches all below a path"
