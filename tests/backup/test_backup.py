@@ -18,6 +18,8 @@ from iotdb_cluster.storage import disk
 from tests.backup.conftest import Server, command, fill_plant
 from tests.nodes.rig import one_node, wait_for
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def dest(tmp_path):
@@ -375,7 +377,6 @@ def test_another_directory_replaces_one_with_a_damaged_file(server, other, dest,
     assert [(200_000,)] == other.sql("SELECT count(v) FROM root.z.d")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "then", [(), ("CREATE DATABASE root.plant",), ("INSERT INTO root.plant.press(time, force) VALUES (9, 9)",)]
 )
@@ -398,7 +399,6 @@ def test_a_database_that_is_dropped_before_its_turn_is_left_out(server, other, d
     assert [] == other.sql("SHOW ALL TTL")
 
 
-@pytest.mark.slow
 def test_a_database_that_is_dropped_while_its_files_are_copied_is_saved_whole(server, other, dest, monkeypatch):
     server.sql("CREATE DATABASE root.plant", "DROP DATABASE root.plant")
     fill_plant(server)

@@ -10,6 +10,8 @@ import pytest
 from iotdb_cluster.backup import day_files, publishing
 from tests.backup.conftest import fill_plant
 
+pytestmark = pytest.mark.slow
+
 DAY = 86_400_000
 
 
@@ -27,7 +29,6 @@ def inodes(dest):
     return {file.parent.name: file.stat().st_ino for file in dest.glob("root.*/*/*")}
 
 
-@pytest.mark.slow
 def test_the_copy_follows_late_points_overwrites_and_deletions(server, dest, monkeypatch):
     monkeypatch.setattr(publishing, "WINDOW_BYTES", 1)
     monkeypatch.setattr(day_files, "CELLS_IN_MEMORY", 20)

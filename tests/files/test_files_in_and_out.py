@@ -29,6 +29,8 @@ from iotdb_cluster.files.tool_form import quoted, unquoted
 from iotdb_cluster.types.precision import Precision
 from tests.nodes.rig import RunningNode, one_node
 
+pytestmark = pytest.mark.slow
+
 ROWS = 95
 
 

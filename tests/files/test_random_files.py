@@ -8,6 +8,8 @@ from datetime import UTC, datetime, timedelta
 from random import Random
 from zoneinfo import ZoneInfo
 
+import pytest
+
 from iotdb_cluster.errors import RequestError
 from tests.files.rig import SAMPLES
 from tests.files.test_containers import workbook, zipped
@@ -93,6 +95,7 @@ def random_file(random, times, columns, zone):
     return random.choice([content, content, gzip.compress(content), zipped(log=content)])
 
 
+@pytest.mark.slow
 def test_a_random_table_is_imported_exactly_or_refused(read):
     refused = []
     for seed in range(SEEDS):

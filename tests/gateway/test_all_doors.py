@@ -139,6 +139,7 @@ def points_of(session: Session, database: str) -> dict:
     return {cell[:-1]: cell[-1] for cell in cells if cell[-1] is not None}
 
 
+@pytest.mark.slow
 @settings(max_examples=max(25, settings().max_examples // 2))
 @given(rows=st.lists(row(), min_size=1, max_size=12))
 @example(rows=[("d", 1, {"number": 1, "note": "a"}), ("d", 1, {"number": 2.5}), ("d", 1, {"number": 3, "note": "b"})])

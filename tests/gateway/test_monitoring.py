@@ -118,6 +118,7 @@ def test_metrics_without_the_node_say_that_it_is_down() -> None:
         assert 0 == metrics(lonely)[("iotdb_up",)]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool comes with Debian's prometheus")
 def test_prometheus_takes_the_metrics_and_the_alert_rules(http: Http) -> None:
     text = http.get("/metrics", headers={}).body

@@ -295,6 +295,7 @@ def escaped(name: str) -> str:
     return name.replace(",", "\\,").replace(" ", "\\ ").replace("=", "\\=")
 
 
+@pytest.mark.slow
 @given(TEXTS.filter(lambda name: name[0] != "#" and not name[0].isspace()), TEXTS, TEXTS, TEXTS, st.text())
 def test_every_name_and_text_comes_back_as_it_was_written(m: str, key: str, tag: str, name: str, text: str) -> None:
     value = text.replace("\\", "\\\\").replace('"', '\\"')

@@ -103,6 +103,7 @@ def sizes_of_devices(is_skewed):
     return [MB * (50 if is_skewed and number % 10 == 0 else 1) for number in range(600)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("groups", "is_skewed"), [(3, False), (4, True), (7, True), (11, False), (12, True)])
 def test_a_database_ends_even_and_little_more_moves_than_must(groups, is_skewed):
     cluster, devices = Cluster(range(1, groups)), sizes_of_devices(is_skewed)

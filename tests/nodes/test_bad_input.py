@@ -451,6 +451,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_bad_input(bad_node, name):
     case, rounds = CASES[name]

@@ -71,6 +71,7 @@ async def gone(*_):
     raise NoLeader("gone")
 
 
+@pytest.mark.slow
 def test_every_node_returns_the_same_rows(trio, devices):
     """Each group has a copy on two of the three nodes, so each answer is made of other parts."""
     found = at_every_node(trio, statements(devices))

@@ -176,6 +176,7 @@ LARGE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LARGE)
 def test_the_work_for_a_large_text_is_bounded_by_the_limit_of_tokens(name):
     for grammar in GRAMMARS:
