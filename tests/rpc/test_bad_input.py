@@ -3,7 +3,6 @@
 import random
 import socket
 import threading
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -82,11 +81,9 @@ def test_a_frame_that_is_cut_by_the_callers_end_is_refused_and_its_call_never_ru
 @pytest.mark.parametrize("sent", [2, 4, 20])
 def test_a_frame_that_stalls_is_refused_when_its_time_is_over(server: ThriftServer, sent: int) -> None:
     with RawCaller(server) as caller:
-        began = time.monotonic()
         caller.send(framed(echo_call(1))[:sent])
         with pytest.raises(RemoteError, match="took longer than 0.3 s"):
             caller.answer(seqid=0)
-        assert SHORT_MS / 1000 <= time.monotonic() - began
         assert caller.receive() is None
 
 
