@@ -129,6 +129,22 @@ def test_what_was_released_is_refused_and_never_found_empty() -> None:
         check_held(old, [slot_of(moved)])
 
 
+def test_a_query_learns_from_another_node_that_its_slot_has_moved_so_that_it_can_begin_again() -> None:
+    scene = MovingScene(4).boot()
+    scene.write_everywhere()
+    before, begun = scene.owners(), []
+    for path, group in before.items():
+        query = PointQuery(scene, next(node for node in scene.nodes if node.node.groups.serving(group) is None))
+        begun.append((path, query, query.find(path)[0]))
+    scene.add()
+    scene.balanced()
+    moved = [(query, series) for path, query, series in begun if scene.owner(path) != before[path]]
+    assert moved
+    for query, series in moved:
+        with pytest.raises(SlotMoving):
+            query.count(series)
+
+
 class PatientScene(MovingScene):
     """Who pulls files has all the time of the world."""
 

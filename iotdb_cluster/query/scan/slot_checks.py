@@ -7,7 +7,7 @@ from collections.abc import Container, Iterable, Sequence
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import SlotMoving
+from iotdb_cluster.errors import RemoteError, SlotMoving, StatusCode
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.query.node_parts import NodeParts
@@ -43,6 +43,14 @@ def check_held(member: DataGroupMember, slots: Iterable[Slot]) -> None:
     for slot in slots:
         if not member.slots.states.state_of(slot).is_held:
             raise SlotMoving(f"slot {slot} has left the data group of header {member.group}")
+
+
+def tells_of_move(error: RemoteError) -> bool:
+    """True if `check_readable` or `check_held` has failed on another node.
+
+    The class of an error does not travel, and a busy node sends the same code. So releases must keep these first words.
+    """
+    return error.code == StatusCode.NO_LEADER and error.message.startswith(("slot ", "move "))
 
 
 def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int) -> None:

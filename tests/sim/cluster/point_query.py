@@ -37,5 +37,6 @@ class PointQuery:
         over: list[Any] = []
         self._node.run(work, lambda answer, error: over.append(error or answer))
         self._scene.run_until(lambda: None if over else "a query hangs", 2 * MINUTE_MS, "a query")
-        assert not isinstance(over[0], Exception), over[0]
+        if isinstance(over[0], Exception):
+            raise over[0]
         return over[0]
