@@ -6,6 +6,7 @@ What a seed plays changes with everything that draws or sends, so each finding h
 GROUP_SEEDS = {
     9656: "a voter whose replica was dropped before it acknowledged its promotion was never sent anything again",
     13489: "a removed member came to lead when all had restarted: the invariant was stricter than the design",
+    208383251: "the majority needed a follower that fetched its log entry by entry, which did not count as progress",
 }
 
 CLUSTER_SEEDS = {

@@ -141,13 +141,14 @@ class GroupRun:
         """
         world = self.world
         limit_ms = CONVERGE_TIMEOUTS * world.knobs.settings.election_timeout_max_ms
-        deadline_ms, reached = world.clock.now_ms + limit_ms, self._reached()
+        longest = max(node.raft.last_id.index for node in world.alive)
+        deadline_ms, reached = world.clock.now_ms + limit_ms, self._reached(longest)
         attempts: list[Batch] = []
         while world.clock.now_ms < deadline_ms:
             world.clock.run_until(world.clock.now_ms + world.knobs.settings.heartbeat_interval_ms)
             self._operator.settle()
-            if self._reached() > reached:
-                deadline_ms, reached = world.clock.now_ms + limit_ms, self._reached()
+            if self._reached(longest) > reached:
+                deadline_ms, reached = world.clock.now_ms + limit_ms, self._reached(longest)
             leader = world.leader()
             if leader is None or leader.raft is None or not leader.raft.has_committed_own_term:
                 continue
@@ -158,11 +159,11 @@ class GroupRun:
                 attempts.append(write(world, leader))
         world.violated(Violation(30, f"not whole after {limit_ms} ms: {self._positions()}"))
 
-    def _reached(self) -> int:
-        """Grows as logs are fetched and memberships committed."""
+    def _reached(self, longest: int) -> int:
+        """Grows as entries are applied, and as logs are fetched up to `longest`. Elections alone add later ones."""
         members = self.world.ledger.membership
         nodes = [node for node in self.world.alive if members is None or node.node in members.members]
-        return sum(node.machine.applied.index for node in nodes)
+        return sum(node.machine.applied.index + min(node.raft.last_id.index, longest) for node in nodes)
 
     def _is_level(self, leader: Raft) -> bool:
         membership = leader.membership
