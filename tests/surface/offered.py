@@ -1,6 +1,6 @@
 """Lists what the product offers to programs, one fact a line.
 
-Everything is found by public names and in real output, so modules may move. At a release,
+Nearly everything is found by public names and in real output, so modules may move. At a release,
 `python -m tests.surface.offered` adds the new lines to `released.txt`.
 """
 
@@ -12,6 +12,7 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Iterator
+from dataclasses import fields, replace
 from enum import Enum
 from importlib import import_module
 from pathlib import Path
@@ -21,8 +22,10 @@ import typer.main
 
 import iotdb_cluster
 from iotdb_cluster import errors
+from iotdb_cluster.client.admin.status import CopyStatus, MoveStatus
+from iotdb_cluster.gateway.monitoring import MEANINGS
 from tests.backup.conftest import Server
-from tests.gateway.rig import ROOT, Http
+from tests.gateway.rig import ROOT, Answer, Http
 from tests.project import generated
 from tests.project.installing import local_node
 
@@ -212,6 +215,7 @@ def answers(folder: Path) -> Iterator[str]:
         status = output_of(COMMAND, "status", "--json", "--meta", f"{node['ip']}:{node['meta_port']}")
         yield from json_keys("status --json: ", json.loads(status))
         yield from routes(http)
+        yield from upload(http)
         yield from json_keys("an error of /write: ", http.post("/write", "m", db="lines").json)
         yield from json_keys("an error of /rest: ", http.post("/rest/v2/query", {"sql": "SELECT"}).json)
         # These two add a metric each.
@@ -226,10 +230,25 @@ def routes(http: Http) -> Iterator[str]:
     for request, body in REQUESTS.items():
         method, path = request.split()
         answer = http.post(path, body) if method == "POST" else http.ask(method, path, body, ROOT, {})
-        route = request.partition("?")[0]
-        yield f"http {route} answers {answer.status}"
-        if answer.body and "json" in answer.headers.get("content-type", ""):
-            yield from json_keys(f"{route}: ", answer.json)
+        yield from described_answer(request.partition("?")[0], answer)
+
+
+def upload(http: Http) -> Iterator[str]:
+    csv = b"time,level\n2024-03-04T08:00:00Z,1.5\n"
+    reserved = http.post("/api/uploads", name="tank.csv", size=str(len(csv)))
+    yield from described_answer("POST /api/uploads", reserved)
+    path = f"/api/uploads/{reserved.json['id']}"
+    yield from described_answer("PUT /api/uploads/ID", http.ask("PUT", path, csv, ROOT, {"offset": "0"}))
+    imported = http.post(f"{path}/import", {"prefix": "root.surface.tank"})
+    outcome = replace(imported, body=imported.body.splitlines()[-1])  # Lines of progress may come before it.
+    yield from described_answer("POST /api/uploads/ID/import", outcome)
+    yield from described_answer("DELETE /api/uploads/ID", http.ask("DELETE", path, b"", ROOT, {}))
+
+
+def described_answer(route: str, answer: Answer) -> Iterator[str]:
+    yield f"http {route} answers {answer.status}"
+    if answer.body and "json" in answer.headers.get("content-type", ""):
+        yield from json_keys(f"{route}: ", answer.json)
 
 
 def json_keys(path: str, found: object) -> Iterator[str]:
@@ -243,8 +262,16 @@ def json_keys(path: str, found: object) -> Iterator[str]:
             yield from json_keys(below, value)
 
 
+def declared() -> Iterator[str]:
+    """What one node without TLS never shows."""
+    for path, kind in ((".moves[]", MoveStatus), (".moves[].copies[]", CopyStatus)):
+        yield from (f"json status --json: {path}.{field.name}" for field in fields(kind))
+    for name in MEANINGS.keys() & {"peer_round_trip_seconds", "certificate_expiry_days"}:
+        yield f"metric iotdb_{name}"
+
+
 def offered(folder: Path) -> set[str]:
-    return {*python_names(), *commands(), *thrift(), *answers(folder)}
+    return {*python_names(), *commands(), *thrift(), *answers(folder), *declared()}
 
 
 if __name__ == "__main__":
