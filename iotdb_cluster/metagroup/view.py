@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, PathExists
+from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, PathExists, SlotMoving
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import slot_of
@@ -55,13 +55,13 @@ class ClusterView:
         return GroupId(self.ready_table().header_of(slot_of(storage_group)))
 
     def members_of(self, group: GroupId) -> Sequence[Node]:
-        """The reported members of a group, then future members; raises `NoLeader` if the group has ended."""
+        """The reported members of a group, then future members; raises `SlotMoving` if the group has ended."""
         state = self.ready_state()
         if group == META_GROUP:
             return state.nodes
         members = state.members_of(NodeId(group))
         if not members:
-            raise NoLeader(f"there is no data group of header {group} any more")
+            raise SlotMoving(f"there is no data group of header {group} any more")
         return members
 
     def is_leaving(self, node: NodeId) -> bool:

@@ -6,6 +6,7 @@ from typing import TypeVar
 
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.readers import Readers
+from iotdb_cluster.errors import RemoteError, UnknownGroup
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
@@ -51,13 +52,19 @@ class NodeParts:
     ) -> tuple[Node, T]:
         """Send a request to a member of its data group on another node. Returns this member and its answer.
 
-        Each attempt puts its own timeout into the request.
+        Each attempt puts its own timeout into the request. Raises `SlotMoving` if the group has ended.
         """
 
         async def ask(member: Node, timeout_ms: int) -> tuple[Node, T]:
             context.check()
             return member, await call(member, replace(request, timeout_ms=timeout_ms))
 
-        found = await self.reach.any_member(request.group, ask, context.deadline)
+        try:
+            found = await self.reach.any_member(request.group, ask, context.deadline)
+        except RemoteError as error:
+            if error.code == UnknownGroup.code:  # This node may be the last to learn that the group has ended.
+                await self.cluster.catch_up(context.deadline)
+                self.cluster.members_of(request.group)
+            raise
         context.check()
         return found

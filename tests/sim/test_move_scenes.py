@@ -1,5 +1,6 @@
 """Slots that move while the cluster grows and shrinks, told step by step."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -143,6 +144,25 @@ def test_a_query_learns_from_another_node_that_its_slot_has_moved_so_that_it_can
     for query, series in moved:
         with pytest.raises(SlotMoving):
             query.count(series)
+
+
+@pytest.mark.parametrize("knows", [True, False], ids=["known", "not known yet"])
+def test_a_query_begins_again_if_the_group_of_its_series_has_ended(knows: bool) -> None:
+    scene = MovingScene(5).boot()
+    scene.write_everywhere()
+    leaving = scene.nodes[4]
+    group = GroupId(leaving.node.context.me.identifier)
+    path = next(path for path, owner in scene.owners().items() if owner == group)
+    node = next(node for node in scene.nodes if node.node.groups.serving(group) is None and node is not scene.leader())
+    query = PointQuery(scene, node)
+    series = query.find(path)[0]
+    with nullcontext() if knows else scene.old_meta_log(node):
+        scene.remove(leaving)
+        scene.until(lambda: not any(each.node.groups.serving(group) for each in scene.nodes[:4]))
+        scene.run_ms(500)
+    assert knows != bool(node.node.cluster.state.members_of(group))
+    with pytest.raises(SlotMoving):
+        query.count(series)
 
 
 class PatientScene(MovingScene):

@@ -31,6 +31,7 @@ class PointQuery:
 
     def count(self, series: KnownSeries) -> int:
         """The number of points of a series."""
+        self._sources.context.begin_call()
         return len(self._run(scan_rows(self._sources, [series], None, [0]).next_rows()))
 
     def _run(self, work: Coroutine[Any, Any, Any]) -> Any:
