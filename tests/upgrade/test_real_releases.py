@@ -48,7 +48,7 @@ def machines(tmp_path):
     kill_all(found)
 
 
-@pytest.mark.parametrize(("number", "version"), [(2, "0.1.0"), (3, "0.2.0")])
+@pytest.mark.parametrize(("number", "version"), [(2, "0.1.0"), (3, "0.2.0"), (4, "0.3.0")])
 def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version):
     old = Release.unpacked(number, tmp_path)
     for machine in machines:
@@ -59,6 +59,7 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     cluster = SimpleNamespace(nodes=[SimpleNamespace(ip=each.host, client_port=each.client_port) for each in machines])
     writers = [Writer(cluster, group) for group in GROUPS[:3]]
     first, second, third = machines
+    keeps_format = number == NEWEST_FORMAT
     try:
         # The first node also goes back once, which is possible until the upgrade is complete.
         steps = [(first, THIS), (first, old), (first, THIS), (second, THIS)]
@@ -67,8 +68,9 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
             wait_for(all_written(writers, 100), "writes go on", 120)
             if turn in (2, 5):
                 write(old, machine, 2 if turn == 2 else 3, "files")
-        assert (number, False, [version, VERSION, VERSION]) == upgrade_of(first)
-        assert f"the upgrade is not complete; upgrade or start 127.0.0.1:{third.meta_port}" in status(first)
+        assert (number, keeps_format, [version, VERSION, VERSION]) == upgrade_of(first)
+        advice = f"the upgrade is not complete; upgrade or start 127.0.0.1:{third.meta_port}"
+        assert keeps_format != (advice in status(first))
         before = without_writers(content_at(third, number))
         assert before == without_writers(content_at(first, number))
         restart(third, THIS, machines)
@@ -83,6 +85,8 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
             for writer in writers:
                 found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
                 assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
+    if keeps_format:
+        return
 
     third.stop()
     third.start(old, machines)
