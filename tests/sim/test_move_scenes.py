@@ -156,8 +156,9 @@ def test_a_query_begins_again_if_the_group_of_its_series_has_ended(knows: bool) 
     node = next(node for node in scene.nodes if node.node.groups.serving(group) is None and node is not scene.leader())
     query = PointQuery(scene, node)
     series = query.find(path)[0]
+    scene.remove(leaving)
+    scene.until(lambda: not scene.table.slots_of(group) and not scene.leader().node.cluster.state.moves.records)
     with nullcontext() if knows else scene.old_meta_log(node):
-        scene.remove(leaving)
         scene.until(lambda: not any(each.node.groups.serving(group) for each in scene.nodes[:4]))
         scene.run_ms(500)
     assert knows != bool(node.node.cluster.state.members_of(group))
