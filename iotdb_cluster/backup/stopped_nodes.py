@@ -32,7 +32,7 @@ from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.formats import FORMAT_3
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, NodeId
 
 
@@ -187,7 +187,7 @@ def _replicas_in(directories: Sequence[Path], say: Callable[[str], None]) -> dic
         if len(clusters.keys() - {None}) > 1:
             raise CommandRefused(f"{' and '.join(map(str, clusters.values()))} belong to different clusters")
         logs = {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
-        if identity.format < FORMAT_3:
+        if not supports(identity.format, Feature.CONVERTED_DIRECTORIES):
             has_format_1(read_manifests(disk), logs)
         for group in (group for group in logs if logs[group].present):
             with _left_out_if_damaged(disk, group, say):

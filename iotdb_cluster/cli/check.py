@@ -11,7 +11,7 @@ from iotdb_cluster.storage.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.storage.journal_reader import read_journal
 from iotdb_cluster.timeseries.jobs.check import damage_in, set_aside
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
-from iotdb_cluster.types.formats import FORMAT_3
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 
 
@@ -36,7 +36,7 @@ def check_node(folder: Path) -> list[Finding]:
 def _upgrade_notes(disk: RealDisk) -> list[Finding]:
     """Say if the next start converts the directory. Raises `StartRefused` if it cannot, as that start would."""
     manifests, identity = read_manifests(disk), IdentityStore(disk).load()
-    if identity is None or identity.format >= FORMAT_3:
+    if identity is None or supports(identity.format, Feature.CONVERTED_DIRECTORIES):
         return []
     logs = {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
     note = Finding("data", 0, "it has format 1. The next start converts it, which cannot be undone", is_damage=False)

@@ -31,7 +31,7 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import ProposalBatch
 from iotdb_cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -96,7 +96,9 @@ class ControlLoop:
 
     def _report_sizes(self, now_ms: int) -> None:
         state = self._cluster.state
-        for member in self._groups if state.format >= FORMAT_4 else ():
+        if not supports(state.format, Feature.SPREAD_DATABASES):
+            return
+        for member in self._groups:
             if member.raft.is_leader and member.raft.has_committed_own_term and (sizes := changed_sizes(state, member)):
                 self._reports.report((member.group, "sizes"), placement_payload(Measured(sizes)), now_ms)
 
@@ -166,7 +168,7 @@ class ControlLoop:
     def _check_links(self, now_ms: int) -> None:
         """Hand all groups over if some node cannot send its writes here. This node may lack a meta leader then."""
         state = self._cluster.state
-        if state.format < FORMAT_3 or not self.reachability.probe(state.nodes, now_ms):
+        if not supports(state.format, Feature.PROBES) or not self.reachability.probe(state.nodes, now_ms):
             return
         for member in self._members() if self.reachability.is_cut_off else ():
             full = member.room.is_full if isinstance(member, DataGroupMember) else lambda peer: False

@@ -35,7 +35,7 @@ def decode_entry(entry: Entry) -> Change:
     """
     try:
         match entry.kind:
-            case EntryKind.PLAN_3 | EntryKind.PLAN_4:
+            case EntryKind.PLAN_3 | EntryKind.PLAN_4 | EntryKind.PLAN_5:
                 slots, body = named_slots(entry.body)
                 return SlotsPlan(slots, decode_plan(body)) if slots else decode_plan(body)
             case EntryKind.PHYSICAL_PLAN:

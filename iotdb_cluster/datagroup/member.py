@@ -45,7 +45,7 @@ from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
-from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import BlockPlan
@@ -248,8 +248,9 @@ class DataGroupMember(RaftMember):
         return PLAN_KINDS[self._format()]
 
     def _format(self) -> int:
-        """The format of the cluster. An adoption proves format 4, even if the meta log lags on this node."""
-        return max(self._hooks.cluster_format(), FORMAT_4 if self.slots.states.names.spread else 0)
+        """The format of the cluster. An adoption proves that it spreads databases, even if the meta log lags here."""
+        proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.names.spread else 0
+        return max(self._hooks.cluster_format(), proven)
 
     def end_move_if_over(self, move: int) -> None:
         """In a turn, delete the staged files of a move that this replica no longer needs."""

@@ -27,7 +27,8 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds, device_kinds
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
-from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.entries import PLAN_FORMATS, EntryKind, Payload
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.plans import (
     BlockPlan,
@@ -202,7 +203,8 @@ class Planner:
             # `found.plan` would keep the whole request in memory until the next seal.
             data = encode_plan(found.plan)
             plan = cast(BlockPlan, decode_plan(data))
-        may_span = len(data) <= self.entry_max_bytes and prepared.plan_kind >= EntryKind.PLAN_4
+        has_format = supports(PLAN_FORMATS[prepared.plan_kind], Feature.MULTI_DATABASE_BLOCKS)
+        may_span = has_format and len(data) <= self.entry_max_bytes
         if is_spanning and (found.creations or found.refusals or not may_span):
             raise must_be_divided()
         for creation in found.creations:

@@ -64,7 +64,14 @@ from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, r
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
 from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, NEWEST_FORMAT, release_too_old
+from iotdb_cluster.types.formats import (
+    FIRST_RELEASES,
+    FORMAT_2,
+    NEWEST_FORMAT,
+    Feature,
+    release_too_old,
+    supports,
+)
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.node_patterns import BELOW
@@ -359,7 +366,7 @@ class MetaState:
         if path in self.storage_groups:
             # A pattern from before the storage group existed has the same meaning.
             return replace(self, ttls=tuple(each for each in self._ttls_with(path, ttl_ms) if each[0] != path + BELOW))
-        if self.format < FORMAT_4:
+        if not supports(self.format, Feature.DEVICE_TTLS):
             raise MetadataRefused(f"{path} is not a storage group")
         if not path.endswith(BELOW) and self.storage_group_of(path) is None:
             raise MetadataRefused(f"{path} is not a storage group, and not in one. For all below it, use {path}{BELOW}")
@@ -374,9 +381,14 @@ class MetaState:
                 rules[path] = rules[path + BELOW] = ttl_ms
         return rules
 
-    def require_format_4(self, feature: str) -> None:
-        if self.format < FORMAT_4:
-            raise Unsupported(f"{feature} need release 0.3.0 on all nodes: finish the upgrade ('iotdb-cluster status')")
+    def require(self, feature: Feature) -> None:
+        """Raises `Unsupported` while the format of the cluster lacks this feature."""
+        if not supports(self.format, feature):
+            release = FIRST_RELEASES[feature.first_format]
+            raise Unsupported(
+                f"{feature.description} need release {release} on all nodes: "
+                "finish the upgrade ('iotdb-cluster status')"
+            )
 
     def _ttls_with(self, path: str, ttl_ms: int | None) -> tuple[tuple[str, int], ...]:
         others = [entry for entry in self.ttls if entry[0] != path]

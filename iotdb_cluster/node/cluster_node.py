@@ -58,7 +58,7 @@ from iotdb_cluster.storage.identity import Identity, IdentityStore, LocalAddress
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.formats import FORMAT_3, NEWEST_FORMAT, release_too_old
+from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature, release_too_old, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.precision import Precision
@@ -214,9 +214,10 @@ class ClusterNode:
             identity = self._identity.join()
         self._become(identity.identifier)
         self._recovered = self.context.runtime.journal.recover()
-        if identity.format < FORMAT_3 and has_format_1(manifests, self._recovered):
+        may_have_format_1 = not supports(identity.format, Feature.CONVERTED_DIRECTORIES)
+        if may_have_format_1 and has_format_1(manifests, self._recovered):
             # Neither of the two earlier releases reads a converted directory whole.
-            self.require_format(FORMAT_3)
+            self.require_format(Feature.CONVERTED_DIRECTORIES.first_format)
         self._open_meta(self._recovered.get(META_GROUP))
         sweep_folders(self.context.disk, self._recovered)
         for group in sorted(self._recovered):

@@ -34,7 +34,7 @@ from iotdb_cluster.requests.regions import Errand, in_part, to_regions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.plans import (
@@ -135,8 +135,9 @@ class Writes:
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
         is_known = table.names.is_spread(path)
         if limit is None:
-            has_room = state.format >= FORMAT_4 and (is_known or len(table.names.spread) < SPREAD_MAX_COUNT)
-            limit = ALL_GROUPS if self._spreads and has_room and len(table.nodes) > table.replica_num else 1
+            may_spread = self._spreads and supports(state.format, Feature.SPREAD_DATABASES)
+            has_room = is_known or len(table.names.spread) < SPREAD_MAX_COUNT
+            limit = ALL_GROUPS if may_spread and has_room and len(table.nodes) > table.replica_num else 1
         if not (needs_buckets or is_known or limit != 1):
             return []
         plans = [self._spread_plan(Spread(path, limit, is_for_new=True))]
@@ -154,7 +155,7 @@ class Writes:
         await self._cluster.catch_up(deadline)
 
     def _spread_plan(self, step: Spread) -> bytes:
-        self._cluster.ready_state().require_format_4("spread databases")
+        self._cluster.ready_state().require(Feature.SPREAD_DATABASES)
         return plan_of(placement_payload(step))
 
     async def _to_meta_group(self, plans: Sequence[bytes], deadline: Deadline) -> None:
@@ -170,8 +171,8 @@ class Writes:
         """True for a new database, unless a node of format 2 may still write to it by the old rule."""
         state, format_of = self._cluster.ready_state(), self._context.directory.newest_format_of
         # A new cluster serves a moment before its format is raised.
-        are_all_new = state.format >= FORMAT_3 or all(format_of(node.identifier) >= FORMAT_3 for node in state.nodes)
-        return are_all_new and not _has_database(state, database)
+        common_format = max(state.format, min(format_of(node.identifier) for node in state.nodes))
+        return supports(common_format, Feature.PLANS_WITH_FORMAT) and not _has_database(state, database)
 
     async def claim_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
         """Give paths their tag keys, unless they have as many. This node knows all owners afterwards."""
@@ -263,7 +264,7 @@ class Writes:
         if above in before.storage_groups:
             path = above
         elif path != above or before.storage_group_of(path):
-            before.require_format_4("times to live of devices and patterns")
+            before.require(Feature.DEVICE_TTLS)
         after = before.with_ttl(path, ttl_ms)
         if ttl_ms is None and path not in before.storage_groups and after.ttls == before.ttls:
             raise MetadataRefused(f"{path} has no TTL of its own: SHOW ALL TTL lists the rules, and INF overrides one")
@@ -280,7 +281,7 @@ class Writes:
     async def _record_expiry(self, deadline: Deadline) -> None:
         """Before a time to live ends. Continuous queries must not compute windows from what it has left of them."""
         state = self._cluster.ready_state()
-        if state.ttls and state.format >= FORMAT_4:
+        if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):
             expired = expiry_of(state, await agreed_time_ns(self._context, self._cluster))
             await self._reach.one(META_GROUP, rollup_plan(RulesAdded(expired=tuple(expired.items()))), deadline)
 

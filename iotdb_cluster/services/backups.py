@@ -35,7 +35,7 @@ from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, PlanKind
 from iotdb_cluster.wire import structs
@@ -128,13 +128,14 @@ class BackupService:
 
     async def _enter(self, step: BackupStep | RulesAdded, limit: int | None, deadline: Deadline) -> None:
         await self._node.cluster.catch_up(deadline)
-        if self._node.cluster.ready_state().format < FORMAT_3:
+        state = self._node.cluster.ready_state()
+        if not supports(state.format, Feature.BACKUP_ENTRIES):
             if isinstance(step, BackupMade):
                 return  # a backup works during an upgrade, but its age cannot be recorded yet
             raise Unsupported("a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')")
         if isinstance(step, RulesAdded):
-            if step.queries or step.ttls or self._node.cluster.state.format >= FORMAT_4:
-                self._node.cluster.state.require_format_4("continuous queries and times to live of devices")
+            if step.queries or step.ttls or supports(state.format, Feature.CONTINUOUS_QUERIES):
+                state.require(Feature.CONTINUOUS_QUERIES if step.queries else Feature.DEVICE_TTLS)
                 await self._node.reach.one(META_GROUP, rollup_plan(step), deadline)
             return
         if isinstance(step, BackupMade):

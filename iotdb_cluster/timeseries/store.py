@@ -35,7 +35,7 @@ from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves, own_file
 from iotdb_cluster.timeseries.store_reads import StoreReads
 from iotdb_cluster.types.buckets import Buckets, Cut
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import Plan
 
@@ -130,7 +130,7 @@ class GroupStore(StoreReads):
         content = self._content
         # Each delete ends a block in memory, and is compared with all blocks before it.
         full = content.active_bytes > self.memtable_limit_bytes or content.deletes >= _DELETES_IN_MEMORY
-        if self._place.settings.format < FORMAT_4:
+        if not supports(self._place.settings.format, Feature.SPARSE_FILES):
             # Without sparse files, a seal pays for each empty cell.
             full |= 8 * sum([group.active.empty_cells for group in content.groups.values()]) > self.memtable_limit_bytes
         is_worth = worth_bytes is not None and content.removable_bytes > worth_bytes

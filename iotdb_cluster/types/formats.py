@@ -1,7 +1,11 @@
 """The formats of stored data and of calls between nodes (docs/internals/formats.md).
 
 One number covers all files, log entries and calls. A release reads every format up to its own.
+Code that depends on the format asks `supports` for a `Feature`. Only readers and writers of the number compare it.
 """
+
+from collections.abc import Mapping
+from enum import Enum
 
 from iotdb_cluster.errors import ReleaseTooOld
 from iotdb_cluster.version import VERSION
@@ -11,11 +15,48 @@ FORMAT_1 = 1
 FORMAT_2 = 2
 """The format of a cluster whose meta log names none."""
 FORMAT_3 = 3
-"""Adds FORMAT and BACKUP entries, and plans that name their format."""
 FORMAT_4 = 4
-"""Adds files by time partition, and continuous queries."""
+FORMAT_5 = 5
 
-NEWEST_FORMAT = FORMAT_4
+NEWEST_FORMAT = FORMAT_5
+
+FIRST_RELEASES: Mapping[int, str] = {FORMAT_3: "0.2.0", FORMAT_4: "0.3.0", FORMAT_5: "0.4.0"}
+"""The first release that reads each format."""
+
+
+class Feature(Enum):
+    """Something that nodes may store or send only from a certain format on."""
+
+    CONVERTED_DIRECTORIES = FORMAT_3, "directories in which nothing of format 1 is left"
+    PROBES = FORMAT_3, "probes of the links between nodes"
+    BACKUP_ENTRIES = FORMAT_3, "backups and restores in the meta log"
+    PLANS_WITH_FORMAT = FORMAT_3, "plans that name the format whose rules apply to them"
+
+    SPARSE_FILES = FORMAT_4, "data files that leave out empty cells"
+    FILE_STATISTICS = FORMAT_4, "statistics in the footer of a data file"
+    MANIFEST_FORMAT = FORMAT_4, "manifests that name their format"
+    REMOTE_LISTINGS = FORMAT_4, "listings of the schema that another node computes"
+    SPREAD_DATABASES = FORMAT_4, "spread databases"
+    DEVICE_TTLS = FORMAT_4, "times to live of devices and patterns"
+    CONTINUOUS_QUERIES = FORMAT_4, "continuous queries"
+    EXACT_INTEGERS = FORMAT_4, "writes that refuse to round a large integer"
+    MULTI_DATABASE_BLOCKS = FORMAT_4, "blocks with rows of several databases"
+
+    TYPED_ROUTING_ERRORS = FORMAT_5, "routing errors that name their kind"
+
+    DECLINED_HANDOVERS = FORMAT_5, "hand-overs that their target can decline"
+
+    STORED_COMMIT_INDEX = FORMAT_5, "commit indexes in the log"
+
+    DATABASE_GENERATIONS = FORMAT_5, "databases with a generation"
+
+    def __init__(self, first_format: int, description: str) -> None:
+        self.first_format = first_format
+        self.description = description
+
+
+def supports(format_number: int, feature: Feature) -> bool:
+    return format_number >= feature.first_format
 
 
 def release_too_old(what: str, release: str | None = None) -> ReleaseTooOld:

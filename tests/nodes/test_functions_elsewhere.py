@@ -8,6 +8,7 @@ from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.payloads.filters import encode_filter
 from iotdb_cluster.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, at_every_node
 from tests.nodes.rig import IDL, code, logged_in, refused, spread_names, stock, stranger, struct_of
@@ -138,7 +139,7 @@ def test_invalid_requests_are_refused(node, session, sg):
 @pytest.mark.parametrize("can_list", [True, False], ids=["format 4", "format 3"])
 def test_every_node_lists_the_same_schema(trio, devices, monkeypatch, can_list):
     if not can_list:
-        monkeypatch.setattr("iotdb_cluster.query.scan.catalog.FORMAT_4", 99)
+        monkeypatch.setattr(Feature.REMOTE_LISTINGS, "first_format", 99)
     database = devices[0].rpartition(".")[0]
     asked = ["SHOW TIMESERIES root.*.d.t", "SHOW DEVICES root.*.d", "COUNT TIMESERIES root GROUP BY LEVEL=1"]
     asked += [f"{words} {database}" for words in ("SHOW CHILD PATHS", "COUNT TIMESERIES", "SHOW TIMESERIES")]

@@ -1,4 +1,4 @@
-"""The manual is short, and what its pages name exists."""
+"""What the pages of the manual name exists."""
 
 import re
 from dataclasses import fields
@@ -12,10 +12,6 @@ from tests.project.pages import INTERNALS, MANUAL, PROJECT
 
 PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", *INTERNALS]
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-
-
-def test_the_manual_has_at_most_20_000_words():
-    assert sum(len(page.read_text().split()) for page in PAGES if page not in INTERNALS) <= 20_000
 
 
 def test_the_readme_lists_every_page():

@@ -31,7 +31,7 @@ from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, listed, total
 from iotdb_cluster.timeseries.schema.tree import SchemaTree, measurement_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
-from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
 from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
@@ -304,7 +304,7 @@ class CatalogReader:
                 found = [await held_rows(member, each, listing, slots, context) for each in databases]
                 check_known(member, slots, state.names.slot_count)
                 return dict(zip(databases, found, strict=True))
-            if state.format >= FORMAT_4:
+            if supports(state.format, Feature.REMOTE_LISTINGS):
                 answers = await self._ask_remote_member(routes, group, databases, slots, encode_listing(listing))
                 return {each: decode_rows(answer) for each, answer in answers.items()}
             tree = _tree_of(state, decode_schemas((await self._ask_remote_member(routes, group, [wide], slots))[wide]))

@@ -19,7 +19,7 @@ from iotdb_cluster.columns.values import PACKED, TIME, Times, native
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
-from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
@@ -389,7 +389,7 @@ def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
 
 def with_exact_texts(rows: RowBlocks, rules: Rules, cluster_format: int) -> RowBlocks:
     """Let the leaders refuse texts that are large integers instead of rounding them, if the rules demand that."""
-    if rules.rounds_integers or cluster_format < FORMAT_4:
+    if rules.rounds_integers or not supports(cluster_format, Feature.EXACT_INTEGERS):
         return rows
     blocks = [
         PlacedBlock(replace(each.block, rules=EXACT_TEXT_WRITES), each.rows)

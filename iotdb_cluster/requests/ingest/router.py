@@ -30,7 +30,7 @@ from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, storage_group_runs
 from iotdb_cluster.types.buckets import bucket_of
-from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.precision import Precision
@@ -127,7 +127,8 @@ class Router:
         refused = {row: error for error, positions in rows.refusals for row in positions}
         # A block for several storage groups may have to be sent again, which must not change the order of a device.
         devices = [device for each in rows.blocks for device in each.block.devices] if len(rows.blocks) > 1 else ()
-        may_span = self._cluster.ready_state().format >= FORMAT_4 and len(set(devices)) == len(devices)
+        has_format = supports(self._cluster.ready_state().format, Feature.MULTI_DATABASE_BLOCKS)
+        may_span = has_format and len(set(devices)) == len(devices)
         left, moving, rounds = rows.blocks, None, 0
 
         async def attempt() -> None:

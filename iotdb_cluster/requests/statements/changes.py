@@ -44,7 +44,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQuery
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
-from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern, check_rule
 from iotdb_cluster.types.plans import (
@@ -287,7 +287,7 @@ class Change:
             state = await self._finder.level_with_meta()
             if path in state.storage_groups:
                 self._warn(f"{path} exists already and stays as it is: ALTER DATABASE changes its data groups")
-            elif state.format < FORMAT_4 and groups > 1:
+            elif not supports(state.format, Feature.SPREAD_DATABASES) and groups > 1:
                 self._warn(f"{path} is not spread, because the upgrade is not finished: run ALTER DATABASE afterwards")
                 groups = None
         await self._writes.set_storage_group(path, self._deadline, groups)

@@ -17,6 +17,7 @@ from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQu
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.datetimes import to_datetime
+from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.schema import DataType
@@ -32,7 +33,7 @@ async def change_rollups(
     await node.cluster.catch_up(deadline)
     Permissions(node, session).require(USE_CQ, [ROOT])
     state = node.cluster.ready_state()
-    state.require_format_4("continuous queries")
+    state.require(Feature.CONTINUOUS_QUERIES)
     step: RulesAdded | RollupDropped = RollupDropped(statement.name)
     if isinstance(statement, CreateContinuousQuery):
         step = RulesAdded((_new(statement, session, node),))

@@ -14,7 +14,7 @@ from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, Span
 from iotdb_cluster.timeseries.read.storage_group import Indexed
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import Cut
-from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.formats import Feature, supports
 
 _EDGE = 64
 """Devices are never quite in step. So while a partition is filled, an overlap with its last 64th may wait."""
@@ -205,7 +205,7 @@ def _reach_back(seals: Sequence[_Seal], *, is_filling: bool) -> bool:
 def _is_outdated(source: Indexed, deletions: Iterable[Deletion], settings: StoreSettings) -> bool:
     """True if a file has an earlier format, or deleted rows. Not if these have expired, and more will follow."""
     file, index = source
-    if index.statistics_rows is None and settings.format >= FORMAT_4:
+    if index.statistics_rows is None and supports(settings.format, Feature.FILE_STATISTICS):
         return True
     hiding = [each for each in deletions if index.deleted.get(each.number)] if index.deleted else []
     return any(each.since != LEAST_TIME or each.until >= file.max_time for each in hiding)

@@ -21,7 +21,7 @@ from iotdb_cluster.timeseries.schema.tree import Series, SeriesRun, schema_of
 from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1_names import old_split, respelled
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4, release_too_old
+from iotdb_cluster.types.formats import FORMAT_2, Feature, release_too_old, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.paths import check_pattern, check_storage_group
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
@@ -161,7 +161,7 @@ class Manifest:
         if self.schema is not None:
             mark = self.schema
             fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
-        if self.format >= FORMAT_4:
+        if supports(self.format, Feature.MANIFEST_FORMAT):
             fixed["format"] = self.format
         yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
         for number, group in enumerate(self.storage_groups):

@@ -36,7 +36,7 @@ from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedF
 from iotdb_cluster.timeseries.parquet.statistics import StatisticsWriter
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_4
+from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
@@ -132,7 +132,7 @@ def write_sealed(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[SealedFi
     If the disk fails, raise `StorageFailure`. The incomplete file keeps its temporary name.
     """
     binary: frozenset[str] = frozenset()
-    sparse: bool | None = None if plan.format >= FORMAT_4 else False
+    sparse: bool | None = None if supports(plan.format, Feature.SPARSE_FILES) else False
     while True:
         try:
             writer = (_SparseWriter if sparse else _Writer)(disk, plan, binary)
@@ -290,7 +290,7 @@ class _Writer:
         parts, fills = np.concatenate(self._parts), tuple(self._fills)
         index = replace(make_index(self._devices, plan.signature, parts, self._groups, fills), is_sparse=self.IS_SPARSE)
         self._parquet.add_key_value_metadata(footer_texts(index, parts, plan.origin))
-        if plan.format >= FORMAT_4:
+        if supports(plan.format, Feature.FILE_STATISTICS):
             self._parquet.add_key_value_metadata({STATISTICS_KEY: self._statistics.text()})
             index = replace(index, statistics_rows=self._statistics.least_rows)
         self._parquet.close()
