@@ -45,6 +45,18 @@ class StatusCode(IntEnum):
     NODE_READ_ONLY = 704
 
 
+class ErrorKind(IntEnum):
+    """Tells errors of one status code apart, so that a caller on another machine need not read their messages.
+
+    The numbers are sent, so they never change. They lie above the types that Thrift defines for its own exceptions.
+    """
+
+    NO_REPLICA = 101
+    SLOT_MOVED = 102
+    QUERY_TIMED_OUT = 103
+    BLOCK_MUST_BE_SPLIT = 104
+
+
 class ClusterError(Exception):
     """Base class of all errors of this project."""
 
@@ -53,6 +65,7 @@ class RequestError(ClusterError):
     """An error that is answered with a code and a message. The node continues."""
 
     code: StatusCode = StatusCode.EXECUTE_STATEMENT_ERROR
+    kind: ErrorKind | None = None
 
     def __init__(self, message: str, *, code: StatusCode | None = None) -> None:
         super().__init__(message)
@@ -117,6 +130,12 @@ class NoSuchRollup(MetadataRefused):
 
 class StorageGroupUnknown(RequestError):
     code = StatusCode.STORAGE_GROUP_ERROR
+
+
+class BlockMustBeSplit(StorageGroupUnknown):
+    """A block for several databases cannot be written whole. It had no effect; send a block for each database."""
+
+    kind = ErrorKind.BLOCK_MUST_BE_SPLIT
 
 
 class ValueRefused(RequestError):
@@ -199,7 +218,12 @@ class ReadOnly(NoLeader):
 
 
 class SlotMoving(NoLeader):
-    """The group does not serve this slot: it moves to another group or has moved. The call had no effect."""
+    """The slot is not served where the request was sent: it moves, has moved, or its replicas are not made yet.
+
+    The call had no effect. `Reach.until_open` routes it again.
+    """
+
+    kind = ErrorKind.SLOT_MOVED
 
 
 class ChangeRunning(RequestError):
@@ -234,6 +258,18 @@ class FileDamaged(RequestError):
 
 class UnknownGroup(RequestError):
     """This node is in no group with that header."""
+
+
+class NoReplica(UnknownGroup):
+    """This node has no replica of the group yet, or not any more. Another member may have one."""
+
+    kind = ErrorKind.NO_REPLICA
+
+
+class WrongGroup(UnknownGroup):
+    """Another data group holds the series. Clients of the mirrored calls get 400, and other nodes `SlotMoving`."""
+
+    kind = ErrorKind.SLOT_MOVED
 
 
 class Unsupported(RequestError):

@@ -74,6 +74,7 @@ struct ProposeAnswer {
   2: required bool not_leader  // the batch certainly took no effect
   3: optional cluster.Node leader  // who leads, as far as the answerer knows
   4: optional list<RefusedRows> refused  // of blocks that were written but for some rows
+  5: optional map<i32, i32> error_kinds  // since format 5: by the position of a plan, the kind of its error if it has one
 }
 
 // Which nodes answered a node's last probe, by identifier.
@@ -267,6 +268,7 @@ struct QueryAnswer {
   1: required rpc.TSExecuteStatementResp answer
   2: required bool isAll
   3: optional list<string> types  // of the columns as today's clients know them, such as BLOB; absent if `answer` has the same
+  4: optional i32 errorKind  // if `answer` is an error that has a kind, such as 103 for the time limit of queries
 }
 
 // Rows of many devices by column, with typed values. Rows of one device keep their order within a block only.

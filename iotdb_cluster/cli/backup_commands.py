@@ -27,6 +27,7 @@ from iotdb_cluster.errors import CommandRefused, Corruption, RemoteError
 from iotdb_cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.report import counted
+from iotdb_cluster.wire.codec import ApplicationError
 
 PLACE = "A directory, or s3://BUCKET/PREFIX."
 DatabasesOption = Annotated[
@@ -208,7 +209,7 @@ def _administrator(node: str | None, user: str, password: str) -> Iterator[Clust
         nodes = client_nodes(node)
         calls = ClusterCalls(nodes, Account(user, password, "UTC", tls=tls_for(nodes[0])))
     except RemoteError as error:
-        if "has no method" in error.message:
+        if error.type == ApplicationError.UNKNOWN_METHOD:
             raise CommandRefused("this node runs a release without backups: upgrade it, or use --from-dir") from error
         raise
     with closing(calls):

@@ -31,6 +31,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.node.config import files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.wire.codec import ApplicationError
 
 CONF_FOLDERS = (Path("/etc/iotdb-cluster"), Path("conf"))
 """Where this machine's node may have its configuration. The systemd unit uses the first one."""
@@ -56,7 +57,7 @@ def logged_in(node: str | None, user: str, password: str, *, needs_quorum: bool 
     except Unreachable as error:
         raise CommandRefused(f"{error.message}; is a node running there? {THIS_NODE}") from error
     except RemoteError as error:
-        if "has no method" in error.message:
+        if error.type == ApplicationError.UNKNOWN_METHOD:
             raise CommandRefused(f"{address_text(nodes[0])} is another port of a node. {THIS_NODE}") from error
         raise
     except RequestError as error:

@@ -6,7 +6,7 @@ from typing import Any
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.logins import Login, Logins
 from iotdb_cluster.client.result import QueryHandle
-from iotdb_cluster.client.statuses import check, error_of, error_of_status
+from iotdb_cluster.client.statuses import check, check_query, error_of, error_of_status
 from iotdb_cluster.errors import RemoteError, RequestError, RowsRefused
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import ApplicationError
@@ -48,7 +48,7 @@ class SqlCalls:
                 sessionId=login.session_id, statement=sql, statementId=STATEMENT_ID, fetchSize=max(1, fetch_size)
             )
             found = self._ask(login, request, timeout_ms, is_query=is_query)
-            check(found.answer.status)
+            check_query(found)
             return QueryHandle(login, found, self._timeout_ms)
 
         return self._logins.failover_for().run(attempt, repeatable=repeatable, patient=True)

@@ -5,6 +5,7 @@ from typing import Any
 from iotdb_cluster.errors import (
     ChangeRunning,
     DiskNearlyFull,
+    ErrorKind,
     NoLeader,
     NotReady,
     OutcomeUnknown,
@@ -14,6 +15,7 @@ from iotdb_cluster.errors import (
     StatusCode,
     StatusError,
 )
+from iotdb_cluster.types.old_wording import kind_by_wording
 
 _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
@@ -23,8 +25,11 @@ _NO_EFFECT = frozenset({NotReady.code, NoLeader.code, ReadOnly.code, StatusCode.
 
 
 def is_over_time_limit(error: RequestError) -> bool:
-    """True if a node has ended a query for its time limit. The code is that of any timeout, so the message decides."""
-    return "query_timeout_ms" in error.message
+    """True if a node has ended a query for its time limit. The code is that of any timeout.
+
+    Earlier releases and the mirrored calls send no kind, so then the wording decides.
+    """
+    return (error.kind or kind_by_wording(error.code, error.message)) is ErrorKind.QUERY_TIMED_OUT
 
 
 _TRANSIENT = _NO_EFFECT | {
@@ -49,6 +54,14 @@ def error_of_status(status: Any) -> RequestError | None:
 
 def check(status: Any) -> None:
     if error := error_of_status(status):
+        raise error
+
+
+def check_query(found: Any) -> None:
+    """Raise the error of a `QueryAnswer`."""
+    if error := error_of_status(found.answer.status):
+        if found.errorKind == ErrorKind.QUERY_TIMED_OUT:
+            error.kind = ErrorKind.QUERY_TIMED_OUT
         raise error
 
 

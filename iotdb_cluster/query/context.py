@@ -5,8 +5,9 @@ from datetime import UTC, tzinfo
 from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
-from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
 from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.types.old_wording import QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
 
 CONSISTENCY_STRONG = "strong"
@@ -32,6 +33,7 @@ class QueryTooLong(RequestError):
     """A call for rows took longer than `query_timeout_ms`."""
 
     code = StatusCode.TIME_OUT
+    kind = ErrorKind.QUERY_TIMED_OUT
 
 
 class QueryTooLarge(RequestError):
@@ -118,7 +120,7 @@ class QueryContext:
             raise self._ended
         if self.deadline.has_passed(now_ms):
             raise QueryTooLong(
-                f"no rows within {self._timeout_ms} ms (query_timeout_ms or the client's timeout): ask for less at once"
+                f"no rows within {self._timeout_ms} ms ({QUERY_TIMEOUT} or the client's timeout): ask for less at once"
             )
 
     def track_memory(self, owner: object, size_bytes: int) -> None:

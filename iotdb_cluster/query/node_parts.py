@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.readers import Readers
-from iotdb_cluster.errors import RemoteError, UnknownGroup
+from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
@@ -52,7 +52,7 @@ class NodeParts:
     ) -> tuple[Node, T]:
         """Send a request to a member of its data group on another node. Returns this member and its answer.
 
-        Each attempt puts its own timeout into the request. Raises `SlotMoving` if the group has ended.
+        Each attempt puts its own timeout into the request. Raises `SlotMoving` if the request must be routed again.
         """
 
         async def ask(member: Node, timeout_ms: int) -> tuple[Node, T]:
@@ -61,10 +61,10 @@ class NodeParts:
 
         try:
             found = await self.reach.any_member(request.group, ask, context.deadline)
-        except RemoteError as error:
-            if error.code == UnknownGroup.code:  # This node may be the last to learn that the group has ended.
-                await self.cluster.catch_up(context.deadline)
-                self.cluster.members_of(request.group)
+        except SlotMoving:
+            # This node may be the last to learn of a move or of new members. The next attempt must know them, whatever
+            # the consistency level of the query is.
+            await self.cluster.catch_up(context.deadline)
             raise
         context.check()
         return found

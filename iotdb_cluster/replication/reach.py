@@ -12,7 +12,9 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import (
     Busy,
     ClusterError,
+    ErrorKind,
     NoLeader,
+    NoReplica,
     OutcomeUnknown,
     ReadOnly,
     RequestError,
@@ -37,6 +39,17 @@ QUICK_ROUNDS = 6
 
 _UNAVAILABLE = frozenset({StatusCode.NO_LEADER, StatusCode.TIME_OUT, StatusCode.PARTITION_NOT_READY})
 """Errors that concern the member, not the request."""
+
+
+def _weight(error: RequestError) -> int:
+    """How much the error of one member says about a request. Of the errors of all members, the heaviest counts."""
+    if isinstance(error, SlotMoving):
+        return 3  # The request belongs to another group, so the other errors of this one mean nothing.
+    if isinstance(error, NoReplica):
+        return 1  # Unlike a member that is down, this one is worth waiting for.
+    if error.code in _UNAVAILABLE and error.kind is not ErrorKind.QUERY_TIMED_OUT:
+        return 0
+    return 2  # The request itself is refused, and a retry would only delay this error.
 
 
 class LocalMember(Protocol):
@@ -82,12 +95,17 @@ class Reach:
         """Return the first answer of another member. Only for calls that change nothing.
 
         Members that gave no answer lately are asked last. `call` gets the member and its share of the time in ms.
+        Raises `SlotMoving` if the request must be routed again: the slot has moved, the group has ended, or no member
+        that answers has a replica.
         """
         context = self._context
         members = [node for node in self._members_of(group) if node.identifier != context.me.identifier]
         now_ms = context.clock.now_ms()
         members.sort(key=lambda node: self._silent_until_ms.get(node.identifier, now_ms) > now_ms)
-        refusal: RequestError = NoLeader(f"the data group of header {group} has no other member")
+        if not members:
+            # This node asks others only while it cannot read its own replica.
+            raise SlotMoving(f"the only replica of the data group of header {group} is not ready")
+        refusals: list[RequestError] = []
         for asked, member in enumerate(members):
             left_ms = deadline.left_ms(context.clock.now_ms())
             try:
@@ -95,10 +113,10 @@ class Reach:
             except RequestError as error:
                 if isinstance(error, Unreachable | OutcomeUnknown):
                     self._silent_until_ms[member.identifier] = context.clock.now_ms() + SILENT_MS
-                # A moving slot can be read soon, so callers repeat the request. An error of the request itself is more
-                # useful than that of an unavailable member.
-                if asked == 0 or (refusal.code in _UNAVAILABLE and not isinstance(refusal, SlotMoving)):
-                    refusal = error
+                refusals.append(error)
+        refusal = max(refusals, key=_weight)
+        if isinstance(refusal, NoReplica):
+            raise SlotMoving(f"no node that answers has a replica of the data group of header {group}") from refusal
         raise refusal
 
     async def leader(

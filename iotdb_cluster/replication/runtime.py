@@ -11,13 +11,14 @@ from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
 from iotdb_cluster.clock import Clock
-from iotdb_cluster.errors import RequestError, UnknownGroup
+from iotdb_cluster.errors import NoReplica, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Event, Persisted, Propose, ReadIndex, Tick
 from iotdb_cluster.replication.batching import ProposalBatcher
 from iotdb_cluster.replication.waiting import Proposal, has_left, refuse
 from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.types.identity import META_GROUP, EntryId, GroupId
+from iotdb_cluster.types.old_wording import NOT_A_MEMBER
 
 T = TypeVar("T")
 
@@ -268,6 +269,6 @@ class Runtime:
                     member.step_all((Persisted(saved[group]),), now_ms)
 
 
-def unknown_group(group: GroupId) -> UnknownGroup:
+def unknown_group(group: GroupId) -> NoReplica:
     name = "the meta group" if group == META_GROUP else f"the data group of header {group}"
-    return UnknownGroup(f"this node is not a member of {name}")
+    return NoReplica(f"{NOT_A_MEMBER} {name}")

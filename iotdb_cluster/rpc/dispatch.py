@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import structlog
 
 from iotdb_cluster.clock import Clock
-from iotdb_cluster.errors import Fault, RequestError, StatusCode
+from iotdb_cluster.errors import ErrorKind, Fault, RequestError, StatusCode
 from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import drive
@@ -75,6 +75,12 @@ class Service:
     methods: Mapping[str, Method]
     admit: Callable[[Access, Call, Any], Any]
     """Returns the last argument of the handler, or raises if the caller may not call."""
+    kind_of: Callable[[RequestError, Any], ErrorKind | None] = lambda error, connection: None
+    """Returns the kind of an error, if the caller on this connection is to be told."""
+
+    def exception_type(self, error: RequestError, connection: Any) -> int:
+        """The type of the TApplicationException for an error of a handler."""
+        return self.kind_of(error, connection) or ApplicationError.INTERNAL_ERROR
 
     def begin(self, call: Call, connection: Any, on_refusal: OnRefusal = lambda method, error: None) -> Any:
         """Run the handler of a call. Returns its result, or a coroutine.
@@ -149,7 +155,7 @@ class Dispatcher:
             reply = self._codec.encode_reply(call, result)
         except RequestError as error:
             self._refused(call.method, error)
-            return self._exception(call, ApplicationError.INTERNAL_ERROR, str(error))
+            return self._exception(call, self._service.exception_type(error, connection), str(error))
         except Fault as fault:
             log.error("fault", method=call.method, error=str(fault), exc_info=fault)
             self._on_fault(fault)
@@ -195,7 +201,7 @@ class Dispatcher:
     def _unknown_method(self, call: Call | Header, method: str) -> Answer:
         return self._exception(call, ApplicationError.UNKNOWN_METHOD, f"{self._service.name} has no method {method!r}")
 
-    def _exception(self, call: Call | Header, kind: ApplicationError, text: str, *, go_on: bool = True) -> Answer:
+    def _exception(self, call: Call | Header, kind: int, text: str, *, go_on: bool = True) -> Answer:
         return Answer(self._codec.encode_exception(call, kind, text), go_on)
 
     @staticmethod

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from iotdb_cluster.errors import NotAuthenticated, RequestError, StatusCode
+from iotdb_cluster.errors import ErrorKind, NotAuthenticated, RequestError, StatusCode
 from iotdb_cluster.query.cursors import OpenQueries
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Sessions
@@ -15,6 +15,7 @@ from iotdb_cluster.services.convert import status, status_of
 from iotdb_cluster.services.current.client import PROTOCOL_V3, CurrentClientService
 from iotdb_cluster.services.current.writes import CurrentWriteService
 from iotdb_cluster.services.peers.data import DataService
+from iotdb_cluster.services.peers.error_kinds import kind_to_send
 from iotdb_cluster.services.peers.fragments import FragmentService
 from iotdb_cluster.services.peers.meta import MetaService
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
@@ -62,7 +63,7 @@ def meta_service(parts: ClusterPorts) -> Service:
         "queryNodeStatus": Method(service.query_node_status, ANYONE),
         "checkAlive": Method(service.check_alive, ANYONE),
     }
-    return Service("MetaExtension", methods, partial(_admit_to_cluster, parts))
+    return Service("MetaExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts))
 
 
 def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
@@ -86,7 +87,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         "fetchRows": Method(queries.fetch_rows, NODE),
         "runningQueries": Method(queries.running_queries, NODE),
     }
-    return Service("DataExtension", methods, partial(_admit_to_cluster, parts))
+    return Service("DataExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts))
 
 
 def client_service(service: ClientService, backups: BackupService) -> Service:
@@ -225,6 +226,11 @@ def _admit_to_cluster(parts: ClusterPorts, access: Access, call: Call, caller: C
     )
 
 
+def _kind_for_peer(parts: ClusterPorts, error: RequestError, caller: Caller) -> ErrorKind | None:
+    """Only other nodes get the kind of an error. Clients of the mirrored calls get the exception of IoTDB 0.10."""
+    return None if caller.peer is None else kind_to_send(error, parts.node.cluster.state.format)
+
+
 def _admit_client(sessions: Sessions, access: Access, call: Call, connection: Any, *, by_id: bool = False) -> Any:
     """The connection if the method needs no session. Else its session, or `by_id` that in the first argument."""
     if access is not SESSION:
@@ -257,4 +263,5 @@ def _one_row(outcome: RequestError | None) -> structs.TSExecuteInsertRowInBatchR
 
 
 def _no_query(error: RequestError) -> structs.QueryAnswer:
-    return structs.QueryAnswer(answer=structs.TSExecuteStatementResp(status=status_of(error)), isAll=False)
+    answer = structs.TSExecuteStatementResp(status=status_of(error))
+    return structs.QueryAnswer(answer=answer, isAll=False, errorKind=error.kind)

@@ -3,7 +3,8 @@
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 
-from iotdb_cluster.errors import StorageGroupUnknown
+from iotdb_cluster.errors import BlockMustBeSplit
+from iotdb_cluster.types.old_wording import MUST_BE_DIVIDED
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
@@ -49,9 +50,9 @@ class Block:
         return len(self.times) // 8
 
 
-def must_be_divided() -> StorageGroupUnknown:
+def must_be_divided() -> BlockMustBeSplit:
     """The refusal of a block for several storage groups, which is written as a whole or not at all."""
-    return StorageGroupUnknown("this block must be divided by storage groups; it had no effect")
+    return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by storage groups; it had no effect")
 
 
 def storage_group_runs(

@@ -118,8 +118,8 @@ class Codec:
             result = self._read(result, 0, struct)
         return _encoded(call.protocol, _REPLY, call.method, call.seqid, struct, () if result is None else (result,))
 
-    def encode_exception(self, to: Call | Header, error: ApplicationError, message: str) -> bytes:
-        """Answer a call by a TApplicationException. The header of the call is enough."""
+    def encode_exception(self, to: Call | Header, error: int, message: str) -> bytes:
+        """Answer a call by a TApplicationException. `error` is an `ApplicationError`, or an `ErrorKind`."""
         return _encoded(to.protocol, MessageKind.EXCEPTION, to.method, to.seqid, _EXCEPTION, (message, int(error)))
 
     def header_of(self, frame: bytes) -> Header | None:

@@ -11,8 +11,9 @@ from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.query.context import QueryContext, QueryTooLong
 from iotdb_cluster.rpc import channel
+from iotdb_cluster.services.methods import _no_query
 from iotdb_cluster.settings import Settings
-from tests.client.rig import client_ports, status
+from tests.client.rig import ClientPort, client_ports, status
 
 
 class Connection:
@@ -74,3 +75,20 @@ def test_a_query_that_the_node_ends_for_its_time_limit_is_not_sent_again():
         with pytest.raises(OutcomeUnknown, match="ask for less at once"):
             session.query("SELECT * FROM root")
     assert ["statement"] == [method for port in ports for method, _ in port.calls]
+
+
+def test_the_time_limit_is_recognised_by_its_kind_whatever_the_words_are(monkeypatch):
+    asked, mirrored = [], ClientPort.table
+
+    def query(request, connection):
+        asked.append(request.statement)
+        return _no_query(QueryTooLong("in other words"))
+
+    monkeypatch.setattr(ClientPort, "table", lambda port: mirrored(port) | {"query": query})
+    with (
+        client_ports(2) as (_, servers),
+        Session([server.address for server in servers]) as session,
+        pytest.raises(OutcomeUnknown, match="in other words"),
+    ):
+        session.query("SELECT * FROM root")
+    assert ["SELECT * FROM root"] == asked

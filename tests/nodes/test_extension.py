@@ -1,10 +1,13 @@
 """What nodes say to each other beyond the mirrored interface, said by a plain client."""
 
 import pytest
+from thriftpy2.thrift import TApplicationException
 
+from iotdb_cluster.errors import ErrorKind
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.payloads.snapshots import encode_data_snapshot
-from iotdb_cluster.types.plans import CreateTimeseriesPlan, DeletePlan, InsertPlan, SetStorageGroupPlan
+from iotdb_cluster.requests.ingest.layout import blocks_of_plans
+from iotdb_cluster.types.plans import BlockPlan, CreateTimeseriesPlan, DeletePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from iotdb_cluster.types.snapshots import DataSnapshot
 from tests.nodes.rig import (
@@ -172,6 +175,16 @@ def test_a_refused_plan_says_what_and_why(node, sg):
     assert "'odd'" in said(answer.statuses[0])[1]
 
 
+def test_a_block_that_must_be_split_is_refused_with_its_kind(node, session, sg):
+    session.insert(f"{sg}.d", 1, s="1")
+    row = InsertPlan(2, f"{sg}.d", ("new",), ("2",))
+    (placed,) = blocks_of_plans([row]).blocks
+    with stock("DataExtension", node.data_address) as client:
+        answer = propose(client, node.node, row, BlockPlan("root", placed.block))
+    assert [200, 312] == [code(status) for status in answer.statuses]
+    assert {1: ErrorKind.BLOCK_MUST_BE_SPLIT} == answer.error_kinds
+
+
 def test_what_strangers_say_of_their_starts_is_not_kept(node):
     later, earlier = (introduction(node, start=IDL.StartId(count=count, random=count)) for count in (5, 3))
     with stock("MetaExtension", node.meta_address) as meta:
@@ -195,4 +208,6 @@ def test_what_a_node_asks_is_not_passed_on_again(trio, new_name):
             lambda: client.requestCommitIndex(struct_of(header)),
             lambda: client.pullSnapshot(CLUSTER.PullSnapshotRequest(requiredSlots=[1], header=struct_of(header))),
         ):
-            assert "not a member of the data group" in refused(call)
+            with pytest.raises(TApplicationException, match="^400 .* not a member of the data group") as refusal:
+                call()
+            assert ErrorKind.NO_REPLICA == refusal.value.type

@@ -1,13 +1,15 @@
 """Calls to any member of a group that can answer."""
 
+from itertools import permutations
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from iotdb_cluster.clock import Deadline, MonotonicClock
-from iotdb_cluster.errors import NoLeader, PathNotFound, RequestError, SlotMoving, Unreachable
+from iotdb_cluster.errors import NoLeader, NoReplica, PathNotFound, RequestError, SlotMoving, Unreachable
 from iotdb_cluster.pending import drive
+from iotdb_cluster.query.context import QueryTooLong
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
@@ -58,3 +60,20 @@ def test_an_error_of_the_request_counts_more_than_a_member_that_is_not_there() -
     for _ in range(2):
         with pytest.raises(PathNotFound):
             group.ask()
+
+
+@pytest.mark.parametrize(
+    ("errors", "expected"),
+    [
+        ((SlotMoving("on its way"), NoReplica("empty"), RequestError("too many readers")), SlotMoving),
+        ((NoReplica("empty"), Unreachable("no power"), NoLeader("not now")), SlotMoving),
+        ((PathNotFound("no such path"), NoReplica("empty"), Unreachable("no power")), PathNotFound),
+        ((QueryTooLong("too slow"), NoReplica("empty"), Unreachable("no power")), QueryTooLong),
+    ],
+)
+def test_the_order_of_the_members_does_not_decide_which_error_counts(
+    errors: tuple[RequestError, ...], expected: type[RequestError]
+) -> None:
+    for order in permutations(errors):
+        with pytest.raises(expected):
+            Group(*order).ask()

@@ -6,7 +6,7 @@ from itertools import count
 from iotdb_cluster.columns.filters import check_filter, fulfilled, time_bounds
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.datagroup.readers import RemoteReader
-from iotdb_cluster.errors import UnknownGroup
+from iotdb_cluster.errors import WrongGroup
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.fragments.open_rows import OpenRows
 from iotdb_cluster.query.fragments.series_checks import check_type
@@ -50,7 +50,7 @@ class MirroredReads:
     async def series_of(self, group: GroupId, path: str) -> Sequence[TimeseriesSchema]:
         """The sorted matches in the databases whose names belong to a group, or in the spread one that has the path.
 
-        Raises `UnknownGroup` if the path lies in a database of another group, and that may be due to a move.
+        Raises `WrongGroup` if the path lies in a database of another group, and that may be due to a move.
         """
         cluster, context, pattern = self._node.cluster, self._context(), Pattern.parse(path)
 
@@ -61,7 +61,7 @@ class MirroredReads:
             await cluster.catch_up(context.deadline)
         own = list(filter(is_own, storage_groups_met(cluster.state, pattern)))
         if not own and cluster.state.storage_group_of(path) and cluster.state.moves.newest:
-            raise UnknownGroup(f"{path} is not held by the data group of header {group}")
+            raise WrongGroup(f"{path} is not held by the data group of header {group}")
         patterns = [".".join((each, *pattern.nodes[len(nodes_of(each)) :])) for each in own]
         catalog = await CatalogReader(self._node, context).find(patterns)
         found = [each.schema for series in catalog.values() for each in series if pattern.matches(each.path)]

@@ -2,9 +2,10 @@
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import RequestError, UnknownGroup
+from iotdb_cluster.errors import RequestError, WrongGroup
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, slots_here
+from iotdb_cluster.types.old_wording import NOT_HELD
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
@@ -24,7 +25,7 @@ async def check_series(
             # Another node may have created the storage group just now. Only the newest meta log can tell.
             await node.cluster.catch_up(deadline)
         if (owner := node.cluster.group_of(split_series(path)[0])) not in (None, member.group):
-            raise UnknownGroup(f"{path} is not held by the data group of header {member.group} but by that of {owner}")
+            raise WrongGroup(f"{path} {NOT_HELD} of header {member.group} but by that of {owner}")
         check_held(member, slots_here(node, member, path))
     check_type(schema, data_type)
 

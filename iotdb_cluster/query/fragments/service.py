@@ -150,7 +150,7 @@ class Fragments:
     ) -> DataGroupMember:
         """The member that a request is for, after it has caught up as the request demands.
 
-        Raises `UnknownGroup` if this node has none, and `SlotMoving` if one of the slots cannot be read here.
+        Raises `NoReplica` if this node has none, and `SlotMoving` if one of the slots cannot be read here.
         """
         try:
             consistency = ConsistencyLevel(request.consistency)

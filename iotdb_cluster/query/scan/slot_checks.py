@@ -7,12 +7,13 @@ from collections.abc import Container, Iterable, Sequence
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import RemoteError, SlotMoving, StatusCode
+from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.old_wording import MOVE, SLOT
 from iotdb_cluster.types.paths import Pattern, nodes_of, split_series
 from iotdb_cluster.types.schema import TimeseriesSchema
 
@@ -30,27 +31,19 @@ async def check_readable(
         if state.is_fenced:
             fenced.append(state)
         elif not state.is_serving:
-            raise SlotMoving(f"slot {slot} is not read in the data group of header {member.group}")
+            raise SlotMoving(f"{SLOT} {slot} is not read in the data group of header {member.group}")
     if fenced and is_strong:
         await node.cluster.catch_up(deadline)
     for state in fenced:
         if not node.cluster.state.moves.is_readable_behind_fence(state.move):
-            raise SlotMoving(f"move {state.move} took slots from the data group of header {member.group}")
+            raise SlotMoving(f"{MOVE} {state.move} took slots from the data group of header {member.group}")
 
 
 def check_held(member: DataGroupMember, slots: Iterable[Slot]) -> None:
     """Raise `SlotMoving` if a slot was released during a read, because then the result may be incomplete."""
     for slot in slots:
         if not member.slots.states.state_of(slot).is_held:
-            raise SlotMoving(f"slot {slot} has left the data group of header {member.group}")
-
-
-def tells_of_move(error: RemoteError) -> bool:
-    """True if `check_readable` or `check_held` has failed on another node.
-
-    The class of an error does not travel, and a busy node sends the same code. So releases must keep these first words.
-    """
-    return error.code == StatusCode.NO_LEADER and error.message.startswith(("slot ", "move "))
+            raise SlotMoving(f"{SLOT} {slot} has left the data group of header {member.group}")
 
 
 def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int) -> None:

@@ -10,6 +10,7 @@ from iotdb_cluster.columns.blocks import chosen_rows
 from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.datagroup.planning import check_first
 from iotdb_cluster.errors import (
+    BlockMustBeSplit,
     PathIllegal,
     PathNotFound,
     RequestError,
@@ -136,14 +137,14 @@ class Router:
             nonlocal left, moving, rounds
             parts = await self._parts(left, refused, deadline, may_span=may_span and moving is None and not rounds)
             outcomes = await self._send(parts, deadline)
-            unknown = [part for part, outcome in outcomes if isinstance(outcome, StorageGroupUnknown)]
+            unknown = [outcome for _, outcome in outcomes if isinstance(outcome, StorageGroupUnknown)]
             rounds += bool(unknown)
             again = (SlotMoving, StorageGroupUnknown) if rounds <= _ROUNDS_MAX else SlotMoving
             left = [part.rows for part, outcome in outcomes if isinstance(outcome, again)]
             for part, outcome in outcomes:
                 if outcome is not None and not isinstance(outcome, again):
                     refused.update(self._refused(part, outcome))
-            if not all(part.is_spanning for part in unknown):
+            if not all(isinstance(outcome, BlockMustBeSplit) for outcome in unknown):
                 await self._cluster.catch_up(deadline)
             if moving := next((outcome for _, outcome in outcomes if isinstance(outcome, SlotMoving)), None):
                 raise moving

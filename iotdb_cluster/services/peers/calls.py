@@ -25,6 +25,7 @@ from iotdb_cluster.replication.waiting import NotLeader, Outcome
 from iotdb_cluster.rpc import nodes
 from iotdb_cluster.rpc.transport import Invocation, Lane, Port, Transport
 from iotdb_cluster.services import convert
+from iotdb_cluster.services.peers.error_kinds import typed_error
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
@@ -126,7 +127,8 @@ class PeerCalls:
         if answer.not_leader:
             leader = None if answer.leader is None else nodes.node_of(answer.leader).identifier
             raise NotLeader(f"{to} does not lead group {group}", leader)
-        outcomes = [outcome_of(status) for status in answer.statuses]
+        kinds = answer.error_kinds or {}
+        outcomes = [outcome_of(status, kinds.get(plan)) for plan, status in enumerate(answer.statuses)]
         refusals: dict[int, list[tuple[RequestError, Sequence[int]]]] = {}
         for each in answer.refused or ():
             error = outcome_of(each.status)
@@ -136,6 +138,15 @@ class PeerCalls:
         for plan, refused in refusals.items():
             outcomes[plan] = RowsNotWritten(refused)
         return outcomes
+
+    async def read(self, at: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Any:
+        """Call a method that reads from a data group. An error with a kind is raised as its class."""
+        try:
+            return await self.transport.call(at, Port.DATA, method, arguments, timeout_ms)
+        except RemoteError as error:
+            if typed := typed_error(error.code, error.message, error.type):
+                raise typed from error
+            raise
 
     async def read_index(self, to: Node, group: GroupId, timeout_ms: int) -> LogIndex | None:
         arguments = (self.header_of(group), timeout_ms)
@@ -181,13 +192,14 @@ def _port(group: GroupId) -> Port:
     return Port.META if group == META_GROUP else Port.DATA
 
 
-def outcome_of(status: structs.TSStatus) -> Outcome:
+def outcome_of(status: structs.TSStatus, kind: int | None = None) -> Outcome:
     code, message = status.statusType.code, status.statusType.message
     if code == StatusCode.SUCCESS_STATUS:
         return None
-    kind = _KINDS.get(code, RequestError)
+    if typed := typed_error(code, message, kind):
+        return typed
     try:
-        return kind(message, code=StatusCode(code))
+        return _CLASSES.get(code, RequestError)(message, code=StatusCode(code))
     except ValueError:
         return RequestError(f"{code}: {message}")
 
@@ -198,14 +210,14 @@ _NOT_BEGUN = frozenset({StatusCode.NO_LEADER, StatusCode.PARTITION_NOT_READY})
 So another node may be asked.
 """
 
-_KINDS: dict[int, type[RequestError]] = {
+_CLASSES: dict[int, type[RequestError]] = {
     StatusCode.PATH_NOT_EXIST_ERROR: PathNotFound,
     StatusCode.METADATA_ERROR: MetadataRefused,
     StatusCode.STORAGE_GROUP_ERROR: StorageGroupUnknown,
     StatusCode.TIME_OUT: OutcomeUnknown,
     StatusCode.NO_LEADER: SlotMoving,
 }
-"""Errors that callers distinguish by class. The others travel by their code.
+"""The classes of errors of plans that their code alone identifies.
 
 A plan that another node answers with 702 had no effect there. So the code is treated like that of a moving slot.
 """

@@ -6,7 +6,7 @@ from typing import Any
 
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import RequestError, UnknownGroup, Unsupported
+from iotdb_cluster.errors import NoReplica, RequestError, Unsupported
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.payloads.batches import NO_MORE, encode_batch
 from iotdb_cluster.payloads.filters import decode_filter
@@ -16,6 +16,7 @@ from iotdb_cluster.query.fragments.series_checks import check_series, check_type
 from iotdb_cluster.query.predicates import time_test
 from iotdb_cluster.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.query.scan.sources import LocalRows
+from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
@@ -156,7 +157,5 @@ class DataService(RaftService):
         if member is None:
             group = convert.group_of(header)
             addresses = ", ".join(f"{node.ip}:{node.data_port}" for node in self._node.cluster.members_of(group))
-            raise UnknownGroup(
-                f"this node is not a member of the data group of header {group}; its members are {addresses}"
-            )
+            raise NoReplica(f"{unknown_group(group).message}; its members are {addresses}")
         return member

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from iotdb_cluster.errors import MalformedInput, RemoteError, SlotMoving
+from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.query.cursors import OpenQueries
@@ -24,7 +24,6 @@ from iotdb_cluster.query.remote.calls import (
 )
 from iotdb_cluster.query.remote.condition_bytes import decode_condition, encode_condition
 from iotdb_cluster.query.result_bytes import PackedRows
-from iotdb_cluster.query.scan.slot_checks import tells_of_move
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.convert import ordinal
@@ -126,12 +125,7 @@ class RemoteFragments:
         return header
 
     async def _call(self, at: Node, method: str, request: object, timeout_ms: int) -> Any:
-        try:
-            return await self._peers.transport.call(at, Port.DATA, method, (request,), timeout_ms)
-        except RemoteError as error:
-            if tells_of_move(error):
-                raise SlotMoving(error.message) from error
-            raise
+        return await self._peers.read(at, method, (request,), timeout_ms)
 
 
 class FragmentService:

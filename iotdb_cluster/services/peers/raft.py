@@ -36,6 +36,7 @@ from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.convert import refused_rows, status, status_of
 from iotdb_cluster.services.peers.calls import PeerCalls
+from iotdb_cluster.services.peers.error_kinds import kind_to_send
 from iotdb_cluster.tls import is_issued_for
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types import paths
@@ -114,7 +115,7 @@ class RaftService:
             raise unknown_group(group)
 
         async def ask(member: Node, timeout_ms: int) -> Any:
-            return await self._parts.peers.transport.call(member, Port.DATA, method, arguments, timeout_ms)
+            return await self._parts.peers.read(member, method, arguments, timeout_ms)
 
         return await self._node.reach.any_member(group, ask, self._read_deadline())
 
@@ -215,7 +216,7 @@ class RaftService:
         except NotLeader as refusal:
             return structs.ProposeAnswer(statuses=[], not_leader=True, leader=self._leader_struct(refusal.leader))
         except RequestError as error:
-            return structs.ProposeAnswer(statuses=[status_of(error)] * len(request.plans), not_leader=False)
+            outcomes = [error] * len(request.plans)
         refused = [
             each
             for plan, outcome in enumerate(outcomes)
@@ -223,7 +224,14 @@ class RaftService:
             for each in refused_rows(plan, {row: error for error, rows in outcome.refusals for row in rows})
         ]
         statuses = [status_of(outcome) for outcome in outcomes]
-        return structs.ProposeAnswer(statuses=statuses, not_leader=False, refused=refused or None)
+        kinds: dict[int, int] = {
+            plan: kind
+            for plan, outcome in enumerate(outcomes)
+            if (kind := kind_to_send(outcome, self._node.cluster.state.format))
+        }
+        return structs.ProposeAnswer(
+            statuses=statuses, not_leader=False, refused=refused or None, error_kinds=kinds or None
+        )
 
     def probe(self, links: structs.Links, caller: Caller) -> structs.Links:
         """Extension: two nodes tell each other whom they can call."""

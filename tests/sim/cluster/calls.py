@@ -116,6 +116,8 @@ class Endpoint:
                 reply(self._codec.encode_reply(call, result))
             elif isinstance(error, Fault):
                 self._stop(error)
+            elif isinstance(error, RequestError):
+                reply(self._codec.encode_exception(call, self.service.exception_type(error, connection), str(error)))
             else:
                 reply(self._codec.encode_exception(call, ApplicationError.INTERNAL_ERROR, str(error)))
 

@@ -1,0 +1,40 @@
+"""The words by which released nodes and clients recognise an error. Never change them.
+
+Before format 5, errors between nodes name no `ErrorKind`. Neither do those of a node that has just started, until it
+has applied the meta log. Released clients never read the kind. So these messages keep their words, and the words count
+whenever an error comes without a kind.
+"""
+
+from iotdb_cluster.errors import ErrorKind, StatusCode
+
+SLOT = "slot"
+MOVE = "move"
+"""With code 702, one of these is the first word if a slot cannot be read. A busy node sends that code, too."""
+
+NOT_HELD = "is not held by the data group"
+"""With code 400, this follows the path of a series that another group holds."""
+
+NOT_A_MEMBER = "this node is not a member of"
+"""With code 400, this begins the message of a node that has no replica of a group."""
+
+MUST_BE_DIVIDED = "this block must be divided"
+"""With code 312, this begins the refusal of a block for several databases."""
+
+QUERY_TIMEOUT = "query_timeout_ms"
+"""With code 701, this is part of the message of a query that reached its time limit."""
+
+
+def kind_by_wording(code: int, message: str) -> ErrorKind | None:
+    """The kind of an error that came without one. None if its receiver need not tell it from others of its code."""
+    match code:
+        case StatusCode.NO_LEADER if message.startswith((f"{SLOT} ", f"{MOVE} ")):
+            return ErrorKind.SLOT_MOVED
+        case StatusCode.EXECUTE_STATEMENT_ERROR if message.startswith(NOT_A_MEMBER):
+            return ErrorKind.NO_REPLICA
+        case StatusCode.EXECUTE_STATEMENT_ERROR if NOT_HELD in message:
+            return ErrorKind.SLOT_MOVED
+        case StatusCode.STORAGE_GROUP_ERROR if message.startswith(MUST_BE_DIVIDED):
+            return ErrorKind.BLOCK_MUST_BE_SPLIT
+        case StatusCode.TIME_OUT if QUERY_TIMEOUT in message:
+            return ErrorKind.QUERY_TIMED_OUT
+    return None
