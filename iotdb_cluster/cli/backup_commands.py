@@ -203,7 +203,7 @@ def _chosen(named: Sequence[str] | None, known: Sequence[str], where: str) -> li
 
 
 @contextmanager
-def _administrator(node: str | None, user: str, password: str) -> Iterator[ClusterCalls]:
+def _administrator(node: Sequence[str] | None, user: str, password: str) -> Iterator[ClusterCalls]:
     logged_in(node, user, password, needs_quorum=True).close()
     try:
         nodes = client_nodes(node)

@@ -1,18 +1,17 @@
 """The commands that show or change a running cluster, through the meta port of one node."""
 
-import dataclasses
 import json
 from typing import Annotated
 
 import typer
 from rich.console import Console
 
-from iotdb_cluster.cli.options import MetaOption, TimeoutOption, complain, say
+from iotdb_cluster.cli.options import MetaOption, TimeoutOption, say
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
-from iotdb_cluster.client.admin.calls import ask_quorum, refusal_at
+from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.node_changes import Removal, ReplicaChange
-from iotdb_cluster.client.admin.status import ask_cluster
+from iotdb_cluster.client.admin.status import ask_cluster, examine_cluster
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.identity import NodeId
 
@@ -20,21 +19,28 @@ from iotdb_cluster.types.identity import NodeId
 def status(
     meta: MetaOption = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON instead of tables.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Exit with status 1 if there is a fault.")] = False,
+    strict: Annotated[bool, typer.Option("--strict", help="Like --check, but also for a warning.")] = False,
 ) -> None:
-    """Show nodes, groups, leaders and replication progress.
+    """Show nodes, groups, leaders, replication progress and problems.
 
-    The exit status is 0 only if a majority responds and every group has a leader.
+    Without --check and --strict, the exit status is 0 only if a majority responds and every group has a leader.
+
+    \b
+    Example, after the restart of a node:
+      until iotdb-cluster status --check; do sleep 1; done
     """
     asked = meta_node(meta)
-    cluster = dataclasses.replace(ask_cluster(asked), quorum_ms=ask_quorum(asked))
+    cluster = examine_cluster(asked)
     if as_json:
         print(json.dumps(cluster.as_json(), indent=2))
     else:
         show_status(cluster, Console(), asked)
-    for node in cluster.nodes:
-        if not node.alive and (refusal := refusal_at((node.ip, node.meta_port))):
-            complain(refusal)
-    if not cluster.can_write:
+    if check or strict:
+        has_failed = any(strict or problem.severity is Severity.FAULT for problem in cluster.problems)
+    else:
+        has_failed = not cluster.can_write
+    if has_failed:
         raise typer.Exit(1)
 
 
@@ -57,8 +63,9 @@ def remove(
       iotdb-cluster remove 10.0.0.4:9003
     """
     target = None if identifier is None else NodeId(identifier)
-    cluster = ask_cluster(meta_node(meta))
-    warn_without_quorum(meta_node(meta))
+    asked = meta_node(meta)
+    cluster = ask_cluster(asked)
+    warn_without_quorum(asked)
     removal = Removal(address_of(node), cluster.live_addresses, say, target)
     raise typer.Exit(removal.run(timeout_s, wait=wait))
 
@@ -72,11 +79,12 @@ def replicas(
 
     Clients can go on writing. The command returns when every data group has the new number.
     """
-    cluster = ask_cluster(meta_node(meta))
+    asked = meta_node(meta)
+    cluster = ask_cluster(asked)
     if cluster.replica_num is None:
         raise CommandRefused("the cluster is not bootstrapped yet: start all of its seed nodes")
     if count is None:
         say(str(cluster.replica_num))
     else:
-        warn_without_quorum(meta_node(meta))
+        warn_without_quorum(asked)
         ReplicaChange(count, cluster.live_addresses, say).run(timeout_s)

@@ -12,13 +12,14 @@ from iotdb_cluster.types.time_zones import normalised
 ConfOption = Annotated[Path, typer.Option("-c", "--conf", metavar="CONF_DIR", help="Configuration directory.")]
 TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.")]
 WHICH = "the running local cluster, or this machine"
+ANY_NODE = "Any node. Of several, repeated or with commas, one that responds is used."
 MetaOption = Annotated[
-    str | None,
-    typer.Option("--meta", metavar="HOST:META_PORT", envvar="IOTDB_META", show_default=WHICH, help="Any node."),
+    list[str] | None,
+    typer.Option("--meta", metavar="HOST:META_PORT", envvar="IOTDB_META", show_default=WHICH, help=ANY_NODE),
 ]
 NodeOption = Annotated[
-    str | None,
-    typer.Option("--node", metavar="HOST:CLIENT_PORT", envvar="IOTDB_NODE", show_default=WHICH, help="Any node."),
+    list[str] | None,
+    typer.Option("--node", metavar="HOST:CLIENT_PORT", envvar="IOTDB_NODE", show_default=WHICH, help=ANY_NODE),
 ]
 UserOption = Annotated[str, typer.Option(metavar="NAME", envvar="IOTDB_USER", help="User name.")]
 PasswordOption = Annotated[str, typer.Option(envvar="IOTDB_PASSWORD", help="Password.")]

@@ -5,72 +5,56 @@ from datetime import datetime, timedelta
 from rich.console import Console
 from rich.markup import escape
 from rich.table import Column, Table
+from rich.text import Text
 
-from iotdb_cluster.cli.text import WAY_OUT, number_columns, titled_table
+from iotdb_cluster.cli.text import number_columns, titled_table
+from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.report import counted, group_name
 
 DATABASES_SHOWN = 10
-RENEW_DAYS = 30
+COLOURS = {Severity.FAULT: "red", Severity.WARNING: "yellow"}
 
 
 def show_status(status: ClusterStatus, console: Console, asked: Address) -> None:
-    """Tables of nodes, groups and databases, below a line about the cluster and the node that was asked."""
-    alive = sum(node.alive for node in status.nodes)
-    for address, reason in status.format_conflicts.items():
-        console.print(f"{address} is refused: {reason}", style="red", markup=False, soft_wrap=True)
+    """A summary, tables of nodes, groups, databases and moves, and the problems: last, where a terminal shows them."""
     if status.table_version is None:
-        _show_unready(status, console)
-        return
+        console.print(f"cluster [bold]{escape(status.cluster_name)}[/] is unavailable, as {address_text(asked)} says")
+    else:
+        _show_summary(status, console, asked)
+        console.print(_nodes(status))
+        console.print(_groups(status))
+        if status.databases:
+            console.print(_databases(status))
+        if status.moves:
+            console.print(_moves(status))
+    for problem in status.problems:
+        label = (f"{problem.severity} {problem.kind}: ", COLOURS[problem.severity])
+        console.print(Text.assemble(label, problem.message), soft_wrap=True)
+    if not status.problems:
+        console.print("[green]no problems[/]")
+
+
+def _show_summary(status: ClusterStatus, console: Console, asked: Address) -> None:
+    alive = sum(node.alive for node in status.nodes)
     console.print(
-        f"cluster [bold]{status.cluster_name}[/]: {alive} of {len(status.nodes)} nodes alive, replicas: "
+        f"cluster [bold]{escape(status.cluster_name)}[/]: {alive} of {len(status.nodes)} nodes alive, replicas: "
         f"{status.replica_num}, times in {status.timestamp_precision}, table version {status.table_version}, "
         f"as {address_text(asked)} says"
     )
     if status.quorum_ms is None:
-        console.print("[red]no quorum: nothing can be written now[/]")
-        console.print(WAY_OUT, soft_wrap=True)
+        console.print("[red]no quorum: nothing can be written now through this node[/]")
     else:
         console.print(f"writes are possible: a majority agreed within {status.quorum_ms:g} ms")
-    console.print(_upgrade(status), soft_wrap=True)
+    console.print(f"format {status.format}{': the upgrade is complete' if status.upgrade_complete else ''}")
     for node in status.nodes:
         if (days := node.certificate_expiry_days) is not None:
             text = f"the certificate of {address_text((node.ip, node.meta_port))} expires in {days:.0f} days"
-            console.print(text, style="red" if days < RENEW_DAYS else None, markup=False)
+            console.print(text, markup=False)
     if status.change is not None:
         console.print(f"[yellow]under way[/]: {status.change}")
-    console.print(_nodes(status))
-    console.print(_groups(status))
-    if status.databases:
-        console.print(_databases(status))
-    if status.moves:
-        console.print(_moves(status))
-    for advice in filter(None, (each.advice for each in status.databases.values())):
-        console.print(advice, style="yellow", markup=False, soft_wrap=True)
-
-
-def _upgrade(status: ClusterStatus) -> str:
-    """The format of the cluster, and the nodes for which an upgrade waits."""
-    if status.upgrade_complete:
-        return f"format {status.format}: the upgrade is complete"
-    newest = max(node.newest_format or 0 for node in status.nodes)
-    behind = [address_text((node.ip, node.meta_port)) for node in status.nodes if node.newest_format != newest]
-    waits = f"upgrade or start {', '.join(behind)}" if behind else "it ends when all nodes have caught up"
-    return f"format {status.format}: [yellow]the upgrade is not complete[/]; {escape(waits)}"
-
-
-def _show_unready(status: ClusterStatus, console: Console) -> None:
-    """Say what a node waits for: for all seed nodes before the first start, for a majority later."""
-    (node,) = status.nodes
-    if status.groups and not status.waits_for:
-        console.print(f"cluster [bold]{status.cluster_name}[/]: no quorum: the cluster is unavailable")
-        console.print(WAY_OUT, soft_wrap=True)
-        return
-    console.print(f"cluster [bold]{status.cluster_name}[/]: not bootstrapped yet; all seed nodes have to run for that")
-    for address, reason in status.waits_for.items():
-        console.print(f"{node.ip}:{node.meta_port} waits for {address} ({reason})", markup=False, soft_wrap=True)
 
 
 def _nodes(status: ClusterStatus) -> Table:

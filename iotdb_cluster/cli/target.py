@@ -3,7 +3,7 @@
 import os
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -14,8 +14,9 @@ from iotdb_cluster.cli.local.single_node import single_conf
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.text import NO_QUORUM
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
+from iotdb_cluster.client.admin.status import first_responding
 from iotdb_cluster.client.cluster_secrets import remember_configuration
-from iotdb_cluster.client.failover import Address, parse_address
+from iotdb_cluster.client.failover import Address, parse_address, parse_addresses
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import had_no_effect
 from iotdb_cluster.errors import (
@@ -37,13 +38,15 @@ CONF_FOLDERS = (Path("/etc/iotdb-cluster"), Path("conf"))
 """Where this machine's node may have its configuration. The systemd unit uses the first one."""
 
 LOGIN_MS = 3_000
-"""How long a person waits to hear that no node answers."""
+"""How long a person waits to hear that a node does not answer."""
 THIS_NODE = "--node or IOTDB_NODE names its local_client_port (55560 by default)"
 QUORUM_S = 4.0
 """An election is over by then."""
 
 
-def logged_in(node: str | None, user: str, password: str, *, needs_quorum: bool = False, **more: Any) -> Session:
+def logged_in(
+    node: Sequence[str] | None, user: str, password: str, *, needs_quorum: bool = False, **more: Any
+) -> Session:
     """Log in, and name the node at a terminal; raises `CommandRefused` soon if no node serves.
 
     Weak reads work without a quorum, so its lack is only a warning, unless the command `needs_quorum`.
@@ -51,14 +54,14 @@ def logged_in(node: str | None, user: str, password: str, *, needs_quorum: bool 
     nodes = client_nodes(node)
     session = Session(nodes, user, password, **more)
     try:
-        session.open(within_ms=LOGIN_MS)
+        session.open(within_ms=LOGIN_MS * len(nodes))
     except TlsFailed as error:
         raise CommandRefused(error.message) from error
     except Unreachable as error:
         raise CommandRefused(f"{error.message}; is a node running there? {THIS_NODE}") from error
     except RemoteError as error:
         if error.type == ApplicationError.UNKNOWN_METHOD:
-            raise CommandRefused(f"{address_text(nodes[0])} is another port of a node. {THIS_NODE}") from error
+            raise CommandRefused(f"{address_text(session.node)} is another port of a node. {THIS_NODE}") from error
         raise
     except RequestError as error:
         if error.code == StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
@@ -98,23 +101,27 @@ def _confirms(client_port: Address) -> bool:
         return True  # another server, or a node that has just failed; the command's own call finds out
 
 
-def client_nodes(node: str | None) -> list[Address]:
-    """The given node, or the nodes of the running local cluster, or the configured node."""
+def client_nodes(node: Sequence[str] | None) -> list[Address]:
+    """The given nodes, or the nodes of the running local cluster, or the configured node."""
     settings, local = _this_machine()
-    if node is not None:
-        return [address_of(node)]
+    if node:
+        return addresses_of(node)
     if local:
         return [(each.ip, each.client_port) for each in local]
     return [(settings.local_ip, settings.local_client_port)]
 
 
-def meta_node(meta: str | None) -> Address:
-    """The meta port of the same node: without an option or IOTDB_META, IOTDB_NODE names the machine."""
+def meta_node(meta: Sequence[str] | None) -> Address:
+    """The meta port of the same node. Without an option or IOTDB_META, IOTDB_NODE names the machines.
+
+    Of several addresses, one that responds is chosen; raises `CommandRefused` if there is none.
+    """
     _, local = _this_machine()
-    if meta is not None:
-        return address_of(meta)
-    if named := os.environ.get("IOTDB_NODE"):
-        return address_of(named)[0], Settings().local_meta_port
+    named = addresses_of(meta) if meta else []
+    if not named and (nodes := os.environ.get("IOTDB_NODE", "").split()):
+        named = list(dict.fromkeys((host, Settings().local_meta_port) for host, _ in addresses_of(nodes)))
+    if named:
+        return named[0] if len(named) == 1 else first_responding(named)
     if local:
         return local[0].ip, local[0].meta_port
     try:
@@ -149,5 +156,13 @@ def address_of(text: str) -> Address:
     """Host and port in `HOST:PORT`; raises `CommandRefused`."""
     try:
         return parse_address(text)
+    except ValueError as error:
+        raise CommandRefused(str(error)) from error
+
+
+def addresses_of(texts: Sequence[str]) -> list[Address]:
+    """The addresses of an option that may be repeated, and may have commas; raises `CommandRefused`."""
+    try:
+        return parse_addresses(texts)
     except ValueError as error:
         raise CommandRefused(str(error)) from error

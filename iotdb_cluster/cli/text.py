@@ -8,13 +8,10 @@ import pyarrow as pa
 from rich import box
 from rich.table import Column, Table
 
+from iotdb_cluster.client.admin.health.cluster_checks import WAY_OUT
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.types.paths import ROOT, path_above
 
-WAY_OUT = (
-    "Start the other nodes. If they are lost for good, stop this one, save its data with "
-    "'iotdb-cluster backup DEST --from-dir DATA_DIR', and restore that into a new cluster"
-)
 NO_QUORUM = f"no majority of the nodes answers. {WAY_OUT}"
 
 _NAMES_SERIES = re.compile(r"(?:(?P<function>\w+)\()?(?P<path>root\..+?)(?(function)\))", re.DOTALL)

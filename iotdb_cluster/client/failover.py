@@ -2,7 +2,7 @@
 
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Generic, Protocol, TypeVar
 
 from iotdb_cluster.client.statuses import had_no_effect, is_over_time_limit, typed
@@ -48,6 +48,12 @@ def parse_address(text: str) -> Address:
     if ":" in host and not (host.startswith("[") and host.endswith("]")):
         raise ValueError(f"{text!r} is not an address: an IPv6 address stands in brackets, [{host}]:{port}")
     return host.removeprefix("[").removesuffix("]"), int(port)
+
+
+def parse_addresses(texts: Iterable[str]) -> list[Address]:
+    """The addresses in these comma-separated lists, each one once; raises `ValueError` if there is none."""
+    parts = [part for text in texts for part in text.split(",") if part.strip()]
+    return list(dict.fromkeys(map(parse_address, parts or [""])))
 
 
 class Failover(Generic[C]):

@@ -36,6 +36,8 @@ class Reachability:
         self._probing: set[NodeId] = set()
         self._bad_rounds = 0
         self._rounds_to_wait = 0
+        self.cut_off_from: tuple[NodeId, ...] = ()
+        """While this node is cut off: the nodes at the other ends of the broken links. For any thread."""
 
     @property
     def is_cut_off(self) -> bool:
@@ -82,6 +84,7 @@ class Reachability:
         was_cut_off = self.is_cut_off
         self._bad_rounds = self._bad_rounds + 1 if broken else 0
         self._rounds_to_wait = CALM_ROUNDS if self.is_cut_off else max(0, self._rounds_to_wait - 1)
+        self.cut_off_from = tuple(broken) if self.is_cut_off else ()
         if self.is_cut_off and not was_cut_off:
             log.warning("partly_cut_off", nodes=[str(self._context.directory.find(peer)) for peer in broken])
         elif was_cut_off and not self.is_cut_off:

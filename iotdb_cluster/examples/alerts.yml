@@ -9,20 +9,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "Start the node again. Of three nodes two must run, else nothing is written."
-      - alert: NoMajority
-        expr: iotdb_up == 1 unless on(instance) iotdb_quorum_seconds
+      # These two cover every problem that 'iotdb-cluster status' lists. Each gateway reports those of the whole cluster.
+      - alert: ClusterFault
+        expr: max by (job, kind, subject) (iotdb_problem{severity="fault"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} reaches no majority of the nodes"
-          description: "Nothing is written or read at level strong. 'iotdb-cluster status' names the nodes that are missing."
-      - alert: GroupWithoutLeader
-        expr: iotdb_has_leader == 0
-        for: 1m
-        labels: {severity: critical}
+          summary: "{{ $labels.subject }}: {{ $labels.kind }}"
+          description: "'iotdb-cluster status' and the console name the cause and the remedy."
+      - alert: ClusterWarning
+        expr: max by (job, kind, subject) (iotdb_problem{severity="warning"})
+        for: 15m
+        labels: {severity: warning}
         annotations:
-          summary: "the group {{ $labels.group }} has no leader"
-          description: "Its series are neither written nor read until a majority of its members runs."
+          summary: "{{ $labels.subject }}: {{ $labels.kind }}"
+          description: "'iotdb-cluster status' and the console name the cause and the remedy."
+      # The other rules judge trends and rates, or depend on your own schedule.
       - alert: ManyElections
         expr: max by (group) (changes(iotdb_term[15m])) >= 4
         labels: {severity: warning}
@@ -85,12 +87,6 @@ groups:
         annotations:
           summary: "node {{ $labels.peer }} answers {{ $labels.instance }} late"
           description: "1 % of the heartbeats take over {{ $value | humanizeDuration }}."
-      - alert: DiskFull
-        expr: iotdb_disk_free_bytes < iotdb_disk_reserve_bytes
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} takes no writes: its disk is nearly full"
-          description: "{{ $value | humanize1024 }}B are free. Make room; the node goes on by itself."
       - alert: DiskFullSoon
         expr: predict_linear(iotdb_disk_free_bytes[6h], 86400) < iotdb_disk_reserve_bytes
         for: 30m
@@ -111,9 +107,3 @@ groups:
         annotations:
           summary: "the last backup is {{ $value | humanizeDuration }} old"
           description: "Run iotdb-cluster backup, and see why its timer has not."
-      - alert: CertificateExpiresSoon
-        expr: iotdb_certificate_expiry_days < 30
-        labels: {severity: warning}
-        annotations:
-          summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanize }} days"
-          description: "After that, nobody can connect. Renew it with iotdb-cluster cert; the node needs no restart."

@@ -11,7 +11,7 @@ import structlog
 import typer
 
 from iotdb_cluster.client.cluster_secrets import tls_for
-from iotdb_cluster.client.failover import parse_address
+from iotdb_cluster.client.failover import parse_addresses
 from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess
@@ -30,7 +30,9 @@ def gateway(
     node: Annotated[
         list[str] | None,
         typer.Option(
-            metavar="HOST:CLIENT_PORT", show_default=f"IOTDB_NODE, or {DEFAULT_NODE}", help="A node; repeat for others."
+            metavar="HOST:CLIENT_PORT",
+            show_default=f"IOTDB_NODE, or {DEFAULT_NODE}",
+            help="A node; repeat it or use commas for others.",
         ),
     ] = None,
     host: Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on.")] = "127.0.0.1",
@@ -61,7 +63,7 @@ def gateway(
             raise StartRefused(f"{missing} is missing: HTTPS needs --tls-cert and --tls-key")
         if client_ca and (allow_http or not tls_cert):
             raise StartRefused("--client-ca needs --tls-cert, and cannot be combined with --allow-http")
-        nodes = tuple(map(parse_address, node or [os.environ.get("IOTDB_NODE", DEFAULT_NODE)]))
+        nodes = tuple(parse_addresses(node or os.environ.get("IOTDB_NODE", DEFAULT_NODE).split()))
         own, to_nodes = Certificates(client_ca, tls_cert, tls_key), tls_for(nodes[0])
         if tls_cert and tls_name:
             trusted = client_ca or (to_nodes.certificates.files[0] if to_nodes else None)

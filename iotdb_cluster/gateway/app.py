@@ -14,10 +14,12 @@ from iotdb_cluster.gateway.influx import calls as influx
 from iotdb_cluster.gateway.requests import Gateway, Handler
 from iotdb_cluster.gateway.rest import calls as rest
 from iotdb_cluster.gateway.rest import grafana
+from iotdb_cluster.gateway.surveys import Surveyor
 
 
 def application(gateway: Gateway) -> Starlette:
-    watch = monitoring.Monitoring(gateway.settings.nodes, gateway.registry)
+    surveyor = Surveyor(gateway.settings.nodes)
+    watch = monitoring.Monitoring(gateway.settings.nodes, surveyor, gateway.registry)
     collectors, uploads = influx.Collectors(), Uploads()
     with_errors_of_influx: dict[str, Handler] = {
         "GET /ping": influx.ping,
@@ -38,7 +40,7 @@ def application(gateway: Gateway) -> Starlette:
         "POST /grafana/v1/query/expression": grafana.expression,
         "POST /grafana/v1/node": grafana.node,
         "POST /grafana/v1/variable": grafana.variable,
-        "GET /api/cluster": cluster.overview,
+        "GET /api/cluster": partial(cluster.overview, surveyor),
         "GET /api/tree": tree.children,
         "GET /api/search": tree.search,
         "POST /api/sql": statements.run,

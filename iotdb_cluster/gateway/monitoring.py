@@ -1,7 +1,8 @@
 """Health checks like those of etcd, and metrics for Prometheus.
 
 They need no login. They report on the first node of the settings, which usually runs on the same machine. Only
-`/health` tries the other nodes, too: it says whether this gateway can serve requests.
+`/health` tries the other nodes, too: it says whether this gateway can serve requests. And the metrics of problems are
+about the whole cluster.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -16,9 +17,12 @@ from prometheus_client.registry import Collector
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from iotdb_cluster.client.admin.calls import ask_health
+from iotdb_cluster.client.admin.health.checks import find_problems
+from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.errors import RequestError
+from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.gateway.requests import Call
+from iotdb_cluster.gateway.surveys import Surveyor
 from iotdb_cluster.types.report import SECONDS, Report, Sample, group_name
 
 VERSION_FOR_INFLUX = "2.7.0"
@@ -46,7 +50,7 @@ def _without_leader(report: Report) -> str | None:
 
 
 def _is_full(report: Report) -> str | None:
-    if report.disk_free_bytes >= report.disk_reserve_bytes:
+    if not report.is_disk_full:
         return None
     return f"{report.disk_free_bytes} bytes are free, disk_reserve_mb keeps {report.disk_reserve_bytes}"
 
@@ -67,8 +71,9 @@ READY = (
 class Monitoring(Collector):
     """The health checks and metrics over HTTP."""
 
-    def __init__(self, nodes: tuple[Address, ...], registry: CollectorRegistry) -> None:
+    def __init__(self, nodes: tuple[Address, ...], surveyor: Surveyor, registry: CollectorRegistry) -> None:
         self._nodes = nodes
+        self._surveyor = surveyor
         self._registry = registry
         registry.register(self)
 
@@ -101,12 +106,25 @@ class Monitoring(Collector):
         return Response(encode(self._registry), headers={"Content-Type": content_type})
 
     def collect(self) -> Iterable[Metric]:
-        """All metrics of the node, or only `iotdb_up` if it does not answer. The registry calls it for each scrape."""
+        """The metrics of the node, and the problems of its cluster. The registry calls it for each scrape."""
         try:
             report = ask_health(self._nodes[0], confirm=True)
         except RequestError:
-            return _families([Sample("up", {}, 0)])
-        return _families([Sample("up", {}, 1), *_gauges(report), *report.samples])
+            return _families([Sample("up", {}, 0), *self._problems(None)])
+        return _families([Sample("up", {}, 1), *_gauges(report), *report.samples, *self._problems(report)])
+
+    def _problems(self, own: Report | None) -> Iterator[Sample]:
+        """Nothing if the problems are not known. A count of 0 would say that there is none."""
+        try:
+            survey = self._surveyor.survey_without_login(own)
+        except NoLeader:
+            return
+        problems = find_problems(survey)
+        for severity in Severity:
+            yield Sample("problems", {"severity": severity}, sum(each.severity is severity for each in problems))
+        # The message is no label: its values change, and each change would begin a new series.
+        for kind, severity, subject in dict.fromkeys((each.kind, each.severity, each.subject) for each in problems):
+            yield Sample("problem", {"kind": kind, "severity": severity, "subject": subject}, 1)
 
     def _checked(self, call: Call, checks: tuple[Check, ...]) -> Response:
         wanted = call.request.path_params.get("check")
@@ -137,6 +155,8 @@ MEANINGS = {
     "up": "1 if the node responds.",
     "info": "The node.",
     "ready": "1 if every check of /readyz passes.",
+    "problems": "Number of problems in the whole cluster. Each has a series iotdb_problem{kind,severity,subject}.",
+    "problem": "1 for each problem in the whole cluster. Missing while there is none.",
     "cluster_nodes": "Nodes of the cluster.",
     "slots": "Slots that the node's own group owns.",
     "slots_to_move": "Slots that will move to another group.",

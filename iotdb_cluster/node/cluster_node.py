@@ -34,6 +34,7 @@ from iotdb_cluster.metagroup.passwords import matches_secret
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.metrics import Metrics
+from iotdb_cluster.node.move_progress import MoveProgress
 from iotdb_cluster.node.reporting import node_report
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
@@ -129,6 +130,8 @@ class ClusterNode:
         self._looks_again = ChangeSignal()
         self._may_be_removed = False
         runtime.after_turns(self._control.after_turn)
+        self._move_progress = MoveProgress(self.cluster, self.groups, self.copies)
+        runtime.after_turns(self._move_progress.after_turn)
 
     def _group_maker(self, store_settings: StoreSettings) -> GroupMaker:
         hooks = NodeHooks(
@@ -183,7 +186,10 @@ class ClusterNode:
             self.copies,
             self.waits_for,
             self.introductions,
+            self._move_progress,
             is_stopping=self.is_stopping,
+            cut_off_from=self._control.reachability.cut_off_from,
+            is_under_repair=self._repairs.is_damaged,
         )
 
     def _local_member(self, group: GroupId) -> LocalMember | None:

@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.node.move_progress import MoveProgress
 from iotdb_cluster.partition.moves import Decision, MoveRecord
 from iotdb_cluster.partition.placement import WEIGHED_BYTES
 from iotdb_cluster.partition.rebalancing import slots_to_move
@@ -28,7 +29,7 @@ from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.buckets import BUCKETS
-from iotdb_cluster.types.identity import META_GROUP, NodeId, address_text
+from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
 from iotdb_cluster.types.report import DatabaseReport, GroupReport, MoveReport, Report, Sample, counted
 from iotdb_cluster.version import VERSION
 
@@ -43,8 +44,11 @@ def node_report(
     copies: CopyController,
     waits_for: dict[str, str],
     introductions: Introductions,
+    move_progress: MoveProgress,
     *,
     is_stopping: bool,
+    cut_off_from: tuple[NodeId, ...],
+    is_under_repair: Callable[[GroupId], bool],
 ) -> Report:
     state, journal = cluster.state, context.runtime.journal
     now_ms = context.clock.now_ms()
@@ -62,13 +66,19 @@ def node_report(
         cluster_id=None,
         table_version=None,
         members=state.nodes,
-        groups=tuple(_group_report(member) for member in members),
+        groups=tuple(_group_report(member, move_progress) for member in members),
         waits_for=waits_for,
         silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
-        moves=tuple(_move_report(each, copies.progress.get(each.move.number), now_ms) for each in state.moves.records),
+        moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
         is_stopping=is_stopping,
         disk_free_bytes=context.disk.free_bytes(),
         disk_reserve_bytes=context.settings.disk_reserve_mb * MIB,
+        client_ports={
+            node.identifier: port for node in state.nodes if (port := introductions.client_port_of(node.identifier))
+        },
+        election_timeout_ms=context.settings.election_timeout_max_ms,
+        cut_off_from=cut_off_from,
+        damaged_groups=_damaged_groups(state, groups, is_under_repair),
         samples=(
             *context.metrics.samples(),
             *_resources(),
@@ -125,7 +135,16 @@ def _with_advice(report: Report) -> Report:
                 f"ALTER DATABASE {current_path_text(path)} WITH DATA_REGION_GROUP_NUM={BUCKETS}"
             )
             report.databases[path] = replace(each, advice=advice)
-    return report
+    return replace(report, unbalancing_databases=sum(each.advice is not None for each in report.databases.values()))
+
+
+def _damaged_groups(
+    state: MetaState, groups: DataGroups, is_under_repair: Callable[[GroupId], bool]
+) -> tuple[NodeId, ...]:
+    """A replica that could not be opened is not among `groups` until it is repaired."""
+    in_use = {NodeId(member.group) for member in groups if member.store.damage is not None}
+    repairing = {node.identifier for node in state.nodes if is_under_repair(GroupId(node.identifier))}
+    return tuple(sorted(in_use | repairing))
 
 
 def _ages(context: Context, state: MetaState) -> Iterator[Sample]:
@@ -157,10 +176,11 @@ def _moving(state: MetaState, to_move: int) -> str | None:
     return f"move {state.moves.records[0].move.number} of slots is being tidied up" if state.moves.records else None
 
 
-def _move_report(record: MoveRecord, progress: CopyProgress | None, now_ms: int) -> MoveReport:
+def _move_report(record: MoveRecord, copies: CopyController, move_progress: MoveProgress, now_ms: int) -> MoveReport:
     undecided = "fenced" if record.copied else "copying"
     states = {None: undecided, Decision.FLIPPED: "moved", Decision.ABORTED: "given up"}
-    progress = progress or CopyProgress()
+    progress = copies.progress.get(record.move.number) or CopyProgress()
+    seen = move_progress.moves.get(record.move.number)
     return MoveReport(
         number=record.move.number,
         source=NodeId(record.move.source),
@@ -170,6 +190,8 @@ def _move_report(record: MoveRecord, progress: CopyProgress | None, now_ms: int)
         total_bytes=progress.total_bytes,
         copied_bytes=progress.pulled_bytes,
         bytes_per_second=progress.bytes_per_second(now_ms),
+        idle_ms=0 if seen is None else max(0, now_ms - seen.advanced_at_ms),
+        lacks_room=seen is not None and seen.lacks_room,
     )
 
 
@@ -185,7 +207,7 @@ def _silent_ms(meta: MetaGroupMember, now_ms: int) -> dict[NodeId, int]:
     return {peer: max(0, now_ms - seen.last_contact_ms) for peer, seen in list(meta.raft.progress.items())}
 
 
-def _group_report(member: RaftMember) -> GroupReport:
+def _group_report(member: RaftMember, move_progress: MoveProgress) -> GroupReport:
     raft = member.raft
     membership = raft.membership
     voters = tuple(sorted(membership.voters)) if membership else ()
@@ -200,6 +222,8 @@ def _group_report(member: RaftMember) -> GroupReport:
         last_index=raft.last_id.index,
         members=voters,
         learners=tuple(sorted(membership.learners)) if membership else (),
+        regressed=tuple(sorted(peer for peer, seen in list(raft.progress.items()) if seen.has_regressed)),
+        was_current_in_move=member.group in move_progress.current_in_move,
     )
 
 

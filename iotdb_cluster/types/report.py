@@ -1,6 +1,7 @@
 """The status of a node for people and tools: the JSON of the extension call `report`.
 
-A node reports only what it knows itself. Tools combine the reports of several nodes.
+A node reports only facts that it knows itself. Tools combine the reports of several nodes, and `client/admin/health`
+judges them. Readers ignore unknown fields, and earlier releases send fewer, so a new field needs a default.
 """
 
 import dataclasses
@@ -35,6 +36,10 @@ class GroupReport:
     """Voters, ascending."""
     learners: tuple[NodeId, ...] = ()
     """Members without a vote, ascending."""
+    regressed: tuple[NodeId, ...] = ()
+    """Only from the leader: the voters that have lost entries which they acknowledged, ascending."""
+    was_current_in_move: bool | None = None
+    """The group was the target of a move when this node last had all its committed entries. None before 0.4."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +56,10 @@ class MoveReport:
     """Bytes to copy to this node; None if it is not in the target group or does not know yet."""
     copied_bytes: int = 0
     bytes_per_second: int = 0
+    idle_ms: int | None = None
+    """The time since this node saw the move change its state, or worked on its files. None before 0.4."""
+    lacks_room: bool = False
+    """The disk of this node is too full to copy the files of the move, or to divide them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +153,16 @@ class Report:
     """The header of each bucket of the spread databases."""
     group_bytes: dict[NodeId, int] = field(default_factory=dict)
     """The size of all databases in each data group."""
+    unbalancing_databases: int = 0
+    """How many databases have `advice`, including those that the reader may not see."""
+    client_ports: dict[NodeId, int] = field(default_factory=dict)
+    """A port for clients of each member that this node has met since its start, itself included. Empty before 0.4."""
+    election_timeout_ms: int = 0
+    """The setting `election_timeout_max_ms`; 0 before 0.4."""
+    cut_off_from: tuple[NodeId, ...] = ()
+    """The nodes that run, but cannot call this one or cannot be called by it."""
+    damaged_groups: tuple[NodeId, ...] = ()
+    """The data groups with a damaged file on this node. The name of the file would reveal that of a database."""
 
     @property
     def meta(self) -> GroupReport | None:
@@ -155,6 +174,15 @@ class Report:
         """By the meta log of its node. Newer reports compare as greater."""
         version = -1 if self.table_version is None else self.table_version
         return version, -1 if self.meta is None else self.meta.last_applied
+
+    @property
+    def is_disk_full(self) -> bool:
+        return self.disk_free_bytes < self.disk_reserve_bytes
+
+    @property
+    def certificate_days(self) -> float | None:
+        """The days until the certificate of the node expires; None without TLS."""
+        return next((each.value for each in self.samples if each.name == CERTIFICATE_DAYS), None)
 
     def header_of(self, device: str) -> NodeId | None:
         """The header of the data group of a device; None if it is in no database."""

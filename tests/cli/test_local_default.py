@@ -74,13 +74,13 @@ def test_without_a_local_cluster_the_configured_node_is_meant(tmp_path: Path, mo
 
 def test_what_is_said_comes_first(tmp_path: Path, held: ExitStack, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster_in(tmp_path / "c", held, alive=3)
-    assert [("h", 1)] == client_nodes("h:1")
-    assert ("h", 2) == meta_node("h:2")
+    assert [("h", 1)] == client_nodes(["h:1"])
+    assert ("h", 2) == meta_node(["h:2"])
     # Who names a node for clients means its machine for operators, too.
     monkeypatch.setenv("IOTDB_NODE", "10.0.0.1:55560")
     assert ("10.0.0.1", 9003) == meta_node(None)
     with pytest.raises(CommandRefused, match="is not an address"):
-        meta_node("h")
+        meta_node(["h"])
 
 
 def test_nodes_that_came_and_went_keep_their_folders(
@@ -102,7 +102,7 @@ def test_a_named_node_needs_no_readable_home_directory(tmp_path, monkeypatch):
     """After `sudo -u`, HOME may be that of another user."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     (tmp_path / "iotdb-cluster" / "local-clusters").mkdir(parents=True)
-    assert [("db2", 55560)] == client_nodes("db2:55560")
+    assert [("db2", 55560)] == client_nodes(["db2:55560"])
 
 
 def test_a_named_meta_port_gets_secret_and_certificates_from_the_configuration(tmp_path, monkeypatch):
@@ -112,8 +112,8 @@ def test_a_named_meta_port_gets_secret_and_certificates_from_the_configuration(t
     seeds = "db1:9003:40010,db2:9003:40010,db3:9003:40010"
     text = f"local_ip: db1\nseed_nodes: {seeds}\ncluster_secret: known to three machines\npeer_tls: require\n"
     (tmp_path / "iotdb-cluster.yaml").write_text(text)
-    address = meta_node("db2:9003")
+    address = meta_node(["db2:9003"])
     assert "known to three machines" == secret_for(address)
     assert str(tmp_path / "tls" / "node.pem") == cluster_secrets.tls_for(address).certificates.files[1]
     monkeypatch.setenv("IOTDB_CLUSTER_SECRET", "the variable comes first")
-    assert "the variable comes first" == secret_for(meta_node("db2:9003"))
+    assert "the variable comes first" == secret_for(meta_node(["db2:9003"]))

@@ -2,47 +2,42 @@
 
 import dataclasses
 import json
+from types import SimpleNamespace
 
 import pytest
 from rich.console import Console
 from typer.testing import CliRunner
 
-from iotdb_cluster.cli import cluster_commands, main
+from iotdb_cluster.cli import main
 from iotdb_cluster.cli.status_tables import show_status
-from iotdb_cluster.cli.target import address_of
+from iotdb_cluster.cli.target import address_of, addresses_of, meta_node
+from iotdb_cluster.client.admin import status as admin
 from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
-from iotdb_cluster.errors import CommandRefused, MalformedInput
-from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import DatabaseReport, GroupReport, MoveReport, Report
+from iotdb_cluster.errors import CommandRefused, MalformedInput, NotAuthenticated
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report
+from tests.client.reports import NODES, at, blind, group, healthy, report
 
-NODES = tuple(Node("127.0.0.1", 9000 + n, NodeId(n), 40_000 + n) for n in (1, 2, 3))
 LONG_NAMES = tuple(dataclasses.replace(node, identifier=NodeId(2_000_000_000 + node.identifier)) for node in NODES)
 
 
-def group(header, leader, me, **changes):
-    role = "leader" if leader == me else "follower"
-    whole = GroupReport(header, role, leader, term=2, commit_index=50, last_applied=50, last_index=50)
-    return dataclasses.replace(whole, **changes)
+@pytest.fixture
+def answers(monkeypatch):
+    """The reports of the nodes that respond, by port. Time passes only when the command sleeps."""
+    reports, clock = {}, SimpleNamespace(now_s=0.0)
+
+    def sleep(seconds):
+        clock.now_s += seconds
+
+    monkeypatch.setattr(admin, "ask_report", lambda at, timeout_ms: reports.get(at[1]))
+    monkeypatch.setattr(admin, "refusal_at", lambda at: None)
+    monkeypatch.setattr(admin, "ask_quorum", lambda at: 2.5)
+    monkeypatch.setattr(admin, "time", SimpleNamespace(monotonic=lambda: clock.now_s, sleep=sleep))
+    return reports
 
 
-def report(me, *groups, **changes):
-    whole = Report(
-        node=NODES[me - 1],
-        client_port=6667,
-        pid=100 + me,
-        blind=False,
-        version="1",
-        cluster_name="weather",
-        cluster_id="ab",
-        table_version=5,
-        members=NODES,
-        replica_num=3,
-        timestamp_precision="ns",
-        groups=groups,
-        slots={NodeId(1): 3334, NodeId(2): 3333, NodeId(3): 3333},
-        storage_groups={"root.a": NodeId(2), "root.b": NodeId(1), "root.c": NodeId(2)},
-    )
-    return dataclasses.replace(whole, **changes)
+def run_status(*options):
+    return CliRunner().invoke(main.app, ["status", "--meta", "127.0.0.1:9001", *options])
 
 
 def test_a_report_survives_its_way_over_the_wire():
@@ -80,17 +75,50 @@ def test_the_newest_table_decides_who_is_a_member():
     assert 3 == len(merge_reports([behind, report(2)]).nodes)
 
 
-def test_all_members_are_asked_whichever_is_named(monkeypatch):
-    reports = {9001: report(1, group(None, 1, 1)), 9003: report(3, group(None, 1, 3))}
-    monkeypatch.setattr("iotdb_cluster.client.admin.status.ask_report", lambda at, timeout_ms: reports.get(at[1]))
+def test_all_members_are_asked_whichever_is_named(answers):
+    answers |= {9001: report(1, group(None, 1, 1)), 9003: report(3, group(None, 1, 3))}
     status = ask_cluster(("127.0.0.1", 9003))
     assert [True, False, True] == [node.alive for node in status.nodes]
 
 
-def test_a_cluster_that_does_not_answer_is_said_so(monkeypatch):
-    monkeypatch.setattr("iotdb_cluster.client.admin.status.ask_report", lambda at, timeout_ms: None)
+def test_members_that_only_another_node_knows_are_asked_too(answers):
+    answers |= {9001: healthy(1, table_version=4, members=NODES[:2]), 9002: healthy(2), 9003: healthy(3)}
+    assert [True] * 3 == [node.alive for node in ask_cluster(("127.0.0.1", 9001)).nodes]
+
+
+def test_a_member_with_another_secret_is_a_problem_and_does_not_end_the_command(answers, monkeypatch):
+    def ask_report(address, timeout_ms):
+        if address[1] == 9003:
+            raise NotAuthenticated("it has another cluster_secret")
+        return healthy(address[1] - 9000)
+
+    monkeypatch.setattr(admin, "ask_report", ask_report)
+    (problem,) = ask_cluster(("127.0.0.1", 9001)).problems
+    assert ("node_silent", True) == (problem.kind, "another cluster_secret" in problem.message)
+
+
+def test_a_cluster_that_does_not_answer_is_said_so(answers):
     with pytest.raises(CommandRefused, match="somewhere:9003 does not answer"):
         ask_cluster(("somewhere", 9003))
+
+
+def test_of_several_meta_ports_one_that_knows_its_cluster_is_preferred(answers, monkeypatch):
+    with pytest.raises(CommandRefused, match="a:9001 does not .* c:9003 does not"):
+        meta_node(["a:9001,b:9002", "c:9003"])
+    answers[9002] = blind(2)
+    assert ("b", 9002) == meta_node(["a:9001,b:9002", "c:9003"])
+    answers[9003] = healthy(3)
+    assert ("c", 9003) == meta_node(["a:9001,b:9002", "c:9003"])
+    monkeypatch.setenv("IOTDB_NODE", "d:55560, e:55560")
+    assert ("d", 9003) == meta_node(None)
+
+
+def test_addresses_are_repeated_or_have_commas():
+    assert [("a", 1), ("::1", 2), ("b", 3)] == addresses_of(["a:1, [::1]:2,", "b:3", "a:1"])
+    with pytest.raises(CommandRefused, match="'b' is not an address"):
+        addresses_of(["a:1,b"])
+    with pytest.raises(CommandRefused, match="'' is not an address"):
+        addresses_of([","])
 
 
 def test_the_status_is_shown_and_is_json():
@@ -100,6 +128,7 @@ def test_the_status_is_shown_and_is_json():
         group(2, None, 1),
         databases={"root.a": DatabaseReport(2, {1: 3_000_000, 2: 1_000_000}, 700_000, "spread [it]")},
         buckets={"root.a": (1, 2) * 60},
+        client_ports={1: 6667},
         group_bytes={1: 3_000_000, 2: 1_000_000},
         group_members={1: (1, 2), 2: (2, 3)},
         moves=(MoveReport(7, 1, 2, 20, "copying"),),
@@ -217,12 +246,44 @@ def test_it_says_whether_writes_are_possible_now(quorum_ms, text):
     ],
     ids=["ready", "no majority", "no leader", "a group is gone", "not founded"],
 )
-def test_its_exit_status_is_0_only_if_the_cluster_can_write(monkeypatch, asked, quorum_ms, exit_status):
-    monkeypatch.setattr(
-        "iotdb_cluster.client.admin.status.ask_report",
-        lambda address, timeout_ms: asked if address[1] == 9001 else None,
-    )
-    monkeypatch.setattr(cluster_commands, "ask_quorum", lambda address: quorum_ms)
+def test_its_exit_status_is_0_only_if_the_cluster_can_write(answers, monkeypatch, asked, quorum_ms, exit_status):
+    answers[9001] = asked
+    monkeypatch.setattr(admin, "ask_quorum", lambda address: quorum_ms)
     for options in ([], ["--json"]):
-        done = CliRunner().invoke(main.app, ["status", "--meta", "127.0.0.1:9001", *options])
+        done = run_status(*options)
         assert (exit_status, True) == (done.exit_code, "weather" in done.stdout), done
+
+
+@pytest.mark.parametrize(
+    ("third", "last_line", "exit_statuses"),
+    [
+        (healthy(3), "no problems", [0, 0, 0, 0]),
+        (healthy(3, newest_format=3), "warning upgrade_incomplete: ", [0, 0, 1, 1]),
+        (None, "fault node_silent: 127.0.0.1:9003 does not respond", [0, 1, 1, 1]),
+        (healthy(3, group(2, 1, 3, **at(49))), "fault replica_behind: ", [0, 1, 1, 1]),
+    ],
+    ids=["healthy", "half upgraded", "a node is off", "a node catches up"],
+)
+def test_check_fails_on_faults_and_strict_on_warnings_too(answers, third, last_line, exit_statuses):
+    answers |= {9001: healthy(1), 9002: healthy(2), 9003: third}
+    runs = [run_status(*options) for options in ([], ["--check"], ["--check", "--strict"], ["--strict", "--json"])]
+    assert exit_statuses == [done.exit_code for done in runs]
+    assert runs[0].stdout.splitlines()[-1].startswith(last_line)
+
+
+def test_problems_are_in_the_json(answers):
+    answers |= {9001: healthy(1), 9002: healthy(2)}
+    (problem,) = json.loads(run_status("--json").stdout)["problems"]
+    assert problem.pop("message").startswith("127.0.0.1:9003 does not respond")
+    assert {"kind": "node_silent", "severity": "fault", "subject": "node 127.0.0.1:9003"} == problem
+
+
+def test_check_waits_for_the_end_of_an_election(answers, monkeypatch):
+    def ask_report(address, timeout_ms):
+        me, is_elected = address[1] - 9000, admin.time.monotonic() >= 2
+        return healthy(me, group(None, 2, me, term=3, **at(51)) if is_elected else group(None, None, me))
+
+    monkeypatch.setattr(admin, "ask_report", ask_report)
+    monkeypatch.setattr(admin, "ask_quorum", lambda address: 2.5 if admin.time.monotonic() >= 2 else None)
+    done = run_status("--check", "--strict")
+    assert (0, True) == (done.exit_code, "writes are possible" in done.stdout)

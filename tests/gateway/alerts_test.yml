@@ -6,27 +6,19 @@ tests:
     input_series:
       - {series: 'up{job="iotdb-cluster", instance="a"}', values: 1x60}
       - {series: 'iotdb_up{instance="a"}', values: 1x60}
-      - {series: 'iotdb_quorum_seconds{instance="a"}', values: 0.001x60}
-      - {series: 'iotdb_has_leader{instance="a", group="meta"}', values: 1x60}
+      - {series: 'iotdb_problems{instance="a", severity="fault"}', values: 0x60}
+      - {series: 'iotdb_problems{instance="a", severity="warning"}', values: 0x60}
       - {series: 'iotdb_term{instance="a", group="meta"}', values: 7x60}
       - {series: 'iotdb_disk_free_bytes{instance="a"}', values: 5000000000x60}
       - {series: 'iotdb_disk_reserve_bytes{instance="a"}', values: 500000000x60}
-    alert_rule_test:
-      - {eval_time: 30m, alertname: NodeDown, exp_alerts: []}
-      - {eval_time: 30m, alertname: NoMajority, exp_alerts: []}
-      - {eval_time: 30m, alertname: GroupWithoutLeader, exp_alerts: []}
-      - {eval_time: 30m, alertname: ManyElections, exp_alerts: []}
-      - {eval_time: 30m, alertname: DiskFull, exp_alerts: []}
-      - {eval_time: 59m, alertname: DiskFullSoon, exp_alerts: []}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 59m, exp_samples: []}
 
-  - name: a node that is gone, and one that is alone
+  - name: a node that is gone
     interval: 1m
     input_series:
       - {series: 'iotdb_up{instance="a"}', values: 1x5 0x10}
       - {series: 'iotdb_up{instance="b"}', values: 1x20}
-      - {series: 'iotdb_quorum_seconds{instance="b"}', values: 0.001x5 _x10}
-      - {series: 'iotdb_quorum_seconds{instance="a"}', values: 0.001x20}
-      - {series: 'iotdb_has_leader{instance="b", group="data 7"}', values: 1x5 0x10}
     alert_rule_test:
       - eval_time: 13m
         alertname: NodeDown
@@ -35,20 +27,39 @@ tests:
             exp_annotations:
               summary: a does not answer
               description: Start the node again. Of three nodes two must run, else nothing is written.
-      - eval_time: 13m
-        alertname: NoMajority
+
+  - name: a fault that two gateways report is one alert, and ends with the fault
+    interval: 1m
+    input_series:
+      - series: 'iotdb_problem{job="j", instance="b", severity="fault", kind="node_of_other_cluster", subject="node a:9003"}'
+        values: _x5 1x5 stale
+      - series: 'iotdb_problem{job="j", instance="c", severity="fault", kind="node_of_other_cluster", subject="node a:9003"}'
+        values: _x5 1x5 stale
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ClusterFault, exp_alerts: []}
+      - eval_time: 6m
+        alertname: ClusterFault
         exp_alerts:
-          - exp_labels: {severity: critical, instance: b}
+          - exp_labels: {job: j, severity: critical, kind: node_of_other_cluster, subject: "node a:9003"}
             exp_annotations:
-              summary: b reaches no majority of the nodes
-              description: Nothing is written or read at level strong. 'iotdb-cluster status' names the nodes that are missing.
-      - eval_time: 13m
-        alertname: GroupWithoutLeader
-        exp_alerts:
-          - exp_labels: {severity: critical, instance: b, group: data 7}
-            exp_annotations:
-              summary: the group data 7 has no leader
-              description: Its series are neither written nor read until a majority of its members runs.
+              summary: "node a:9003: node_of_other_cluster"
+              description: "'iotdb-cluster status' and the console name the cause and the remedy."
+      - {eval_time: 12m, alertname: ClusterFault, exp_alerts: []}
+
+  - name: a quick restart and a quick upgrade raise nothing, but a warning that stays does
+    interval: 1m
+    input_series:
+      - {series: 'iotdb_problem{job="j", instance="a", severity="fault", kind="node_silent", subject="node b:9003"}', values: 1 stale}
+      - {series: 'iotdb_problem{job="j", instance="a", severity="warning", kind="upgrade_incomplete", subject="cluster"}', values: 1x10 stale}
+      - {series: 'iotdb_problem{job="j", instance="a", severity="warning", kind="disk_low", subject="node a:9003"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - expr: ALERTS
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ClusterWarning", alertstate="firing", job="j", kind="disk_low", severity="warning", subject="node a:9003"}'
+            value: 1
 
   - name: elections, errors and durations
     interval: 1m
@@ -109,10 +120,6 @@ tests:
         eval_time: 7h
         exp_samples:
           - {labels: 'ALERTS{alertname="DiskFullSoon", alertstate="firing", instance="a", severity="warning"}', value: 1}
-      - expr: ALERTS{alertstate="firing", alertname="DiskFull"}
-        eval_time: 9h
-        exp_samples:
-          - {labels: 'ALERTS{alertname="DiskFull", alertstate="firing", instance="a", severity="critical"}', value: 1}
 
   - name: a backup that has not run for more than a day
     interval: 1m
@@ -124,14 +131,3 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: 'ALERTS{alertname="BackupTooOld", alertstate="firing", job="j", severity="warning"}', value: 1}
-
-  - name: a certificate with less than 30 days left
-    interval: 1m
-    input_series:
-      - {series: 'iotdb_certificate_expiry_days{instance="a"}', values: 31x9 29x9}
-    promql_expr_test:
-      - {expr: ALERTS, eval_time: 5m, exp_samples: []}
-      - expr: ALERTS
-        eval_time: 15m
-        exp_samples:
-          - {labels: 'ALERTS{alertname="CertificateExpiresSoon", alertstate="firing", instance="a", severity="warning"}', value: 1}

@@ -115,7 +115,19 @@ def test_refusals_are_counted_by_code(http: Http) -> None:
 
 def test_metrics_without_the_node_say_that_it_is_down() -> None:
     with gateway([("127.0.0.1", free_ports(1)[0])]) as lonely:
-        assert 0 == metrics(lonely)[("iotdb_up",)]
+        found = metrics(lonely)
+    assert 0 == found[("iotdb_up",)]
+    assert ("iotdb_problems", "fault") not in found
+
+
+def test_metrics_count_the_problems_and_name_each(http: Http, waiting: Http) -> None:
+    assert 0 == metrics(http)["iotdb_problems", "fault"]
+    found = {name: value for name, value in metrics(waiting).items() if name[0].startswith("iotdb_problem")}
+    assert {
+        ("iotdb_problems", "fault"): 1,
+        ("iotdb_problems", "warning"): 0,
+        ("iotdb_problem", "not_bootstrapped", "fault", "cluster"): 1,
+    } == found
 
 
 @pytest.mark.slow
@@ -175,5 +187,5 @@ def test_the_dashboard_uses_only_existing_metrics(http: Http, database: str) -> 
     there = {name for name, *_ in metrics(http)}
     dashboard = (EXAMPLES / "grafana-cluster.json").read_text()
     asked = set(re.findall(r"\b(?:iotdb|process)_[a-z_]+", dashboard))
-    # A node alone has no other one to answer its heartbeats.
-    assert {"iotdb_peer_round_trip_seconds_bucket"} == asked - there
+    # A node alone has no other one to answer its heartbeats, and a healthy one has no problem.
+    assert {"iotdb_peer_round_trip_seconds_bucket", "iotdb_problem"} == asked - there

@@ -72,7 +72,7 @@ def test_a_node_with_a_foreign_certificate_gets_no_vote_and_no_entry(cluster_of,
     flags = [f"--{name.replace('_', '-')}={file}" for name, file in issued(tmp_path, "operator").items()]
     status = run_command("status", *flags)
     assert "2 of 3 nodes alive" in status.stdout
-    assert f"no TLS with {IP}:{foreign.meta_port}: the certificate is refused" in status.stderr
+    assert f"no TLS with {IP}:{foreign.meta_port}: the certificate is refused" in status.stdout
 
 
 def test_local_serves_every_door_with_tls_and_takes_a_renewed_certificate(run_command, tmp_path, default_ports):

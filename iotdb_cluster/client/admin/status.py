@@ -1,26 +1,22 @@
 """The state of a cluster, made from the reports of its nodes."""
 
+import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from iotdb_cluster.client.admin.calls import ask_report, refusal_at
+from iotdb_cluster.client.admin.calls import ask_quorum, ask_report, refusal_at
+from iotdb_cluster.client.admin.health.checks import find_problems
+from iotdb_cluster.client.admin.health.problem import Problem
+from iotdb_cluster.client.admin.health.progress import ProgressWatch
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey, take_survey
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
-from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
-from iotdb_cluster.types.report import (
-    CERTIFICATE_DAYS,
-    DatabaseReport,
-    GroupReport,
-    MoveReport,
-    Report,
-    counted,
-    group_name,
-)
+from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report, counted, group_name
 
 ANSWER_TIMEOUT_MS = 2_000
+SURVEY_PAUSE_S = 0.25
 MB = 1_000_000
 
 
@@ -123,6 +119,8 @@ class ClusterStatus:
     format_conflicts: dict[str, str] = field(default_factory=dict)
     """Nodes that others refuse because of their format, by address, each with the reason."""
     databases: dict[str, DatabaseReport] = field(default_factory=dict)
+    problems: tuple[Problem, ...] = ()
+    """Faults first, then warnings."""
 
     @property
     def can_write(self) -> bool:
@@ -142,51 +140,102 @@ class ClusterStatus:
 
 
 def ask_cluster(address: Address) -> ClusterStatus:
-    """The cluster of the node at this address; raises `CommandRefused` if that node does not answer."""
+    """The cluster of the node at this address, at one glance; raises `CommandRefused` if that node does not answer."""
+    return status_of(_survey_through(address, {}))
+
+
+def examine_cluster(address: Address) -> ClusterStatus:
+    """Like `ask_cluster`, but with the quorum, and with the problems that show only over time.
+
+    This takes a few seconds if a group elects a leader or commits nothing, or if a replica is behind.
+    """
+    quorum_ms = ask_quorum(address)
+    watch, refusals = ProgressWatch(), dict[Address, str]()
+    survey = watch.note(_survey_through(address, refusals), time.monotonic())
+    while watch.has_doubts:
+        time.sleep(SURVEY_PAUSE_S)
+        survey = watch.note(_survey_through(address, refusals), time.monotonic())
+    if quorum_ms is None and not survey.newest.blind and not survey.lacks_quorum:
+        quorum_ms = ask_quorum(address)  # An election has ended meanwhile.
+    return replace(status_of(survey), quorum_ms=quorum_ms)
+
+
+def first_responding(addresses: Sequence[Address]) -> Address:
+    """The first of these meta ports whose node knows its cluster, or else responds at all. Raises `CommandRefused`."""
+    blind, reasons = [], []
+    for address in addresses:
+        try:
+            if not _required_report(address).blind:
+                return address
+            blind.append(address)
+        except CommandRefused as refusal:
+            reasons.append(str(refusal))
+    if not blind:
+        raise CommandRefused("; ".join(dict.fromkeys(reasons)))
+    return blind[0]
+
+
+def _required_report(address: Address) -> Report:
     try:
-        first = ask_report(address, timeout_ms=ANSWER_TIMEOUT_MS)
+        report = ask_report(address, timeout_ms=ANSWER_TIMEOUT_MS)
     except NotAuthenticated as error:
         raise CommandRefused(f"{error.message}; set IOTDB_CLUSTER_SECRET to the cluster_secret of the nodes") from error
-    if first is None:
+    if report is None:
         raise CommandRefused(
             refusal_at(address)
             or f"{address_text(address)} does not answer as the meta port of a node: is one running there, and is this "
             "its local_meta_port (9003 by default)? --meta or IOTDB_META names another"
         )
-    members = first.members or (first.node,)
-    others = [member for member in members if member.identifier != first.node.identifier]
-    with ThreadPoolExecutor(max_workers=max(1, len(others))) as pool:
-        answers = list(pool.map(lambda member: ask_report(member.meta_address, timeout_ms=ANSWER_TIMEOUT_MS), others))
-    return merge_reports([first, *(answer for answer in answers if answer is not None)])
+    return report
+
+
+def _survey_through(address: Address, refusals: dict[Address, str]) -> Survey:
+    """Ask a node, and then the other members of its cluster.
+
+    `refusals` collects the members that give no report, with their reason if they name one. They are not asked again,
+    because each attempt may last until its timeout.
+    """
+
+    def unasked(survey: Survey) -> list[Address]:
+        return [member.meta_address for member in survey.silent if member.meta_address not in refusals]
+
+    def ask(member: Address) -> Report | None:
+        try:
+            report = ask_report(member, timeout_ms=ANSWER_TIMEOUT_MS)
+        except NotAuthenticated as error:
+            refusals[member] = error.message
+            return None
+        if report is None:
+            refusals[member] = refusal_at(member) or ""
+        return report
+
+    return replace(take_survey(_required_report(address), unasked, ask), refusals=refusals)
 
 
 def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
-    """The node with the newest meta log decides who is a member."""
-    newest = max(reports, key=lambda report: report.age)
-    by_identifier = {report.node.identifier: report for report in reports}
-    members = newest.members or (newest.node,)
-    silent_ms = next((report.silent_ms for report in reports if report.silent_ms), {})
-    used = max(report.cluster_format or min(FORMAT_2, report.newest_format) for report in reports)
-    conflicts = {address: why for report in reports for address, why in report.format_conflicts.items()}
+    """The cluster of the first report that knows one. Members without a report count as silent."""
+    return status_of(Survey(reports))
+
+
+def status_of(survey: Survey) -> ClusterStatus:
+    newest, reports = survey.newest, list(survey.reports.values())
     return ClusterStatus(
         cluster_name=newest.cluster_name,
         cluster_id=newest.cluster_id,
         table_version=newest.table_version,
-        nodes=tuple(
-            _node_status(member, by_identifier.get(member.identifier), newest, silent_ms.get(member.identifier))
-            for member in members
-        ),
-        groups=tuple(_group_statuses(reports)),
+        nodes=tuple(_node_status(member, survey) for member in survey.members),
+        groups=tuple(_group_status(group) for group in survey.groups.values() if group.views),
         replica_num=newest.replica_num,
         timestamp_precision=newest.timestamp_precision,
         change=newest.change,
         moves=tuple(_move_status(move, reports) for move in newest.moves),
         slots_to_move=newest.slots_to_move,
         waits_for=newest.waits_for,
-        format=None if newest.blind else used,
-        upgrade_complete=not conflicts and (newest.blind or all(each.newest_format == used for each in reports)),
-        format_conflicts=conflicts,
+        format=None if newest.blind else survey.format,
+        upgrade_complete=not survey.format_conflicts and not survey.is_upgrading,
+        format_conflicts=survey.format_conflicts,
         databases=newest.databases,
+        problems=find_problems(survey),
     )
 
 
@@ -206,11 +255,11 @@ def _move_status(move: MoveReport, reports: Sequence[Report]) -> MoveStatus:
     return MoveStatus(move.number, move.source, move.target, move.slots, move.state, tuple(copies))
 
 
-def _node_status(node: Node, report: Report | None, newest: Report, silent_ms: int | None) -> NodeStatus:
+def _node_status(node: Node, survey: Survey) -> NodeStatus:
+    newest, report, silent_ms = survey.newest, survey.reports.get(node.identifier), survey.silent_ms(node.identifier)
     owned = sorted(
         name for name, header in newest.storage_groups.items() if node.identifier in newest.buckets.get(name, [header])
     )
-    samples = () if report is None else report.samples
     return NodeStatus(
         identifier=node.identifier,
         ip=node.ip,
@@ -222,32 +271,19 @@ def _node_status(node: Node, report: Report | None, newest: Report, silent_ms: i
         table_version=None if report is None else report.table_version,
         slots=newest.slots.get(node.identifier, 0),
         storage_groups=tuple(owned),
-        state=newest.states.get(node.identifier, "voter"),
+        state=survey.state_of(node.identifier),
         silent_s=None if silent_ms is None else silent_ms / 1000,
         release=None if report is None else report.version,
         newest_format=None if report is None else report.newest_format,
-        certificate_expiry_days=next((each.value for each in samples if each.name == CERTIFICATE_DAYS), None),
+        certificate_expiry_days=None if report is None else report.certificate_days,
         data_bytes=newest.bytes_on(node.identifier),
         share=round(newest.share_of(node.identifier), 3),
     )
 
 
-def _group_statuses(reports: Sequence[Report]) -> list[GroupStatus]:
-    views: dict[NodeId | None, list[tuple[NodeId, GroupReport]]] = {}
-    for report in reports:
-        for group in report.groups:
-            views.setdefault(group.header, []).append((report.node.identifier, group))
-    statuses = []
-    for header in sorted(views, key=lambda header: (header is not None, header or 0)):
-        seen = views[header]
-        term = max(group.term for _, group in seen)
-        current = [group for _, group in seen if group.term == term]
-        leader = next((group.leader for group in current if group.leader is not None), None)
-        commit = max(group.commit_index for _, group in seen)
-        members = [MemberStatus(node, group.role, group.last_applied, group.last_index) for node, group in seen]
-        members.sort(key=lambda member: member.node)
-        statuses.append(GroupStatus(group_name(header), header, leader, term, commit, tuple(members)))
-    return statuses
+def _group_status(group: GroupSurvey) -> GroupStatus:
+    members = (MemberStatus(node, view.role, view.last_applied, view.last_index) for node, view in group.views.items())
+    return GroupStatus(group_name(group.header), group.header, group.leader, group.term, group.commit, tuple(members))
 
 
 def describe_moves(moves: Sequence[MoveReport]) -> str:

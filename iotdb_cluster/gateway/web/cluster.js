@@ -43,7 +43,7 @@ export function clusterPage(place, signal) {
 const sum = (node, name, chosen = () => true) => (node?.samples ?? []).filter((sample) => sample.name === name && chosen(sample.labels)).reduce((all, sample) => all + (sample.counts.length ? sample.counts.reduce((a, b) => a + b, 0) : sample.value), 0);
 
 function draw(place, now, previous) {
-  const { cluster, nodes, members, health } = now;
+  const { cluster, nodes, members } = now;
   const seconds = previous ? (now.at - previous.at) / 1000 : 0;
   const rate = (id, count) => (previous?.nodes[id] && nodes[id] && seconds ? Math.max(0, (count(nodes[id]) - count(previous.nodes[id])) / seconds) : null);
   const calls = (node) => sum(node, "call_seconds", ({ service }) => service === "ClientExtension");
@@ -58,11 +58,9 @@ function draw(place, now, previous) {
   const tile = (name, value, note = "") => h("div", { class: "card tile" }, h("small", {}, name), h("b", {}, value), h("span", {}, note));
   const total = (count) => { const rates = Object.keys(nodes).map((id) => rate(id, count)); return rates.some((each) => each !== null) ? rates.reduce((a, b) => a + (b ?? 0), 0) : null; };
   const databases = Object.entries(cluster.databases).sort(([, a], [, b]) => sizeOf(b) - sizeOf(a));
-  const advice = databases.map(([, each]) => each.advice).filter(Boolean);
   place.replaceChildren(h("div", {},
     h("h1", {}, cluster.cluster_name === "default" ? "Cluster" : cluster.cluster_name),
-    health.problems.length ? h("ul", { class: `card problems ${health.state}`, role: "alert" }, health.problems.map((text) => h("li", {}, text))) : !advice.length && h("p", { class: "card fine" }, "Everything is in order."),
-    advice.map((text) => h("p", { class: "card advice" }, text)),
+    problemList(cluster.problems),
     h("div", { class: "tiles" },
       tile("Nodes", `${alive} of ${cluster.nodes.length}`, alive === cluster.nodes.length ? "all respond" : "respond"),
       tile("Groups", `${cluster.groups.filter(isLed).length} of ${cluster.groups.length}`, "have a leader"),
@@ -88,6 +86,12 @@ function draw(place, now, previous) {
         h("td", { class: "number" }, group.term),
         h("td", { class: "number" }, number(group.commit)),
         h("td", {}, members[group.group].map((id) => member(group, id))))))))));
+}
+
+function problemList(problems) {
+  if (!problems.length) return h("p", { class: "card fine" }, "Everything is in order.");
+  const row = ({ kind, severity, message }) => h("li", { class: `card ${severity}` }, h("b", {}, severity), h("span", {}, message), h("code", {}, kind));
+  return h("ul", { class: "problems", role: "alert" }, problems.map(row));
 }
 
 const sizeOf = (database) => Object.values(database.region_bytes).reduce((a, b) => a + b, 0);
@@ -120,6 +124,6 @@ function nodeCard(node, own, cluster, rate, calls) {
     fact("CPU", busy === null ? "…" : `${Math.round(busy * 100)} %`),
     fact("Memory", bytes(sum(own, "process_resident_memory_bytes"))),
     fact("Log sync", syncs ? `${number(Number(((sync.value / syncs) * 1000).toPrecision(2)))} ms` : "–"),
-    fact("Free disk", h("span", { class: own.disk_free_bytes < 2 * own.disk_reserve_bytes ? "problem" : "" }, bytes(own.disk_free_bytes))),
+    fact("Free disk", bytes(own.disk_free_bytes)),
     fact("Version", own.version)));
 }

@@ -1,0 +1,59 @@
+"""Every kind of problem.
+
+To add one:
+
+1. If the reports lack the fact, add a field with a default in `types/report.py`, and fill it in `node/reporting.py`.
+   Nodes of earlier releases send no such field, so the default must not look like a problem.
+2. Write a function from a `Survey` to its findings, in the module of its subject, and enter it in `CHECKS`.
+3. Add its row to the table of problems in docs/operate.md.
+
+`status`, the console, the metrics and the alerts then show it.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from iotdb_cluster.client.admin.health import cluster_checks, group_checks, move_checks, node_checks
+from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
+from iotdb_cluster.client.admin.health.survey import Survey
+
+
+class Check(NamedTuple):
+    kind: str
+    severity: Severity
+    find: Callable[[Survey], Iterable[Finding]]
+    is_outage: bool = False
+    """Some series, or all, cannot be written."""
+
+
+CHECKS = (
+    Check("not_bootstrapped", Severity.FAULT, cluster_checks.not_bootstrapped, is_outage=True),
+    Check("no_quorum", Severity.FAULT, cluster_checks.no_quorum, is_outage=True),
+    Check("group_not_committing", Severity.FAULT, group_checks.not_committing, is_outage=True),
+    Check("node_of_other_cluster", Severity.FAULT, node_checks.of_other_cluster),
+    Check("node_regressed", Severity.FAULT, node_checks.regressed),
+    Check("node_emptied", Severity.FAULT, node_checks.emptied),
+    Check("node_silent", Severity.FAULT, node_checks.silent),
+    Check("node_starting", Severity.FAULT, node_checks.starting),
+    Check("node_stopping", Severity.FAULT, node_checks.stopping),
+    Check("replica_behind", Severity.FAULT, group_checks.replica_behind),
+    Check("partly_cut_off", Severity.FAULT, node_checks.partly_cut_off),
+    Check("format_conflict", Severity.FAULT, node_checks.format_conflict),
+    Check("disk_full", Severity.FAULT, node_checks.disk_full),
+    Check("file_damaged", Severity.FAULT, node_checks.file_damaged),
+    Check("certificate_expired", Severity.FAULT, node_checks.certificate_expired),
+    Check("move_stuck", Severity.FAULT, move_checks.stuck),
+    Check("disk_low", Severity.WARNING, node_checks.disk_low),
+    Check("certificate_expiring", Severity.WARNING, node_checks.certificate_expiring),
+    Check("upgrade_incomplete", Severity.WARNING, cluster_checks.upgrade_incomplete),
+    Check("node_joining_or_leaving", Severity.WARNING, node_checks.joining_or_leaving),
+    Check("replica_copying", Severity.WARNING, group_checks.replica_copying),
+    Check("nodes_unbalanced", Severity.WARNING, cluster_checks.unbalanced),
+)
+"""Problems are listed in this order, so the worst kinds come first."""
+
+OUTAGES = frozenset(check.kind for check in CHECKS if check.is_outage)
+
+
+def find_problems(survey: Survey) -> tuple[Problem, ...]:
+    return tuple(Problem(check.kind, check.severity, *finding) for check in CHECKS for finding in check.find(survey))

@@ -1,0 +1,54 @@
+"""Problems of the cluster as a whole."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.report import counted
+
+WAY_OUT = (
+    "Start the other nodes. If they are lost for good, stop this one, save its data with "
+    "'iotdb-cluster backup DEST --from-dir DATA_DIR', and restore that into a new cluster"
+)
+
+
+def not_bootstrapped(survey: Survey) -> Iterator[Finding]:
+    if survey.awaits_bootstrap:
+        own = address_text(survey.newest.node.meta_address)
+        waits = "".join(f" {own} waits for {seed} ({why})." for seed, why in survey.newest.waits_for.items())
+        yield about_cluster(f"The cluster is not bootstrapped yet; all seed nodes have to run for that.{waits}")
+
+
+def no_quorum(survey: Survey) -> Iterator[Finding]:
+    if survey.awaits_bootstrap or not survey.lacks_quorum:
+        return
+    voters = survey.groups[None].voters
+    responding = len(survey.reports.keys() & voters)
+    if 2 * responding > len(voters):
+        remedy = "They agree on nothing: check the network between them, their disks and their logs"
+    else:
+        remedy = WAY_OUT
+    yield about_cluster(
+        f"The cluster has no quorum, so nothing can be written: {responding} of {counted(len(voters), 'voter')} "
+        f"respond. {remedy}."
+    )
+
+
+def upgrade_incomplete(survey: Survey) -> Iterator[Finding]:
+    if not survey.is_upgrading:
+        return
+    formats = {node: report.newest_format for node, report in survey.reports.items()}
+    newest = max(formats.values(), default=None)
+    behind = [member.identifier for member in survey.members if formats.get(member.identifier) != newest]
+    remedy = f"upgrade or start {survey.addresses_of(behind)}" if behind else "it ends when all nodes have caught up"
+    yield about_cluster(f"The cluster has format {survey.format}, and the upgrade is not complete; {remedy}.")
+
+
+def unbalanced(survey: Survey) -> Iterator[Finding]:
+    advice = [each.advice for each in survey.newest.databases.values() if each.advice]
+    for text in advice:
+        yield about_cluster(text)
+    # A report for a user, or for no login at all, leaves out the databases that they may not see.
+    for _ in range(survey.newest.unbalancing_databases - len(advice)):
+        yield about_cluster("A database keeps the nodes unbalanced. 'iotdb-cluster status' says how to spread it.")

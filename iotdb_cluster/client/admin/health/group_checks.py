@@ -1,0 +1,72 @@
+"""Problems of data groups, and of the replicas of any group."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.node_checks import regressed_groups
+from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, duration_text
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.report import group_name
+
+
+def not_committing(survey: Survey) -> Iterator[Finding]:
+    if survey.lacks_quorum:
+        return  # That problem has the same cause, and names the way out.
+    for group in survey.needed_groups:
+        if survey.is_stalled(group):
+            yield about_group(group.header, f"commits nothing, so its series cannot be written. {_why(survey, group)}.")
+
+
+def _why(survey: Survey, group: GroupSurvey) -> str:
+    if survey.has_lost_majority(group):
+        silent = [voter for voter in group.voters if voter not in survey.reports]
+        return f"It has no leader, and no majority of its members responds. Start {survey.addresses_of(silent)}"
+    state = f"Its leader waits to commit entry {group.commit + 1}" if group.is_led else "It has no leader"
+    return (
+        f"{state}, and nothing was committed for {duration_text(survey.stalled_s[group.header])} or longer. "
+        f"Check the network, the disks and the logs of {survey.addresses_of(group.voters)}"
+    )
+
+
+def replica_behind(survey: Survey) -> Iterator[Finding]:
+    for node, report in survey.reports.items():
+        if not regressed_groups(survey, node) and (lags := _lags(survey, node, by_move=False)):
+            yield about_node(
+                report.node,
+                f"has not caught up: {lags}. After a start, wait. If it gets no further, check its log, its disk and "
+                "the network.",
+            )
+
+
+def replica_copying(survey: Survey) -> Iterator[Finding]:
+    for node, report in survey.reports.items():
+        if lags := _lags(survey, node, by_move=True):
+            yield about_node(
+                report.node,
+                f"copies moved data later than the other replicas: {lags}. Stop no other node until it has caught up.",
+            )
+
+
+def _lags(survey: Survey, node: NodeId, *, by_move: bool) -> str:
+    """Describe the groups in which a node is behind, either because of a move or for other reasons."""
+    groups = [group for header, group in survey.groups.items() if (header, node) in survey.behind_s]
+    return "; ".join(_lag(group, node) for group in groups if _is_behind_by_move(survey, group, node) == by_move)
+
+
+def _lag(group: GroupSurvey, node: NodeId) -> str:
+    name, view = group_name(group.header), group.views.get(node)
+    if view is None:
+        return f"it has no replica of {name}"
+    if view.leader is None:
+        return f"it hears no leader of {name}"
+    return f"it has applied {view.last_applied} of {group.commit} entries of {name}"
+
+
+def _is_behind_by_move(survey: Survey, group: GroupSurvey, node: NodeId) -> bool:
+    """A move waits only for a majority of its target. The other members stay behind until they have the files, too."""
+    view = group.views.get(node)
+    if group.header is None or view is None or view.leader is None:
+        return False
+    if view.was_current_in_move is None:
+        return bool(survey.newest.moves or survey.newest.slots_to_move)
+    return view.was_current_in_move

@@ -1,0 +1,48 @@
+"""Problems of moves."""
+
+from collections.abc import Iterator, Mapping
+
+from iotdb_cluster.client.admin.health.problem import Finding, duration_text
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.report import MoveReport, group_name
+
+STUCK_MS = 60_000
+"""A move is stuck if no node has seen progress for this long. Its size and its age do not matter."""
+
+
+def stuck(survey: Survey) -> Iterator[Finding]:
+    for move in survey.newest.moves:
+        views = {
+            node: view for node, report in survey.reports.items() for view in report.moves if view.number == move.number
+        }
+        idle_ms = min((view.idle_ms for view in views.values() if view.idle_ms is not None), default=0)
+        if idle_ms >= STUCK_MS and not _may_progress_unseen(survey, move, views):
+            yield Finding(
+                f"move {move.number}",
+                f"Move {move.number} from {group_name(move.source)} to {group_name(move.target)} has made no progress "
+                f"for {duration_text(idle_ms / 1000)} in the state '{move.state}'. {_why(survey, move, views)}.",
+            )
+
+
+def _may_progress_unseen(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> bool:
+    """Nodes of 0.3 and earlier show that they copy, but not that they prepare the files of a source."""
+    older = [node for node, view in views.items() if view.idle_ms is None]
+    if any(each.bytes_per_second for node in older for each in survey.reports[node].moves):
+        return True
+    is_offered = any(view.total_bytes is not None for view in views.values())
+    return move.state == "copying" and not is_offered and any(node in _voters(survey, move.source) for node in older)
+
+
+def _why(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> str:
+    effect = "Writes to its data wait. " if move.state == "fenced" else ""
+    if full := [node for node, view in views.items() if view.lacks_room]:
+        return f"{effect}Its files do not fit on the disk of {survey.addresses_of(full)}: make room there"
+    involved = sorted({*_voters(survey, move.source), *_voters(survey, move.target)})
+    if silent := [node for node in involved if node not in survey.reports]:
+        return f"{effect}It may wait for {survey.addresses_of(silent)}: start or remove what does not respond"
+    return f"{effect}Check the network, the disks and the logs of {survey.addresses_of(involved)}"
+
+
+def _voters(survey: Survey, header: NodeId) -> tuple[NodeId, ...]:
+    return survey.groups[header].voters if header in survey.groups else ()

@@ -1,0 +1,176 @@
+"""Problems of single nodes."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.report import Report, group_name
+
+MIB = 1 << 20
+RENEW_DAYS = 30
+
+
+# -- members that do not take part
+
+
+def silent(survey: Survey) -> Iterator[Finding]:
+    for node in survey.silent:
+        # These have a kind of their own, because starting them again does not help.
+        if _stranger_at(survey, node) is not None or regressed_groups(survey, node.identifier):
+            continue
+        silent_ms = survey.silent_ms(node.identifier)
+        heard = "" if silent_ms is None else f"; it last answered the leader {duration_text(silent_ms / 1000)} ago"
+        yield about_node(node, f"does not respond{heard}. {_remedy_for_silence(survey, node)}.")
+
+
+def _remedy_for_silence(survey: Survey, node: Node) -> str:
+    if refusal := survey.refusals.get(node.meta_address):
+        return f"It refuses the request: {refusal}"
+    if survey.state_of(node.identifier) == "leaving":
+        return "It is being removed; wait until that is done"
+    removal = f"iotdb-cluster remove {address_text(node.meta_address)}"
+    if survey.answer_at(node) is not None:
+        return f"A new member has its address. Remove the old one: '{removal} --identifier {node.identifier}'"
+    return f"Start it again, or check the network. If it is lost for good, run '{removal}'"
+
+
+def of_other_cluster(survey: Survey) -> Iterator[Finding]:
+    for node in survey.silent:
+        stranger = _stranger_at(survey, node)
+        if stranger is not None and stranger.cluster_id is not None:
+            yield about_node(
+                node,
+                f"belongs to another cluster ({stranger.cluster_id}, not {survey.newest.cluster_id}), so writes that "
+                f"it accepts do not reach this one. Stop it, and run 'iotdb-cluster replace {node.identifier}' on its "
+                "machine.",
+            )
+
+
+def emptied(survey: Survey) -> Iterator[Finding]:
+    for node in survey.silent:
+        stranger = _stranger_at(survey, node)
+        if stranger is not None and stranger.cluster_id is None:
+            yield about_node(
+                node,
+                f"runs with an empty data directory, instead of that of node {node.identifier}. Stop it. Put the "
+                f"directory back, or run 'iotdb-cluster replace {node.identifier}' on its machine.",
+            )
+
+
+def _stranger_at(survey: Survey, member: Node) -> Report | None:
+    """The report of a node that runs at the address of a member, but has never been in this cluster."""
+    answer = survey.answer_at(member)
+    if answer is None or answer.node.identifier in survey.reports or answer.cluster_id == survey.newest.cluster_id:
+        return None
+    return answer
+
+
+def regressed(survey: Survey) -> Iterator[Finding]:
+    for node in survey.members:
+        if groups := regressed_groups(survey, node.identifier):
+            yield about_node(
+                node,
+                f"has forgotten entries that it acknowledged (in {', '.join(groups)}), so it no longer counts. Its "
+                "data directory is an old copy, such as a VM snapshot. Stop it, and run 'iotdb-cluster rejoin' on its "
+                "machine.",
+            )
+
+
+def regressed_groups(survey: Survey, node: NodeId) -> list[str]:
+    """The names of the groups whose leader has found that this node lost acknowledged entries."""
+    return [
+        group_name(header)
+        for header, group in survey.groups.items()
+        if any(node in view.regressed for view in group.views.values())
+    ]
+
+
+def format_conflict(survey: Survey) -> Iterator[Finding]:
+    for address, reason in sorted(survey.format_conflicts.items()):
+        yield Finding(f"node {address}", f"{address} is refused: {reason}")
+
+
+def partly_cut_off(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.cut_off_from:
+            yield about_node(
+                report.node,
+                f"and {survey.addresses_of(report.cut_off_from)} cannot call each other, though they run. Repair the "
+                "network, or open the meta port and the data port in the firewall.",
+            )
+
+
+# -- members that come and go
+
+
+def starting(survey: Survey) -> Iterator[Finding]:
+    if survey.awaits_bootstrap or survey.lacks_quorum:
+        return
+    for node, report in survey.reports.items():
+        if report.blind and survey.state_of(node) == "voter":
+            yield about_node(report.node, "has started, but has not met its cluster yet. Wait, or look at its log.")
+
+
+def stopping(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.is_stopping:
+            yield about_node(report.node, "is stopping. Start it again when it has exited.")
+
+
+def joining_or_leaving(survey: Survey) -> Iterator[Finding]:
+    for node, report in survey.reports.items():
+        if (state := survey.state_of(node)) != "voter":
+            change = "removed" if state == "leaving" else "added"
+            yield about_node(report.node, f"is being {change}, and has no vote. Keep it running until that is done.")
+
+
+# -- disks and certificates
+
+
+def disk_full(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.is_disk_full:
+            yield about_node(report.node, f"takes no writes, because its disk is full: {_room(report)}")
+
+
+def disk_low(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if not report.is_disk_full and report.disk_free_bytes < 2 * report.disk_reserve_bytes:
+            yield about_node(report.node, f"will soon take no writes, because its disk is filling up: {_room(report)}")
+
+
+def _room(report: Report) -> str:
+    return (
+        f"{report.disk_free_bytes // MIB} MB are free, and disk_reserve_mb is {report.disk_reserve_bytes // MIB}. "
+        "Make room, delete data, or set a TTL."
+    )
+
+
+def file_damaged(survey: Survey) -> Iterator[Finding]:
+    for node, report in survey.reports.items():
+        for header in report.damaged_groups:
+            if header in survey.groups and set(survey.groups[header].voters) - {node}:
+                remedy = "It fetches the data from another replica. Check its disk"
+            else:
+                remedy = (
+                    "There is no other replica, so queries that need the file fail. Restore a backup, or stop the node "
+                    "and give up the file's rows with 'iotdb-cluster check DATA_DIR --set-aside'"
+                )
+            yield about_node(report.node, f"has a damaged file in {group_name(header)}; its log names it. {remedy}.")
+
+
+_RENEW = "Renew it with 'iotdb-cluster cert'; the node needs no restart."
+
+
+def certificate_expired(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if (days := report.certificate_days) is not None and days <= 0:
+            age = duration_text(-days * 86_400)
+            yield about_node(report.node, f"has a certificate that expired {age} ago, so connections fail. {_RENEW}")
+
+
+def certificate_expiring(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if (days := report.certificate_days) is not None and 0 < days < RENEW_DAYS:
+            yield about_node(report.node, f"has a certificate that expires in {days:.0f} days. {_RENEW}")

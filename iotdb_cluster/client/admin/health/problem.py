@@ -1,0 +1,57 @@
+"""What is wrong in a cluster, and what to do about it."""
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple
+
+from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.report import group_name
+
+
+class Severity(StrEnum):
+    FAULT = "fault"
+    """A node, a group or a move does not do its work. Stopping a further node now is not safe."""
+    WARNING = "warning"
+    """The cluster does its work, but something needs attention."""
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    kind: str
+    """Scripts and alerts rely on it, so it never changes."""
+    severity: Severity
+    subject: str
+    """`cluster`, `node ADDRESS`, `group NAME` or `move NUMBER`. It is a label of the metrics, which need no login."""
+    message: str
+    """The cause, the values and the remedy, in sentences that can stand without the subject."""
+
+
+class Finding(NamedTuple):
+    """What a check has found. The table of checks adds the kind and the severity."""
+
+    subject: str
+    message: str
+
+
+def about_cluster(message: str) -> Finding:
+    return Finding("cluster", message)
+
+
+def about_node(node: Node, predicate: str) -> Finding:
+    """The message begins with the address of the node, and goes on with `predicate`."""
+    address = address_text(node.meta_address)
+    return Finding(f"node {address}", f"{address} {predicate}")
+
+
+def about_group(header: NodeId | None, predicate: str) -> Finding:
+    """The message begins with the name of the group, and goes on with `predicate`."""
+    name = group_name(header)
+    return Finding(f"group {name}", f"The group '{name}' {predicate}")
+
+
+def duration_text(seconds: float) -> str:
+    """`45 s`, `12 min`, `5 h` or `3 days`."""
+    for unit, length_s in (("days", 86_400), ("h", 3_600), ("min", 60)):
+        if seconds >= 2 * length_s:
+            return f"{seconds // length_s:.0f} {unit}"
+    return f"{seconds:.0f} s"

@@ -1,0 +1,84 @@
+"""Finds groups that commit nothing and replicas that stay behind, by comparing surveys over time.
+
+Reports are taken one after the other while clients write, so their indexes differ in a healthy cluster, too. And a
+group without a leader may just hold an election. So each group and each voter gets a goal, an index that it must reach
+in time. This needs only the indexes that nodes of every release report.
+"""
+
+import threading
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.types.identity import LogIndex, NodeId
+
+PATIENCE_S = 5.0
+"""The time to reach a goal, unless elections may take longer."""
+ELECTIONS = 3
+"""So many election timeouts may pass until there is a leader, because votes may split."""
+
+
+class _Key(NamedTuple):
+    cluster_id: str | None
+    header: NodeId | None
+    voter: NodeId | None
+    """None for the group as a whole."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Goal:
+    index: LogIndex
+    since_s: float
+    has_met_one: bool
+    """The group or voter has reached this goal or an earlier one, so it was seen to work."""
+
+
+class ProgressWatch:
+    """Follows one cluster. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        self._goals: dict[_Key, _Goal] = {}
+        self.has_doubts = False
+        """True if only a later survey can tell whether some group or voter works."""
+
+    def note(self, survey: Survey, now_s: float) -> Survey:
+        """Return the survey with the groups and voters that have missed their goals."""
+        longest_election_ms = max((each.election_timeout_ms for each in survey.reports.values()), default=0)
+        patience_s = max(PATIENCE_S, ELECTIONS * longest_election_ms / 1000)
+        with self._guard:
+            goals: dict[_Key, _Goal] = {}
+            for group in survey.needed_groups:
+                if not survey.has_lost_majority(group):
+                    goals |= self._goals_of(survey, group, now_s)
+            self._goals = goals
+            late_s = {key: now_s - goal.since_s for key, goal in goals.items() if now_s - goal.since_s >= patience_s}
+            self.has_doubts = any(not goal.has_met_one and key not in late_s for key, goal in goals.items())
+        return replace(
+            survey,
+            stalled_s={key.header: seconds for key, seconds in late_s.items() if key.voter is None},
+            behind_s={(key.header, key.voter): seconds for key, seconds in late_s.items() if key.voter is not None},
+        )
+
+    def _goals_of(self, survey: Survey, group: GroupSurvey, now_s: float) -> dict[_Key, _Goal]:
+        commit, key = group.commit, _Key(survey.newest.cluster_id, group.header, None)
+        # An idle group owes nothing. Any other must commit one more entry; a new leader does that, too.
+        is_idle = group.is_led and not group.uncommitted
+        goals = {key: self._next_goal(key, commit, commit if is_idle else commit + 1, now_s)}
+        # After a restart of all members, the commit index means nothing until a leader has committed.
+        if not (group.is_led and goals[key].has_met_one):
+            return goals
+        for voter in survey.reports.keys() & group.voters:
+            view, own = group.views.get(voter), key._replace(voter=voter)
+            applied = 0 if view is None else view.last_applied
+            # In an idle group, a voter that is cut off has every entry. It must find its leader all the same.
+            follows = view is not None and view.leader is not None
+            goals[own] = self._next_goal(own, applied, commit if follows else commit + 1, now_s)
+        return goals
+
+    def _next_goal(self, key: _Key, reached: LogIndex, wanted: LogIndex, now_s: float) -> _Goal:
+        """A goal stays until it is reached. Then `wanted` is the next one."""
+        last = self._goals.get(key)
+        if reached >= wanted or (last is not None and reached >= last.index):
+            return _Goal(wanted, now_s, has_met_one=True)
+        return last or _Goal(wanted, now_s, has_met_one=False)

@@ -1,0 +1,182 @@
+"""The reports of a cluster's nodes at one time, arranged for the checks and for `status`."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from iotdb_cluster.client.failover import Address
+from iotdb_cluster.types.formats import FORMAT_2
+from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
+from iotdb_cluster.types.report import GroupReport, Report
+
+ASKED_AT_ONCE = 32
+
+
+@dataclass(frozen=True, slots=True)
+class GroupSurvey:
+    """One group, as its responding members see it. `header` is None for the meta group."""
+
+    header: NodeId | None
+    views: Mapping[NodeId, GroupReport]
+    voters: tuple[NodeId, ...]
+
+    @property
+    def term(self) -> Term:
+        return max((view.term for view in self.views.values()), default=0)
+
+    @property
+    def commit(self) -> LogIndex:
+        return max((view.commit_index for view in self.views.values()), default=0)
+
+    @property
+    def leader(self) -> NodeId | None:
+        """The leader of the highest term, if a member knows it."""
+        named = (view.leader for view in self.views.values() if view.term == self.term)
+        return next((leader for leader in named if leader is not None), None)
+
+    @property
+    def is_led(self) -> bool:
+        """True if the group has a leader, even if a member that is cut off has a higher term."""
+        return self.leader is not None or any(view.role == "leader" for view in self.views.values())
+
+    @property
+    def uncommitted(self) -> int:
+        """The entries that wait in the log of the leader; 0 if no leader responds."""
+        leading = [view for view in self.views.values() if view.role == "leader"]
+        return max(0, max(leading, key=lambda view: view.term).last_index - self.commit) if leading else 0
+
+
+@dataclass(frozen=True)
+class Survey:
+    """The first of the `answers` that knows its cluster decides which cluster is meant.
+
+    One survey cannot tell an election from an outage, or a busy replica from one that is behind. `ProgressWatch`
+    compares surveys, and fills in `stalled_s` and `behind_s`.
+    """
+
+    answers: Sequence[Report]
+    refusals: Mapping[Address, str] = field(default_factory=dict)
+    """Why a meta port has refused the request for a report, for example because of TLS."""
+    stalled_s: Mapping[NodeId | None, float] = field(default_factory=dict)
+    """The groups that have committed nothing for too long, by header, and for how long at least."""
+    behind_s: Mapping[tuple[NodeId | None, NodeId], float] = field(default_factory=dict)
+    """The voters that are behind their group for too long, by header and node, and for how long at least."""
+
+    @cached_property
+    def newest(self) -> Report:
+        """The report with the newest meta log. It decides who is a member."""
+        first = next((each for each in self.answers if each.cluster_id is not None), None)
+        if first is None:
+            return self.answers[0]
+        return max((each for each in self.answers if each.cluster_id == first.cluster_id), key=lambda each: each.age)
+
+    @property
+    def members(self) -> tuple[Node, ...]:
+        return self.newest.members or (self.newest.node,)
+
+    @cached_property
+    def reports(self) -> dict[NodeId, Report]:
+        """The reports of the members that respond, in the order of `members`."""
+        own = {each.node: each for each in self.answers if each.cluster_id in (None, self.newest.cluster_id)}
+        return {member.identifier: own[member] for member in self.members if member in own}
+
+    @property
+    def silent(self) -> list[Node]:
+        """The members without a report."""
+        return [member for member in self.members if member.identifier not in self.reports]
+
+    def answer_at(self, member: Node) -> Report | None:
+        """The report of whatever node runs at the address of a member."""
+        return next((each for each in self.answers if each.node.meta_address == member.meta_address), None)
+
+    def state_of(self, node: NodeId) -> str:
+        """`joining`, `learner`, `voter` or `leaving`."""
+        return self.newest.states.get(node, "voter")
+
+    def silent_ms(self, node: NodeId) -> int | None:
+        """The time since a member answered the leader of the meta group; None if that is not known."""
+        return next((report.silent_ms for report in self.reports.values() if report.silent_ms), {}).get(node)
+
+    def addresses_of(self, nodes: Iterable[NodeId]) -> str:
+        """The meta addresses of these nodes, for a message."""
+        known = {member.identifier: address_text(member.meta_address) for member in self.members}
+        return ", ".join(known.get(node, f"node {node}") for node in nodes)
+
+    @cached_property
+    def groups(self) -> dict[NodeId | None, GroupSurvey]:
+        """Every group that a report or the partition table names: the meta group, then data groups by header."""
+        views: dict[NodeId | None, dict[NodeId, GroupReport]] = {header: {} for header in self.newest.slots}
+        for node, report in sorted(self.reports.items()):
+            for view in report.groups:
+                views.setdefault(view.header, {})[node] = view
+        headers = sorted(views, key=lambda header: (header is not None, header or 0))
+        return {header: GroupSurvey(header, views[header], self._voters(header, views[header])) for header in headers}
+
+    def _voters(self, header: NodeId | None, views: Mapping[NodeId, GroupReport]) -> tuple[NodeId, ...]:
+        """The voters according to the member that knows most, or else according to the meta log."""
+        informed = [view for view in views.values() if view.members]
+        if informed:
+            return max(informed, key=lambda view: (view.commit_index, view.last_index)).members
+        return () if header is None else self.newest.group_members.get(header, ())
+
+    @property
+    def needed_groups(self) -> list[GroupSurvey]:
+        """The groups that must work. The group of a header that has left, or has only to leave, ends soon."""
+        if self.awaits_bootstrap:
+            return []
+        headers = {header for header, slots in self.newest.slots.items() if slots or self.state_of(header) != "leaving"}
+        return [group for header, group in self.groups.items() if header is None or header in headers]
+
+    def has_lost_majority(self, group: GroupSurvey) -> bool:
+        """True if the group has no leader, and too few of its voters respond to elect one."""
+        silent = {member.identifier for member in self.silent}.intersection(group.voters)
+        return not group.is_led and bool(silent) and 2 * len(silent) >= len(group.voters)
+
+    def is_stalled(self, group: GroupSurvey) -> bool:
+        return group.header in self.stalled_s or self.has_lost_majority(group)
+
+    @property
+    def lacks_quorum(self) -> bool:
+        """True if the meta group commits nothing."""
+        return None in self.groups and self.is_stalled(self.groups[None])
+
+    @property
+    def awaits_bootstrap(self) -> bool:
+        """True if the node has never had a cluster. A restarted one is blind for a while, too, but has its groups."""
+        return self.newest.blind and (bool(self.newest.waits_for) or not self.newest.groups)
+
+    @property
+    def format(self) -> int:
+        """The format that the cluster uses."""
+        return max(each.cluster_format or min(FORMAT_2, each.newest_format) for each in self._informants)
+
+    @property
+    def is_upgrading(self) -> bool:
+        """True while a node reads another format than the cluster uses."""
+        used = self.format
+        return not self.newest.blind and any(each.newest_format != used for each in self._informants)
+
+    @property
+    def format_conflicts(self) -> dict[str, str]:
+        return {address: why for each in self._informants for address, why in each.format_conflicts.items()}
+
+    @property
+    def _informants(self) -> list[Report]:
+        """Never empty, even if the only node that responds was removed a moment ago."""
+        return [self.newest, *self.reports.values()]
+
+
+def take_survey(
+    first: Report, addresses: Callable[[Survey], Iterable[Address]], ask: Callable[[Address], Report | None]
+) -> Survey:
+    """Ask the other members of the cluster of `first`. `addresses` says where the silent ones of a survey may be.
+
+    An answer may name further members or addresses, so this goes on until there is nobody left to ask.
+    """
+    survey, asked = Survey([first]), set[Address]()
+    while survey.silent and (new := [address for address in dict.fromkeys(addresses(survey)) if address not in asked]):
+        asked.update(new)
+        with ThreadPoolExecutor(max_workers=ASKED_AT_ONCE) as pool:
+            survey = Survey([*survey.answers, *filter(None, pool.map(ask, new))])
+    return survey

@@ -1,0 +1,84 @@
+"""Surveys the cluster for the console and the metrics.
+
+A gateway lacks the secret of the cluster, so it asks the nodes at their client ports.
+"""
+
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, partial
+
+from iotdb_cluster.client.admin.calls import ask_health
+from iotdb_cluster.client.admin.health.progress import ProgressWatch
+from iotdb_cluster.client.admin.health.survey import Survey, take_survey
+from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import NoLeader, RequestError
+from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.report import Report
+
+TIMEOUT_MS = 2_000
+
+_Ask = Callable[[Address], Report | None]
+
+
+class Surveyor:
+    """Thread-safe. Unlike `status`, it never waits: it compares each survey with those of earlier requests."""
+
+    def __init__(self, nodes: Sequence[Address]) -> None:
+        self._nodes = nodes
+        self._watch = ProgressWatch()
+
+    def survey(self, session: Session) -> Survey:
+        """Each report says whether its node reaches a majority. Raises `NoLeader` if no node responds."""
+
+        def addresses(survey: Survey) -> Iterator[Address]:
+            yield from self._addresses(survey)
+            if not _names_client_ports(survey):
+                with session.query("SHOW DATANODES") as rows:
+                    found = [(node, state, (ip, port)) for node, state, ip, port, *_ in rows]
+                yield from (at for node, state, at in found if node not in survey.reports and state != "Unknown")
+
+        ask = cache(partial(_report, confirm=True))
+        return self._watch.note(take_survey(self._first_report(ask), addresses, ask), time.monotonic())
+
+    def survey_without_login(self, own: Report | None) -> Survey:
+        """`own` is the report of the first node, if it has responded. Raises `NoLeader` unless members can be found."""
+        ask_other = cache(partial(_report, confirm=False))
+
+        def ask(address: Address) -> Report | None:
+            return own if address == self._nodes[0] else ask_other(address)
+
+        survey = take_survey(self._first_report(ask), self._addresses, ask)
+        if not _names_client_ports(survey) and len(self._nodes) < len(survey.members):
+            raise NoLeader("nodes of 0.3 do not say where the others are: start the gateway with --node for each")
+        return self._watch.note(survey, time.monotonic())
+
+    def _first_report(self, ask: _Ask) -> Report:
+        """The report of the first node that knows its cluster, or else of the first that responds."""
+        blind = []
+        for report in filter(None, map(ask, self._nodes)):
+            if not report.blind:
+                return report
+            blind.append(report)
+        if not blind:
+            names = ", ".join(map(address_text, self._nodes))
+            raise NoLeader(f"no node responds at {names}: start one, or start the gateway with other --node addresses")
+        return blind[0]
+
+    def _addresses(self, survey: Survey) -> Iterable[Address]:
+        """Where the silent members may be: at the ports that nodes have heard of, or else at those of the settings."""
+        ports = {node: port for report in survey.reports.values() for node, port in report.client_ports.items()}
+        known = [(member.ip, ports[member.identifier]) for member in survey.silent if member.identifier in ports]
+        return known if len(known) == len(survey.silent) else [*known, *self._nodes]
+
+
+def _names_client_ports(survey: Survey) -> bool:
+    """False if only nodes of 0.3 and earlier have responded."""
+    return any(report.client_ports for report in survey.reports.values())
+
+
+def _report(address: Address, *, confirm: bool) -> Report | None:
+    try:
+        return ask_health(address, confirm=confirm, timeout_ms=TIMEOUT_MS)
+    except RequestError:
+        return None
