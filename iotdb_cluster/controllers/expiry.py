@@ -10,56 +10,25 @@ from collections.abc import Mapping
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import NoLeader, RequestError
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.pending import gather
 from iotdb_cluster.raft.events import Propose
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.entries import Payload
-from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.node_patterns import BELOW, expired_for
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
 from iotdb_cluster.types.precision import Precision
 
 log = structlog.get_logger()
-
-CLOCK_TOLERANCE_MS = 60_000
-"""A greater difference between clocks is logged."""
-
-
-async def agreed_time_ns(context: Context, cluster: ClusterView) -> int:
-    """The time of day on most nodes. With two different clocks it is the earlier time.
-
-    Raises `NoLeader` unless a majority of the nodes answers: the clock of a node that is alone may be wrong. Nodes that
-    are still joining do not count.
-    """
-    others = [node for node in cluster.ready_table().nodes if node.identifier != context.me.identifier]
-    answers = await gather([_time_of(context, node) for node in others]) if others else []
-    own_ns = context.clock.wall_ns()
-    times = sorted([own_ns, *(time_ns for time_ns in answers if time_ns is not None)])
-    if 2 * len(times) <= len(others) + 1:
-        raise NoLeader(f"only {len(times)} of {len(others) + 1} nodes told the time, which a time to live needs")
-    agreed_ns = times[(len(times) - 1) // 2]
-    ahead_ms = (own_ns - agreed_ns) // 1_000_000
-    if abs(ahead_ms) > CLOCK_TOLERANCE_MS:
-        log.warning("clock_differs", ahead_of_other_nodes_s=ahead_ms // 1_000, remedy="set the clock; run NTP")
-    return agreed_ns
-
-
-async def _time_of(context: Context, node: Node) -> int | None:
-    try:
-        peer = await context.peers.introduce(node.ip, node.meta_port, context.settings.election_timeout_max_ms)
-    except RequestError:
-        return None
-    return None if peer.time_ms is None else peer.time_ms * 1_000_000
 
 
 def expired_until(wall_ns: int, ttl_ms: int, precision: Precision) -> int:

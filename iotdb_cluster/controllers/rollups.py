@@ -2,6 +2,7 @@
 
 The leader of a data group reports the changed times of its storage groups to the meta group. The leader of the meta
 group computes the windows at these times. Each step may be repeated, and a backlog forgets only finished work.
+The agreed time of the cluster decides which windows are due, never the clock of one node.
 """
 
 from collections.abc import Awaitable, Callable
@@ -11,7 +12,7 @@ from functools import lru_cache
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.expiry import agreed_time_ns
+from iotdb_cluster.controllers.agreed_time import AgreedClock
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Fault, RequestError
@@ -62,20 +63,23 @@ def lag_seconds(rollup: Rollup, precision: Precision, now: int) -> float:
 
 
 class RollupController:
-    def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, reach: Reach) -> None:
+    def __init__(
+        self, context: Context, cluster: ClusterView, groups: DataGroups, reach: Reach, agreed_clock: AgreedClock
+    ) -> None:
         self._context = context
         self._cluster = cluster
         self._groups = groups
         self._reach = reach
+        self._agreed_clock = agreed_clock
 
     async def run(self, compute: Compute, end: Pending[None]) -> None:
         clock = self._context.clock
         while not end.done:
             begun_ms, has_worked = clock.now_ms(), False
-            for member in self._groups if self._cluster.state.rollups.queries else ():
-                for path in member.store.storage_groups() if member.raft.is_leader else ():
-                    with suppress(RequestError):  # The changes stay recorded for the next attempt, or the next leader.
-                        await self._report(member, path)
+            if self._cluster.state.rollups.queries:
+                # A node that leads nothing needs the time, too: it reports the lag of each query.
+                await self._agreed_clock.refresh_if_old()
+                await self._report_led_groups()
             meta = self._cluster.member
             for rollup in meta.state.rollups.queries if meta is not None and meta.raft.is_leader else ():
                 with suppress(RequestError):  # The step was not recorded, so it is repeated.
@@ -83,10 +87,18 @@ class RollupController:
             # A long backlog leaves half of the time to clients.
             await pause(Deadline.after(clock, clock.now_ms() - begun_ms if has_worked else CHECK_MS), end)
 
+    async def _report_led_groups(self) -> None:
+        for member in self._groups:
+            if not member.raft.is_leader:
+                continue
+            for path in member.store.storage_groups():
+                with suppress(RequestError):  # The changes stay recorded for the next attempt, or the next leader.
+                    await self._report(member, path)
+
     async def _report(self, member: DataGroupMember, path: str) -> None:
         """Report the changes of a storage group once they affect a due window. So most writes need no entry."""
         state, deadline = self._cluster.state, self._context.write_deadline
-        now = state.precision.from_ns(self._context.clock.wall_ns())
+        now = state.precision.from_ns(self._agreed_clock.estimate_ns())
         watching = [statement_of(one, state.precision).schedule for one in state.rollups.queries if one.watches(path)]
         if not watching or state.storage_group_of(path) != path:
             return  # While it is being restored, queries do not find its series.
@@ -123,9 +135,10 @@ class RollupController:
         precision, taken = self._cluster.state.precision, rollup.backlog.taken
         schedule, grace_ns = statement_of(rollup, precision).schedule, GRACE_MS * 1_000_000
         first, last, _ = min(taken, key=lambda span: (span.first, -span.last))
-        if first >= schedule.start_of(schedule.due(precision.from_ns(self._context.clock.wall_ns() - grace_ns))):
+        if first >= schedule.start_of(schedule.due(precision.from_ns(self._agreed_clock.estimate_ns() - grace_ns))):
             return ALL_TIMES.first, True, rollup.error
-        due = schedule.due(precision.from_ns(await agreed_time_ns(self._context, self._cluster) - grace_ns))
+        # The estimate may be ahead if the clocks were set back. A window must not be computed before it ends.
+        due = schedule.due(precision.from_ns(await self._agreed_clock.refresh() - grace_ns))
         limit = schedule.start_of(due)
         windows = range(schedule.window_at(min(first, limit)), min(due, schedule.window_at(min(last, limit)) + 1))
         done, warning = await compute(rollup, windows) if windows else (due, rollup.error)

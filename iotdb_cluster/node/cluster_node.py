@@ -11,6 +11,7 @@ from dataclasses import replace
 import structlog
 
 from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.controllers.agreed_time import AgreedClock
 from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
 from iotdb_cluster.controllers.expiry import ExpiryController
@@ -121,6 +122,7 @@ class ClusterNode:
         self._maker = self._group_maker(store_settings)
         self._repairs = RepairController(self.context, self.groups, self._maker, lambda: self._replicas.post_context())
         self._expiry = ExpiryController(*shared)
+        self._agreed_clock = AgreedClock(self.context, self.cluster)
         self._replicas: ReplicaController = ReplicaController(*shared, self._maker, self._repairs.is_damaged)
         self._control = ControlLoop(
             *shared, self._replicas, self.copies, moves, self.readers, self.offered_files, self.introductions
@@ -187,6 +189,7 @@ class ClusterNode:
             self.waits_for,
             self.introductions,
             self._move_progress,
+            agreed_time_ns=self._agreed_clock.estimate_ns(),
             is_stopping=self.is_stopping,
             cut_off_from=self._control.reachability.cut_off_from,
             is_under_repair=self._repairs.is_damaged,
@@ -291,7 +294,7 @@ class ClusterNode:
     async def roll_up(self) -> None:
         """Run continuous queries; runs beside `live`, and returns soon after `end`."""
         parts = self.parts()
-        controller = RollupController(self.context, self.cluster, self.groups, self.reach)
+        controller = RollupController(self.context, self.cluster, self.groups, self.reach, self._agreed_clock)
         await controller.run(lambda rollup, windows: RollupRun(parts.node, rollup).compute(windows), self._end)
 
     def end(self) -> None:

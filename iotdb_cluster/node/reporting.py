@@ -46,6 +46,7 @@ def node_report(
     introductions: Introductions,
     move_progress: MoveProgress,
     *,
+    agreed_time_ns: int,
     is_stopping: bool,
     cut_off_from: tuple[NodeId, ...],
     is_under_repair: Callable[[GroupId], bool],
@@ -83,7 +84,7 @@ def node_report(
             *context.metrics.samples(),
             *_resources(),
             Sample("log_bytes", {}, journal.total_bytes),
-            *_ages(context, state),
+            *_ages(context, state, agreed_time_ns),
         ),
     )
     return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
@@ -147,9 +148,9 @@ def _damaged_groups(
     return tuple(sorted(in_use | repairing))
 
 
-def _ages(context: Context, state: MetaState) -> Iterator[Sample]:
+def _ages(context: Context, state: MetaState, agreed_time_ns: int) -> Iterator[Sample]:
     for rollup in state.rollups.queries:
-        lag = lag_seconds(rollup, state.precision, state.precision.from_ns(context.clock.wall_ns()))
+        lag = lag_seconds(rollup, state.precision, state.precision.from_ns(agreed_time_ns))
         yield Sample("continuous_query_lag_seconds", {"query": rollup.name}, lag)
     if state.backups.last_made_ms:
         yield Sample("backup_age_seconds", {}, context.clock.wall_ns() // 10**9 - state.backups.last_made_ms // 1_000)

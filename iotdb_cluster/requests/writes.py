@@ -7,7 +7,8 @@ from functools import cached_property, partial
 from typing import cast
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.expiry import agreed_time_ns, expire_plan, expiry_of
+from iotdb_cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.controllers.expiry import expire_plan, expiry_of
 from iotdb_cluster.errors import (
     MalformedInput,
     MetadataRefused,

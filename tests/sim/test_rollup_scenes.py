@@ -256,8 +256,32 @@ def test_a_query_that_goes_on_fills_its_dropped_target_again():
     plant.check()
 
 
-def lag(plant):
-    (sample,) = [one for one in plant.nodes[1].node.report().samples if one.name == "continuous_query_lag_seconds"]
+@pytest.mark.parametrize("hours", [-2, 2], ids=["behind", "ahead"])
+def test_a_leader_with_a_wrong_clock_follows_the_time_of_the_others(hours):
+    plant = Plant().begin()
+    leader = plant.leader()
+    right_clock = next(node.clock for node in plant.nodes if node is not leader)
+    assert leader in [plant.leader(plant.owner(database)) for database in DATABASES]
+    leader.clock.wall_offset_ms += hours * 3_600_000
+    now = right_clock.wall_ns() // 1_000_000
+    for database in DATABASES:
+        plant.sql(f"INSERT INTO {database}.d(time, s) VALUES ({now - 3 * WINDOW_MS}, 5), ({now}, 7)")
+    plant.check()
+    assert max(lag(plant, number) for number in range(3)) < 5
+
+    with patch.object(RollupRun, "compute", side_effect=Unsupported("not now")):
+        plant.run_ms(3 * WINDOW_MS)
+        assert all(15 < lag(plant, number) < 40 for number in range(3))
+
+    plant.sql("DROP CQ sums")
+    assert plant.attempt(CREATE, leader) is None
+    (query,) = leader.node.cluster.state.rollups.queries
+    assert abs(query.created - right_clock.wall_ns() // 1_000_000) < 1_000
+    assert leader is plant.leader()
+
+
+def lag(plant, number=1):
+    (sample,) = [one for one in plant.nodes[number].node.report().samples if one.name == "continuous_query_lag_seconds"]
     assert {"query": "sums"} == sample.labels
     return sample.value
 

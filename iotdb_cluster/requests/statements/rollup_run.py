@@ -7,7 +7,8 @@ import numpy as np
 
 from iotdb_cluster.columns.frames import Column, Mask, Points
 from iotdb_cluster.columns.values import NUMBERS, TIME, Times
-from iotdb_cluster.controllers.expiry import agreed_time_ns, expiry_of
+from iotdb_cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.controllers.expiry import expiry_of
 from iotdb_cluster.controllers.rollups import statement_of
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.metagroup.rollups import Rollup, latest_expiry

@@ -1,5 +1,6 @@
 """Executes CREATE, DROP and SHOW of continuous queries."""
 
+from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.errors import PathNotFound
 from iotdb_cluster.metagroup.member import rollup_plan
 from iotdb_cluster.metagroup.rollups import Rollup, RollupDropped, RulesAdded
@@ -36,7 +37,8 @@ async def change_rollups(
     state.require(Feature.CONTINUOUS_QUERIES)
     step: RulesAdded | RollupDropped = RollupDropped(statement.name)
     if isinstance(statement, CreateContinuousQuery):
-        step = RulesAdded((_new(statement, session, node),))
+        created = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
+        step = RulesAdded((_new(statement, created, session, node),))
         bound, _ = await RollupRun(node, step.queries[0]).bound(range(1))
         if session.rules.needs_match and not bound.scopes:
             raise PathNotFound(
@@ -46,7 +48,8 @@ async def change_rollups(
     await node.reach.one(META_GROUP, rollup_plan(step), deadline)
 
 
-def _new(statement: CreateContinuousQuery, session: Session, node: NodeParts) -> Rollup:
+def _new(statement: CreateContinuousQuery, created: int, session: Session, node: NodeParts) -> Rollup:
+    """`created` is the time of `now()` in each run of the query, and FILL begins there at the latest."""
     query, unit = statement.query, statement.schedule.unit
     selected = [item.expression for item in query.items]
     if needs_all_rows(*selected, query.where, query.having):
@@ -58,7 +61,7 @@ def _new(statement: CreateContinuousQuery, session: Session, node: NodeParts) ->
     longest = (31 * unit.months + unit.days + bool(unit.months or unit.days)) * node.precision.per_day + unit.fixed
     reach = 0 if unit == statement.schedule.step else min(longest, ALL_TIMES.last)
     creator = session.user, session.login.identity, session.time_zone
-    return Rollup(statement.name, statement.text, *creator, statement.now, reach, reads, target_patterns(query))
+    return Rollup(statement.name, statement.text, *creator, created, reach, reads, target_patterns(query))
 
 
 def show_rollups(state: MetaState, node: NodeParts, session: Session) -> Answer:

@@ -1,11 +1,11 @@
-"""Which clock counts when points expire."""
+"""Which clock counts for TTLs and continuous queries."""
 
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from iotdb_cluster.controllers.expiry import agreed_time_ns
+from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.errors import NoLeader, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.types.identity import Node, NodeId
