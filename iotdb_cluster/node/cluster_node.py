@@ -35,7 +35,7 @@ from iotdb_cluster.metagroup.passwords import matches_secret
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.metrics import Metrics
-from iotdb_cluster.node.move_progress import MoveProgress
+from iotdb_cluster.node.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.node.reporting import node_report
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
@@ -133,7 +133,9 @@ class ClusterNode:
         self._may_be_removed = False
         runtime.after_turns(self._control.after_turn)
         self._move_progress = MoveProgress(self.cluster, self.groups, self.copies)
+        self._move_targets = MoveTargets(self.cluster, self.groups)
         runtime.after_turns(self._move_progress.after_turn)
+        runtime.after_turns(self._move_targets.after_turn)
 
     def _group_maker(self, store_settings: StoreSettings) -> GroupMaker:
         hooks = NodeHooks(
@@ -189,6 +191,7 @@ class ClusterNode:
             self.waits_for,
             self.introductions,
             self._move_progress,
+            self._move_targets,
             agreed_time_ns=self._agreed_clock.estimate_ns(),
             is_stopping=self.is_stopping,
             cut_off_from=self._control.reachability.cut_off_from,

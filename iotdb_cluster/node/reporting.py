@@ -18,7 +18,7 @@ from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
-from iotdb_cluster.node.move_progress import MoveProgress
+from iotdb_cluster.node.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.partition.moves import Decision, MoveRecord
 from iotdb_cluster.partition.placement import WEIGHED_BYTES
 from iotdb_cluster.partition.rebalancing import slots_to_move
@@ -45,6 +45,7 @@ def node_report(
     waits_for: dict[str, str],
     introductions: Introductions,
     move_progress: MoveProgress,
+    move_targets: MoveTargets,
     *,
     agreed_time_ns: int,
     is_stopping: bool,
@@ -67,7 +68,7 @@ def node_report(
         cluster_id=None,
         table_version=None,
         members=state.nodes,
-        groups=tuple(_group_report(member, move_progress) for member in members),
+        groups=tuple(_group_report(member, move_targets) for member in members),
         waits_for=waits_for,
         silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
         moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
@@ -208,7 +209,7 @@ def _silent_ms(meta: MetaGroupMember, now_ms: int) -> dict[NodeId, int]:
     return {peer: max(0, now_ms - seen.last_contact_ms) for peer, seen in list(meta.raft.progress.items())}
 
 
-def _group_report(member: RaftMember, move_progress: MoveProgress) -> GroupReport:
+def _group_report(member: RaftMember, move_targets: MoveTargets) -> GroupReport:
     raft = member.raft
     membership = raft.membership
     voters = tuple(sorted(membership.voters)) if membership else ()
@@ -224,7 +225,7 @@ def _group_report(member: RaftMember, move_progress: MoveProgress) -> GroupRepor
         members=voters,
         learners=tuple(sorted(membership.learners)) if membership else (),
         regressed=tuple(sorted(peer for peer, seen in list(raft.progress.items()) if seen.has_regressed)),
-        was_current_in_move=member.group in move_progress.current_in_move,
+        may_lag_by_move=move_targets.may_lag(member.group),
     )
 
 

@@ -38,8 +38,8 @@ class GroupReport:
     """Members without a vote, ascending."""
     regressed: tuple[NodeId, ...] = ()
     """Only from the leader: the voters that have lost entries which they acknowledged, ascending."""
-    was_current_in_move: bool | None = None
-    """The group was the target of a move when this node last had all its committed entries. None before 0.4."""
+    may_lag_by_move: bool | None = None
+    """If this replica is behind, it may still be copying the files of a move into its group. None before 0.4."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -201,8 +201,9 @@ def test_an_election_that_a_rare_survey_meets_is_no_problem():
 
 def test_leaders_that_come_and_go_without_a_commit():
     def reports(second):
-        leader = None if second % 3 == 1 else 1
-        return [healthy(me, group(2, leader, me, term=2 + second, last_index=51 + second)) for me in (1, 2, 3)]
+        # In each third second, the leader has stepped down, but the others still name it.
+        leaders = {1: None if second % 3 == 1 else 1, 2: 1, 3: 1}
+        return [healthy(me, group(2, leaders[me], me, term=2 + second, last_index=51 + second)) for me in (1, 2, 3)]
 
     assert_only(over_time(reports, 6), "group_not_committing", "group data 2", "entry 51")
 
@@ -257,7 +258,7 @@ def test_after_a_restart_of_all_nodes_replicas_are_judged_by_the_new_leader():
 
 
 @pytest.mark.parametrize(
-    ("was_current_in_move", "slots_to_move", "kind"),
+    ("may_lag_by_move", "slots_to_move", "kind"),
     [
         (True, 0, "replica_copying"),
         (False, 9, "replica_behind"),
@@ -265,8 +266,8 @@ def test_after_a_restart_of_all_nodes_replicas_are_judged_by_the_new_leader():
         (None, 0, "replica_behind"),
     ],
 )
-def test_a_replica_that_copies_a_move_late_is_only_a_warning(was_current_in_move, slots_to_move, kind):
-    late = healthy(3, group(2, 1, 3, **at(40), was_current_in_move=was_current_in_move))
+def test_a_replica_that_copies_a_move_late_is_only_a_warning(may_lag_by_move, slots_to_move, kind):
+    late = healthy(3, group(2, 1, 3, **at(40), may_lag_by_move=may_lag_by_move))
     assert_only(over_time(lambda _: [healthy(1, slots_to_move=slots_to_move), healthy(2), late], 5), kind, THIRD)
 
 
@@ -303,6 +304,6 @@ def test_the_report_of_an_older_node_shows_no_problem_for_the_fields_that_it_lac
     for name in ("unbalancing_databases", "client_ports", "election_timeout_ms", "cut_off_from", "damaged_groups"):
         del raw[name]
     for each in raw["groups"]:
-        del each["regressed"], each["was_current_in_move"]
+        del each["regressed"], each["may_lag_by_move"]
     del raw["moves"][0]["idle_ms"], raw["moves"][0]["lacks_room"]
     assert () == over_time(lambda _: [Report.from_json(json.dumps(raw)), healthy(1), healthy(2)], 9)

@@ -10,6 +10,8 @@ from http.client import HTTPConnection
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
+from prometheus_client.parser import text_string_to_metric_families
+
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.gateway.process import GatewayProcess
 from iotdb_cluster.gateway.settings import GatewaySettings
@@ -62,6 +64,16 @@ class Http:
             return Answer(response.status, names, response.read())
         finally:
             connection.close()
+
+
+def metrics(http: Http) -> dict[tuple[str, ...], float]:
+    """Values by name and labels; the labels in the order of their names."""
+    text = http.get("/metrics", headers={}).body.decode()
+    return {
+        (sample.name, *sample.labels.values()): sample.value
+        for family in text_string_to_metric_families(text)
+        for sample in family.samples
+    }
 
 
 @contextmanager

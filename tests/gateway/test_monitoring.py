@@ -9,13 +9,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from iotdb_cluster.client.admin.calls import ask_health
+from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.gateway.monitoring import READY
+from iotdb_cluster.gateway.surveys import Surveyor
 from iotdb_cluster.types.report import Report
-from tests.gateway.rig import Http, gateway
+from tests.gateway.rig import Http, gateway, metrics
 from tests.nodes.rig import RunningNode, free_ports, new_nodes, wait_for
 
 
@@ -82,16 +83,6 @@ def test_health_has_the_fields_of_etcd_and_of_influxdb(http: Http, node: Running
         assert 200 == careful.get("/health", headers={}).status
 
 
-def metrics(http: Http) -> dict[tuple[str, ...], float]:
-    """Values by name and labels; the labels in the order of their names."""
-    text = http.get("/metrics", headers={}).body.decode()
-    return {
-        (sample.name, *sample.labels.values()): sample.value
-        for family in text_string_to_metric_families(text)
-        for sample in family.samples
-    }
-
-
 def test_metrics_of_the_node(http: Http, database: str) -> None:
     before = metrics(http)
     assert 204 == http.post("/write", "m v=1,w=2 1\nm v=3 2", db=database).status
@@ -118,6 +109,13 @@ def test_metrics_without_the_node_say_that_it_is_down() -> None:
         found = metrics(lonely)
     assert 0 == found[("iotdb_up",)]
     assert ("iotdb_problems", "fault") not in found
+
+
+def test_the_problems_are_unknown_if_older_nodes_do_not_say_where_the_others_are(report: Report) -> None:
+    other = replace(report.node, identifier=7, meta_port=report.node.meta_port + 1)
+    older = replace(report, members=(report.node, other), client_ports={})
+    with pytest.raises(NoLeader, match="--node for each"):
+        Surveyor([(report.node.ip, report.client_port)]).survey_without_login(older)
 
 
 def test_metrics_count_the_problems_and_name_each(http: Http, waiting: Http) -> None:

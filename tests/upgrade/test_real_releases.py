@@ -38,7 +38,8 @@ def upgrade_of(machine):
 def restart(machine, release, machines):
     machine.stop()
     machine.start(release, machines, log_keep_entries=200)
-    wait_for(lambda: (report := machine.report()) is not None and not report.blind, "it is back", 120)
+    meta = f"{machine.host}:{machine.meta_port}"
+    wait_for(lambda: command("status", "--check", "--meta", meta).returncode == 0, "it has caught up", 120)
 
 
 @pytest.fixture
@@ -71,6 +72,8 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
         assert (number, keeps_format, [version, VERSION, VERSION]) == upgrade_of(first)
         advice = f"the upgrade is not complete; upgrade or start 127.0.0.1:{third.meta_port}"
         assert keeps_format != (advice in status(first))
+        asked = ("-m", "iotdb_cluster.cli.main", "status", "--meta", f"{first.host}:{first.meta_port}")
+        wait_for(lambda: old.python(*asked, stdout=subprocess.DEVNULL).wait(120) == 0, "the old status passes", 120)
         before = without_writers(content_at(third, number))
         assert before == without_writers(content_at(first, number))
         restart(third, THIS, machines)

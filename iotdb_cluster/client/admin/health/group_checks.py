@@ -67,6 +67,6 @@ def _is_behind_by_move(survey: Survey, group: GroupSurvey, node: NodeId) -> bool
     view = group.views.get(node)
     if group.header is None or view is None or view.leader is None:
         return False
-    if view.was_current_in_move is None:
+    if view.may_lag_by_move is None:
         return bool(survey.newest.moves or survey.newest.slots_to_move)
-    return view.was_current_in_move
+    return view.may_lag_by_move

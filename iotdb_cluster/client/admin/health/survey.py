@@ -37,8 +37,12 @@ class GroupSurvey:
 
     @property
     def is_led(self) -> bool:
-        """True if the group has a leader, even if a member that is cut off has a higher term."""
-        return self.leader is not None or any(view.role == "leader" for view in self.views.values())
+        """True if a member says that it leads, or if the leader that the others name cannot be asked.
+
+        Followers go on naming a leader that has stepped down, until their election timeout.
+        """
+        is_elsewhere = self.leader is not None and self.leader not in self.views
+        return is_elsewhere or any(view.role == "leader" for view in self.views.values())
 
     @property
     def uncommitted(self) -> int:
