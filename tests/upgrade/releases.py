@@ -17,8 +17,11 @@ from tests.process.conftest import wait_for
 
 PROJECT = Path(__file__).resolve().parents[2]
 
-COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "1738ebf3"}
-"""The release that wrote each format. A new format adds its first commit, then runs `make_fixtures`."""
+COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5"}
+"""The last release of each format. A new format adds its commit, then runs `make_fixtures`."""
+
+RELEASE_0_3_0 = "1738ebf3"
+"""The first release of format 4. It wrote the fixtures of that format."""
 
 FORMER_DEPENDENCIES = {1: ["lark==1.3.1"], 2: ["lark==1.3.1"]}
 
@@ -31,9 +34,10 @@ class Release:
     format: int
 
     @classmethod
-    def unpacked(cls, number, directory):
+    def unpacked(cls, number, directory, commit=None):
         tree = directory / f"format-{number}"
-        archive = subprocess.run(["git", "archive", COMMITS[number]], cwd=PROJECT, capture_output=True, check=True)
+        command = ["git", "archive", commit or COMMITS[number]]
+        archive = subprocess.run(command, cwd=PROJECT, capture_output=True, check=True)
         with tarfile.open(fileobj=BytesIO(archive.stdout)) as files:
             files.extractall(tree)
         # Without its own metadata, it would report the version of the installed release.
