@@ -198,6 +198,9 @@ def local(
 
     Prints one line of JSON when the cluster is ready, and runs until it is interrupted.
 
+    If another program takes a port first, it chooses another one. But it keeps the ports of --client-port, and the
+    meta, data and client ports of an existing cluster.
+
     \b
     Example:
       iotdb-cluster local --nodes 3 --dir my-cluster --client-port 55560

@@ -5,9 +5,12 @@ import os
 import signal
 import socket
 import subprocess
+from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
+from iotdb_cluster.cli.local import foreground
 from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import running_nodes
 from iotdb_cluster.client.admin.calls import ask_report
@@ -15,6 +18,8 @@ from iotdb_cluster.errors import StartRefused
 from tests.process.conftest import COMMAND, is_alive, wait_for
 
 pytestmark = pytest.mark.process
+
+PORT_NAMES = ("meta_port", "data_port", "client_port", "rpc_port", "http_port")
 
 
 @pytest.fixture
@@ -52,8 +57,7 @@ def test_it_prints_one_line_and_runs_until_told(local, stop_signal):
     process, nodes = local("--nodes", "3")
     assert 3 == len(nodes) == len({node["identifier"] for node in nodes})
     for node in nodes:
-        ports = {"meta_port", "data_port", "client_port", "rpc_port", "http_port"}
-        assert {"ip", *ports, "pid", "identifier", "dir"} == set(node)
+        assert {"ip", *PORT_NAMES, "pid", "identifier", "dir"} == set(node)
         report = ask_report((node["ip"], node["meta_port"]))
         assert (node["identifier"], node["pid"]) == (report.node.identifier, report.pid)
     process.send_signal(stop_signal)
@@ -80,6 +84,64 @@ def test_a_port_that_another_program_took_first_is_not_named(tmp_path):
         assert 0 == cluster.nodes[0].described()["rpc_port"]
     finally:
         cluster.stop()
+
+
+@pytest.fixture
+def run_in_a_race(tmp_path, default_ports, monkeypatch, capsys):
+    """Runs `local` until it is ready. Another program takes some ports of its first node just before that starts.
+
+    Returns the nodes in the printed line, after it has checked that all their ports listen and none is a lost one.
+    """
+    handlers, start = {}, LocalCluster.start
+    monkeypatch.setattr(
+        foreground, "signal", SimpleNamespace(SIGINT=signal.SIGINT, SIGTERM=signal.SIGTERM, signal=handlers.__setitem__)
+    )
+
+    def run(lost_names, *, node_count=1, client_port=None):
+        lost, nodes = [], []
+
+        def start_too_late(cluster):
+            if not lost:
+                lost.extend(getattr(cluster.nodes[0], name) for name in lost_names)
+                for port in lost:
+                    other_program.enter_context(socket.create_server(("127.0.0.1", port)))
+            start(cluster)
+
+        def check_and_stop(_seconds):
+            nodes.extend(json.loads(capsys.readouterr().out)["nodes"])
+            for port in (node[name] for node in nodes for name in PORT_NAMES):
+                assert port not in lost
+                socket.create_connection(("127.0.0.1", port)).close()
+            handlers[signal.SIGTERM](signal.SIGTERM, None)
+
+        monkeypatch.setattr(LocalCluster, "start", start_too_late)
+        monkeypatch.setattr(foreground, "time", SimpleNamespace(sleep=check_and_stop))
+        with ExitStack() as other_program:
+            foreground.run_local(node_count, tmp_path / "c", client_port)
+        return nodes
+
+    return run
+
+
+def test_a_new_cluster_takes_other_ports_if_it_loses_some_and_keeps_them_from_then_on(run_in_a_race, capsys):
+    first = run_in_a_race(["meta_port", "client_port"], node_count=2)
+    again = run_in_a_race(["http_port"], node_count=2)
+    for name in ("identifier", "meta_port", "data_port", "client_port"):
+        assert [node[name] for node in first] == [node[name] for node in again]
+    with pytest.raises(StartRefused, match=f"port {first[0]['data_port']} of node1: is in use.*another --dir"):
+        run_in_a_race(["data_port"], node_count=2)
+    assert "" == capsys.readouterr().out
+
+
+def test_the_line_waits_for_another_port_for_current_clients(run_in_a_race):
+    assert 1 == len(run_in_a_race(["rpc_port"]))
+
+
+def test_a_lost_port_that_the_user_chose_is_an_error(run_in_a_race, capsys):
+    ((_, _, port),) = choose_ports(1, None)
+    with pytest.raises(StartRefused, match=f"client port {port}: is in use"):
+        run_in_a_race(["client_port"], client_port=port)
+    assert "" == capsys.readouterr().out
 
 
 def first_of_two_free_ports():

@@ -25,12 +25,14 @@ import yaml
 from iotdb_cluster.cli.local.background_node import spawn_node
 from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
-from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.errors import NotAuthenticated, StartRefused
 from iotdb_cluster.files.new_files import write_file
 from iotdb_cluster.node import gateway
 from iotdb_cluster.node.config import load
 from iotdb_cluster.rpc.listener import is_outgoing
 from iotdb_cluster.settings import RPC_PORT, Settings, new_secret
+from iotdb_cluster.storage.disk import RealDisk
+from iotdb_cluster.storage.identity import IdentityStore
 from iotdb_cluster.types.report import Report, counted
 
 LOOPBACK = "127.0.0.1"
@@ -39,6 +41,9 @@ PORTS = range(15_000, 32_000)
 """The system uses higher ports for outgoing connections, which could take the port of a node that is down."""
 
 FIRST_HTTP_PORT = 18_080
+
+START_ATTEMPTS = 5
+"""How often a cluster is started while other programs take its ports first."""
 
 READY_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 10.0
@@ -86,18 +91,31 @@ class LocalNode:
         """The address to open in a browser."""
         return f"{self.scheme}://{self.ip}:{self.http_port}"
 
+    @property
+    def has_cluster(self) -> bool:
+        """True once the node belongs to a cluster. From then on, others know it by its ports."""
+        identity = IdentityStore(RealDisk(self.folder, read_only=True)).load()
+        return identity is not None and identity.cluster_id is not None
+
     def why_no_gateway(self) -> str:
         """Empty once its gateway serves. The log tells: what answers at the port may be another program.
 
         Raises `StartRefused` if the gateway has refused to start.
         """
-        path = self.folder / gateway.LOG_FILE
-        said = path.read_bytes()[self.gateway_log_start :].decode(errors="replace") if path.exists() else ""
-        if not self.http_port or "gateway_serves" in said:
+        if not self.http_port or "gateway_serves" in self._gateway_output():
             return ""
-        if refusal := re.search(r"^iotdb-cluster gateway: (.*)\n", said, re.MULTILINE):
-            raise StartRefused(f"the gateway of {self.name}: {refusal[1]}; start again, which chooses another port")
-        return f"{self.console} is not served ({path})"
+        if refusal := self.gateway_refusal():
+            raise StartRefused(f"the gateway of {self.name}: {refusal}")
+        return f"{self.console} is not served ({self.folder / gateway.LOG_FILE})"
+
+    def gateway_refusal(self) -> str:
+        """Why the gateway has refused to start; empty if it has not."""
+        refusal = re.search(r"^iotdb-cluster gateway: (.*)\n", self._gateway_output(), re.MULTILINE)
+        return refusal[1] if refusal else ""
+
+    def _gateway_output(self) -> str:
+        path = self.folder / gateway.LOG_FILE
+        return path.read_bytes()[self.gateway_log_start :].decode(errors="replace") if path.exists() else ""
 
     def report(self) -> Report:
         return ask_current_report((self.ip, self.meta_port))
@@ -118,6 +136,8 @@ class LocalCluster:
     secret: str
     detached: bool = False
     """True if the nodes survive this process, and Ctrl-C at its terminal."""
+    has_chosen_client_ports: bool = False
+    """True if the user has named the client ports. Then they are never replaced."""
     _held: ExitStack = field(default_factory=ExitStack)
 
     @classmethod
@@ -157,7 +177,10 @@ class LocalCluster:
             free = _free_among(range(FIRST_HTTP_PORT, PORTS.stop), {port for node in nodes for port in node.ports})
             for node in nodes:
                 node.http_port, node.scheme = next(free), "https" if with_tls else "http"
-        cluster = cls(folder, nodes, {"replica_num": min(3, node_count), **settings}, secret, detached, held)
+        settings = {"replica_num": min(3, node_count), **settings}
+        cluster = cls(
+            folder, nodes, settings, secret, detached, has_chosen_client_ports=client_port is not None, _held=held
+        )
         for node in nodes:
             node.rpc_port = _next_rpc_port(nodes)
             cluster._write_configuration(node)
@@ -167,6 +190,68 @@ class LocalCluster:
         for node in self.nodes:
             if not node.is_running:
                 self.start_node(node)
+
+    def start_on_free_ports(self, *, give_up: Callable[[], bool]) -> None:
+        """Start the nodes, and wait until they are ready and listen on all their ports. Raises `StartRefused`.
+
+        Another program may take a port between its choice and the start of its node. Then all nodes start again, and
+        that one gets another port. Returns early if `give_up` returns True.
+        """
+        for attempt in range(1, START_ATTEMPTS + 1):
+            self.start()
+            try:
+                self.wait_until_ready(give_up=give_up)
+                self._check_rpc_ports()
+                return
+            except (StartRefused, NotAuthenticated):  # The latter comes from a node of another cluster at our port.
+                self._stop_nodes()
+                if attempt == START_ATTEMPTS or not self._replace_lost_ports():
+                    raise
+
+    def _check_rpc_ports(self) -> None:
+        """A node serves even if it cannot have its port for current clients. It then reports the port as 0."""
+        for node in self.nodes:
+            if not node.rpc_port:
+                raise StartRefused(f"{node.name}: another program took its rpc_port (see its log); start again")
+
+    def _replace_lost_ports(self) -> bool:
+        """Configure other ports for those that the stopped nodes could not have. False if they have lost none.
+
+        The new ports are random. Two clusters that raced for the first free ports would otherwise race again.
+        """
+        before = [node.described() for node in self.nodes]
+        free = _free_ports({port for node in self.nodes for port in (*node.ports, node.rpc_port, node.http_port)})
+
+        def kept_if_free(port: int) -> int:
+            return port if _is_free(port) else next(free)
+
+        keeps_ports = any(node.has_cluster for node in self.nodes)
+        for node in self.nodes:
+            if self.has_chosen_client_ports:
+                _check_client_port(node.client_port)
+            if keeps_ports:
+                self._check_kept_ports(node)
+            else:
+                node.meta_port, node.data_port = kept_if_free(node.meta_port), kept_if_free(node.data_port)
+                node.client_port = node.client_port if self.has_chosen_client_ports else kept_if_free(node.client_port)
+            # The program that took one of these two may have ended by now, so the node's own account counts, too.
+            node.rpc_port = kept_if_free(node.rpc_port) if node.rpc_port else next(free)
+            if node.http_port:
+                node.http_port = next(free) if node.gateway_refusal() else kept_if_free(node.http_port)
+        if before == [node.described() for node in self.nodes]:
+            return False
+        _remember(self.folder, self.nodes)
+        for node in self.nodes:
+            self._write_configuration(node)
+        return True
+
+    def _check_kept_ports(self, node: LocalNode) -> None:
+        for port in sorted(node.ports):
+            if not _is_free(port):
+                raise StartRefused(
+                    f"port {port} of {node.name}: is in use, and the cluster in {self.folder} keeps its ports; "
+                    "stop the program that has it, or pass another --dir"
+                )
 
     def add_node(self, **settings: object) -> LocalNode:
         """Start one more node, which asks to be added. `wait_until_ready` returns when it is in.
@@ -228,7 +313,12 @@ class LocalCluster:
             node.process.wait()
 
     def stop(self) -> None:
-        """Stop all nodes (SIGTERM), and kill those that still run after ten seconds."""
+        """Stop all nodes, and let other processes open the cluster."""
+        self._stop_nodes()
+        self._held.close()
+
+    def _stop_nodes(self) -> None:
+        """Send SIGTERM, and kill the nodes that still run after ten seconds."""
         running = [node.process for node in self.nodes if node.process is not None and node.is_running]
         for process in running:
             process.send_signal(signal.SIGTERM)
@@ -239,7 +329,6 @@ class LocalCluster:
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
-        self._held.close()
 
     def _write_configuration(self, node: LocalNode, own: Mapping[str, object] | None = None) -> None:
         seeds = ",".join(f"{each.ip}:{each.meta_port}:{each.data_port}" for each in self.nodes)
@@ -378,14 +467,19 @@ def choose_ports(node_count: int, client_port: int | None) -> list[tuple[int, in
     for port in wanted:
         if not 0 < port < 65_536:
             raise StartRefused(f"client_port = {client_port}: must be from 1 to {65_536 - node_count}")
-        if not _is_free(port):
-            holder = "an outgoing connection has it, for up to a minute" if is_outgoing(port) else "is in use"
-            raise StartRefused(f"client port {port}: {holder}; name others by --client-port, or none for free ones")
+        _check_client_port(port)
     free = _free_ports(wanted)
     return [
         (next(free), next(free), wanted[number] if client_port is not None else next(free))
         for number in range(node_count)
     ]
+
+
+def _check_client_port(port: int) -> None:
+    """Raise `StartRefused` if a port that the user has chosen is not free."""
+    if not _is_free(port):
+        holder = "an outgoing connection has it, for up to a minute" if is_outgoing(port) else "is in use"
+        raise StartRefused(f"client port {port}: {holder}; name others by --client-port, or none for free ones")
 
 
 def _next_rpc_port(nodes: Sequence[LocalNode]) -> int:

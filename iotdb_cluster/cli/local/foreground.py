@@ -13,7 +13,7 @@ LOOK_S = 0.5
 
 
 def run_local(node_count: int, folder: Path, client_port: int | None, *, with_tls: bool = False) -> None:
-    """Start the nodes, print one JSON line when all is ready, and stop them at SIGINT or SIGTERM.
+    """Start the nodes, print one JSON line when all is ready and all ports listen, and stop at SIGINT or SIGTERM.
 
     At a terminal, standard error shows what to do next. A node that dies is not restarted, because people use this
     command to see how the others react. Raises `StartRefused`.
@@ -26,8 +26,7 @@ def run_local(node_count: int, folder: Path, client_port: int | None, *, with_tl
         folder, node_count=node_count, client_port=client_port, with_gateways=True, with_tls=with_tls
     )
     try:
-        cluster.start()
-        cluster.wait_until_ready(give_up=lambda: bool(told))
+        cluster.start_on_free_ports(give_up=lambda: bool(told))
         if told:
             return
         note_cluster(cluster.folder)
