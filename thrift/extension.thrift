@@ -259,8 +259,9 @@ service DataExtension extends cluster.TSDataService {
   void nearlyFull(1: cluster.Node header)
 
   // The content of a slot move, from the group `header` that is its source or target; with `fenced` only from a member
-  // that has applied the fence.
-  PullMoveAnswer pullMove(1: cluster.Node header, 2: i64 move, 3: bool fenced)
+  // that has applied the fence. A member with an install of the move in its log answers with that entry's content. From
+  // format 5 on, `digest` chooses the entry: it is the SHA-256 of the content.
+  PullMoveAnswer pullMove(1: cluster.Node header, 2: i64 move, 3: bool fenced, 4: binary digest)
 }
 
 // The answer to a query. With `isAll` its page has all rows and the query is over: there is nothing to fetch or to close.

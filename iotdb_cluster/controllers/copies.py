@@ -12,8 +12,10 @@ from typing import Any
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.move_files import CopyProgress, MoveCopier, MoveSettings, MoveSource, Pace
+from iotdb_cluster.controllers.move_files import CopyFailures, CopyProgress, MoveCopier, MoveSettings, MoveSource, Pace
+from iotdb_cluster.controllers.move_leftovers import MoveLeftovers
 from iotdb_cluster.datagroup.groups import DataGroups
+from iotdb_cluster.datagroup.installs import digest_of
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import (
     Busy,
@@ -33,7 +35,8 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.transfer.pull import discard_if_damaged
-from iotdb_cluster.types.identity import GroupId, Node, NodeId
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
 
 log = structlog.get_logger()
 
@@ -67,11 +70,11 @@ class CopyController:
         self.progress: dict[int, CopyProgress] = {}
         """Moves into groups of this node, by number."""
         self._wanted_installs: dict[int, tuple[GroupId, GroupStep]] = {}
+        """Each is attempted once. A leader that still needs the entry accepted sends it again."""
         self._pulling: set[int] = set()
         """Moves whose files are being pulled: one, or two while an urgent move interrupts another one."""
-        self._known_members: set[DataGroupMember] = set()
-        self._staged: set[tuple[GroupId, int]] = set()
-        """Moves that may have files in the staging directory of a group."""
+        self._failures = CopyFailures(context.clock)
+        self._leftovers = MoveLeftovers(context, groups)
 
     def is_copied(self, member: DataGroupMember, move: int) -> bool:
         """True once a majority of the group has the bulk, this node included. An install needs a majority."""
@@ -103,24 +106,27 @@ class CopyController:
 
     async def _check(self) -> None:
         undecided = {record.move.number for record in self._cluster.state.moves.records if record.decision is None}
-        for number in self.progress.keys() - undecided:
+        self._failures.expire()
+        for number in self.progress.keys() - undecided - self._failures.moves:
             del self.progress[number]
-        self._discard_ended_moves()
         await self._copy_urgent()
+        await self._leftovers.delete(self._cluster.state.moves)
         for record, member in self._incoming():
             progress = self.progress.setdefault(record.move.number, CopyProgress())
             if not progress.is_copied:
                 await self._attempt(record.move.number, self._copy(member, record, fenced=False))
             elif not record.copied and member.raft.is_leader and not self.is_copied(member, record.move.number):
-                await self._ask_members(member, record)
+                await self._attempt(record.move.number, self._ask_members(member, record))
 
     def _incoming(self) -> list[tuple[MoveRecord, DataGroupMember]]:
-        """The undecided moves into groups of this node that are not installed here."""
+        """The undecided moves into groups of this node whose install is neither in the log here nor applied."""
         incoming = []
         for record in self._cluster.state.moves.records:
             member = self._groups.get(record.move.target)
             if member is None or member.raft.membership is None or record.decision is not None:
                 continue
+            if member.installs.has_move(record.move.number):
+                continue  # The files of that entry are here. Another source would give other files.
             # After a start the meta log is applied again, so an old move looks undecided for a moment.
             if member.slots.states.lowest_rank(record.move) < (record.move.number, RANK[MoveStep.INSTALL]):
                 incoming.append((record, member))
@@ -128,9 +134,10 @@ class CopyController:
 
     async def _copy_urgent(self) -> None:
         """Copy urgent files: those of install entries, and those that a fenced move still lacks."""
-        for group, step in [self._wanted_installs[number] for number in sorted(self._wanted_installs)]:
-            if step.move not in self._pulling:
-                await self._attempt(step.move, self._copy_for_install(group, step))
+        for number in sorted(self._wanted_installs):
+            # A pull below calls this method again, which may take the later ones.
+            if number not in self._pulling and (wanted := self._wanted_installs.pop(number, None)):
+                await self._attempt(number, self._copy_for_install(*wanted))
         for record, member in self._incoming():
             progress = self.progress.setdefault(record.move.number, CopyProgress())
             if record.copied and progress.ready is None and record.move.number not in self._pulling:
@@ -139,13 +146,17 @@ class CopyController:
     async def _yield_to_urgent(self, move: int, is_named_by_install: bool) -> None:
         """Copy urgent files first. Raises `Busy` if the rest of this bulk has become urgent itself, or useless."""
         await self._copy_urgent()
+        if is_named_by_install:
+            return  # The log of the group decides whether these files are needed, not the meta log.
         record = self._cluster.state.moves.record(move)
-        if record is None or (not is_named_by_install and (record.copied or move in self._wanted_installs)):
+        if record is None or record.decision is not None or record.copied or move in self._wanted_installs:
             raise Busy(f"the bulk of move {move} is not needed any more")
 
     async def _ask_members(self, member: DataGroupMember, record: MoveRecord) -> None:
+        """Find out which members have the bulk. Raises `Busy` with their responses unless a majority has it."""
         progress, membership = self.progress[record.move.number], member.raft.membership
         assert membership is not None, "a leader has a membership"
+        refusals = []
         for identifier in sorted(membership.voters - progress.copied_at - {self._context.me.identifier}):
             node = self._cluster.state.node(identifier)
             if node is not None and not self.is_copied(member, record.move.number):
@@ -153,33 +164,19 @@ class CopyController:
                     # A short timeout, because a fence may need this thread.
                     await self._find_source(member.group, [node], record, fenced=False, timeout_ms=ASK_TIMEOUT_MS)
                 except RequestError as refusal:
-                    log.debug("not_copied_there_yet", move=record.move.number, node=identifier, reason=str(refusal))
+                    refusals.append(f"{node}: {refusal}")
                 else:
                     progress.copied_at.add(identifier)
-
-    def _discard_ended_moves(self) -> None:
-        """Delete staged files of moves whose end this node did not see: in a snapshot, or during a pull or restart."""
-        members = set(self._groups)
-        for member in members - self._known_members:
-            self._staged.update((member.group, move) for move in member.store.staged_moves())
-        self._known_members = members
-        if self._cluster.member is None or not self._cluster.member.is_up_to_date:
-            return
-        book = self._cluster.state.moves
-        for group, move in sorted(self._staged):
-            if book.record(move) is not None:
-                continue  # the move still runs, and `staged_moves` would read the disk
-            member_now = self._groups.get(group)
-            if member_now is None or move not in member_now.store.staged_moves():
-                self._staged.discard((group, move))
-            else:
-                self._context.runtime.call_soon(partial(member_now.end_move_if_over, move))
+        if not self.is_copied(member, record.move.number):
+            raise Busy(f"no majority of data group {member.group} has the files yet ({'; '.join(refusals)})")
 
     async def _attempt(self, move: int, copy: Coroutine[Any, None, None]) -> None:
         try:
             await copy
         except RequestError as refusal:
-            log.debug("copy_interrupted", move=move, reason=str(refusal))
+            self._failures.note(move, str(refusal))
+        else:
+            self._failures.clear(move)
 
     async def _copy(self, member: DataGroupMember, record: MoveRecord, *, fenced: bool) -> None:
         """Copy the bulk of a move, or with `fenced` the rest of it."""
@@ -193,7 +190,8 @@ class CopyController:
             # Moves take turns at the sources, so that one which cannot cut does not stop the move after an abort, too.
             first, waits = record.move.number % max(1, len(nodes)), partial(self._is_worth_waiting, progress)
             source = await self._find_source(group, [*nodes[first:], *nodes[:first]], record, fenced=False, waits=waits)
-        await self._pull(member, record.move.number, source, pace=Pace.AT_ONCE if fenced else Pace.BULK)
+        pace = Pace.AT_ONCE if fenced else Pace.BULK
+        await self._pull(member, record.move.number, record.move.slots, source, pace=pace)
         if fenced:
             progress.ready = source.content
         progress.source = source.node
@@ -228,23 +226,23 @@ class CopyController:
         """Copy the files of an install entry from the leader that sent it.
 
         A member with the bulk needs few files, and the leader may be waiting for it. A member without the bulk needs
-        all files, but nobody waits for it: a fence only needs a majority with the bulk.
+        all files, but usually nobody waits for it: a fence only needs a majority with the bulk.
+
+        The meta log is not asked. It may not know the move yet, or not any more, while the group needs this member.
         """
-        member = self._groups.get(group)
-        record = self._cluster.state.moves.record(step.move)
-        content = MoveContent.decode(step.content)
-        if member is None or record is None or member.store.staging(step.move).is_complete(content):
-            self._wanted_installs.pop(step.move, None)
+        member, content = self._groups.get(group), MoveContent.decode(step.content)
+        if member is None or member.store.staging(step.move).is_complete(content):
             return
-        leader = None if member.leader is None else self._cluster.state.node(member.leader)
+        leader = None if member.leader is None else self._context.directory.find(member.leader)
         if leader is None or leader.identifier == self._context.me.identifier:
             return
-        source = await self._find_source(group, [leader], record, fenced=False)
-        if source.content.files != content.files:
-            raise MalformedInput(f"the leader of group {group} has other files of move {step.move}")
+        digest = digest_of(step) if supports(self._cluster.state.format, Feature.INSTALL_DIGESTS) else None
+        offer = await self._ask_for_offer(leader, group, step.move, self._copier.call_timeout_ms, digest=digest)
+        if offer.content.files != content.files:
+            raise Busy(f"{leader} leads data group {group}, but offers other files than its install entry names")
         has_bulk = self.progress.setdefault(step.move, CopyProgress()).is_copied
-        source = MoveSource(source.node, group, content, source.paths)
-        await self._pull(member, step.move, source, pace=Pace.AT_ONCE if has_bulk else Pace.LATE)
+        source = MoveSource(leader, group, content, offer.paths)
+        await self._pull(member, step.move, step.slots, source, pace=Pace.AT_ONCE if has_bulk else Pace.LATE)
 
     async def _find_source(
         self,
@@ -269,31 +267,47 @@ class CopyController:
                     deadline = Deadline.after(context.clock, timeout_ms)
                     content, paths = await here.offer_move(record, deadline, fenced=fenced)
                     return MoveSource(node, group, content, paths)
-                data, paths = await context.peers.pull_move(node, group, record.move.number, timeout_ms, fenced=fenced)
-                content = MoveContent.decode(data)
-                if len(paths) != len(content.files):
-                    raise MalformedInput(f"{len(paths)} paths for {len(content.files)} files")
-                return MoveSource(node, group, content, paths)
+                return await self._ask_for_offer(node, group, record.move.number, timeout_ms, fenced=fenced)
             except RequestError as error:
                 if waits(error):
                     raise
                 refusal = error
         raise refusal
 
-    async def _pull(self, member: DataGroupMember, move: int, source: MoveSource, *, pace: Pace) -> None:
+    async def _ask_for_offer(
+        self,
+        node: Node,
+        group: GroupId,
+        move: int,
+        timeout_ms: int,
+        *,
+        fenced: bool = False,
+        digest: bytes | None = None,
+    ) -> MoveSource:
+        data, paths = await self._context.peers.pull_move(node, group, move, timeout_ms, fenced=fenced, digest=digest)
+        content = MoveContent.decode(data)
+        if len(paths) != len(content.files):
+            raise MalformedInput(f"{len(paths)} paths for {len(content.files)} files")
+        return MoveSource(node, group, content, paths)
+
+    async def _pull(
+        self, member: DataGroupMember, move: int, slots: Sequence[Slot], source: MoveSource, *, pace: Pace
+    ) -> None:
         if member.is_closed:
             raise UnknownGroup(f"this node has left group {member.group}")
-        self._staged.add((member.group, move))
+        if member.slots.states.has_passed(move, slots):
+            raise Busy(f"move {move} has ended")
+        self._leftovers.note_pull(member, move)
         self._pulling.add(move)
         try:
             await self._copier.pull_missing(member, move, source, self.progress[move], pace)
             member.store.prepare_move(move, source.content)
         except (FileNotFoundError, Corruption) as error:
             # The background deletes staged files when a move ends, or with the replica.
-            record = self._cluster.state.moves.record(move)
-            if member.is_closed or record is None or record.decision is not None:
+            states = member.slots.states
+            if member.is_closed or states.has_passed(move, slots):
                 raise Busy(f"move {move} ended before all of its files were here") from error
-            if not any(other.move.number == move and here is member for other, here in self._incoming()):
+            if all(states.state_of(slot).rank >= (move, RANK[MoveStep.INSTALL]) for slot in slots):
                 raise
             # The move is not installed here, so these files can be pulled again.
             staging = member.store.staging(move)
@@ -302,3 +316,6 @@ class CopyController:
             raise Busy(f"{error}: the damaged file is pulled again") from error
         finally:
             self._pulling.discard(move)
+            if member.slots.states.has_passed(move, slots):
+                # The files of the move may have been deleted during this pull, which has added more since.
+                self._context.runtime.call_soon(partial(member.end_move, move))

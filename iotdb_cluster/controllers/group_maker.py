@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 
 from iotdb_cluster.datagroup.held_slots import slots_in
+from iotdb_cluster.datagroup.installs import last_install
 from iotdb_cluster.datagroup.member import DataGroupMember, NodeHooks
 from iotdb_cluster.datagroup.moves import prepare_installs
 from iotdb_cluster.errors import Corruption, UnknownVersion
@@ -140,6 +141,7 @@ class GroupMaker:
                 0,
                 f"its files end at entry {store.covered.index}, but its log begins after entry {log.snapshot.index}",
             )
+        self._drop_covered_installs(GroupId(header.identifier), log, store.covered)
         founding_slots = self._founding_slots(header.identifier)
         if log.last_index > store.covered.index:
             slots = slots_in(store.context) if store.context else GroupSlots.founded(founding_slots)
@@ -147,6 +149,16 @@ class GroupMaker:
             prepare_installs(store, slots, log.entries(first, log.last_index))
         raft = self._raft(log, hard_state, mark)
         return DataGroupMember(self.context, header, raft, store, self.hooks, founding_slots)
+
+    def _drop_covered_installs(self, group: GroupId, log: RaftLog, covered: EntryId) -> None:
+        """Shorten the log past the installs whose files may be gone: after a repair, or a crash right after a flush."""
+        if covered.index < log.first_index:
+            return
+        if index := last_install(log.entries(log.first_index, covered.index)):
+            log.compact(index)
+            membership = log.membership_at(index)
+            assert membership is not None, "the first entry of a data group is its membership"
+            self.context.runtime.journal.save_snapshot_point(group, log.snapshot, membership, False)
 
     def _raft(
         self,

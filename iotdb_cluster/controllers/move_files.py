@@ -1,12 +1,13 @@
 """Pulls the files of a move from a node that has them."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, KeysView
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
 
 import structlog
 
+from iotdb_cluster.clock import Clock
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.replication.context import Context
@@ -19,6 +20,11 @@ from iotdb_cluster.transfer.pull import PULL_BYTES, RateLimit, pull_file, pulled
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 log = structlog.get_logger()
+
+WARN_AFTER_MS = 10_000
+"""A copy is refused for moments in every move, for example until the source has applied the fence."""
+
+WARN_AGAIN_MS = 60_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +72,35 @@ class CopyProgress:
         if not self.is_pulling:
             return 0
         return 1_000 * (self.pulled_bytes - self.started_bytes) // max(1, now_ms - self.started_ms)
+
+
+class CopyFailures:
+    """Logs why the copy of a move does not go on: as a warning if that lasts, and then once a minute."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._warn_at_ms: dict[int, int] = {}
+
+    @property
+    def moves(self) -> KeysView[int]:
+        """The moves whose last attempt has failed."""
+        return self._warn_at_ms.keys()
+
+    def note(self, move: int, reason: str) -> None:
+        now_ms = self._clock.now_ms()
+        if now_ms < self._warn_at_ms.setdefault(move, now_ms + WARN_AFTER_MS):
+            log.debug("copy_interrupted", move=move, reason=reason)
+        else:
+            self._warn_at_ms[move] = now_ms + WARN_AGAIN_MS
+            log.warning("move_copy_waits", move=move, reason=reason)
+
+    def clear(self, move: int) -> None:
+        self._warn_at_ms.pop(move, None)
+
+    def expire(self) -> None:
+        """Forget the moves that are not attempted any more."""
+        oldest_ms = self._clock.now_ms() - WARN_AGAIN_MS
+        self._warn_at_ms = {move: at_ms for move, at_ms in self._warn_at_ms.items() if at_ms > oldest_ms}
 
 
 @dataclass(frozen=True, slots=True)

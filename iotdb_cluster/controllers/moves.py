@@ -15,7 +15,6 @@ from iotdb_cluster.metagroup.placement import Planned, placement_payload
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.moves import (
     Adoption,
-    GroupSlots,
     Move,
     MoveBook,
     MoveRecord,
@@ -127,7 +126,7 @@ class MoveController:
             self._propose(group, (group, new), adoption_payload(Adoption(len(known.spread), new, own)), now_ms)
             return
         for step, move in due_steps(member.slots.states, book, group):
-            payload = self._payload_of(step, move, member.slots.states)
+            payload = self._payload_of(step, move, member)
             if payload is not None:
                 self._propose(group, (group, step, move.number), payload, now_ms)
         for report, move in due_reports(member.slots.states, book, group):
@@ -137,15 +136,18 @@ class MoveController:
             if is_target and not record.copied and self._copies.is_copied(member, record.move.number):
                 self._report(MetaStep.COPIED, record.move, group, now_ms)
 
-    def _payload_of(self, step: MoveStep, move: Move, slots: GroupSlots) -> Payload | None:
+    def _payload_of(self, step: MoveStep, move: Move, member: DataGroupMember) -> Payload | None:
         """The entry of a step; None for an install that must wait.
 
         Its files must be durable here. And the copy of an earlier move must be dropped, because an install only adds.
+        An install in the log is not repeated: it is large, and a follower would need its files even without an effect.
         """
         if step is not MoveStep.INSTALL:
             return step_payload(GroupStep(step, move.number, move.slots))
-        content = self._copies.content_to_install(move.number)
-        if content is None or any(slots.state_of(slot).is_held for slot in move.slots):
+        content, slots = self._copies.content_to_install(move.number), member.slots.states
+        if content is None or member.installs.has_move(move.number):
+            return None
+        if any(slots.state_of(slot).is_held for slot in move.slots):
             return None
         return step_payload(GroupStep(step, move.number, move.slots, content.covered.index, content.encode()))
 

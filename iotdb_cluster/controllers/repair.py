@@ -13,7 +13,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.group_maker import GroupMaker, log_of, store_folder
 from iotdb_cluster.datagroup.groups import DataGroups
-from iotdb_cluster.datagroup.moves import last_install
+from iotdb_cluster.datagroup.installs import last_install
 from iotdb_cluster.datagroup.snapshots import discarding_damage, pull_snapshot
 from iotdb_cluster.errors import Busy, Corruption, DiskNearlyFull, MalformedInput, RequestError, UnknownGroup
 from iotdb_cluster.partition.moves import GroupSlots

@@ -14,6 +14,7 @@ from iotdb_cluster.columns.blocks import chosen_rows
 from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
 from iotdb_cluster.datagroup.entries import Change, apply_change, decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots, slots_in
+from iotdb_cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.datagroup.planning import PlannedBlock, Planner, Prepared
 from iotdb_cluster.datagroup.readers import Readers
@@ -110,6 +111,7 @@ class DataGroupMember(RaftMember):
         )
         self._hooks = hooks
         self._offering = Lock()
+        self.installs = LoggedInstalls(raft.log)
         self.room = DiskRoom(context, self.group)
         self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up, self._format, hooks.cuts)
         self.moves = GroupMoveState(
@@ -214,6 +216,7 @@ class DataGroupMember(RaftMember):
         super().step_all(
             [event for event in events if type(event) is not Received or not self._is_refused(event)], now_ms
         )
+        self.installs.forget_dropped()
 
     def _is_refused(self, event: Received) -> bool:
         if not isinstance(event.message, AppendRequest):
@@ -252,9 +255,9 @@ class DataGroupMember(RaftMember):
         proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.names.spread else 0
         return max(self._hooks.cluster_format(), proven)
 
-    def end_move_if_over(self, move: int) -> None:
-        """In a turn, delete the staged files of a move that this replica no longer needs."""
-        if not self.is_closed and self.moves.is_over(move):
+    def end_move(self, move: int) -> None:
+        """In a turn, delete the staged files of a move. This replica must have passed its last step."""
+        if not self.is_closed:
             self.store.end_move(self.applied, move)
 
     async def catch_up(self, deadline: Deadline, consistency: str | None = None) -> None:
@@ -289,6 +292,7 @@ class DataGroupMember(RaftMember):
         """The leader's log continues where this one ended, so this member needs no snapshot."""
         self._hooks.receiver.discard_pulled(self)
         self._hooks.require_format(format_of(entries))
+        self.installs.add(entries)
 
     async def receive_snapshot(self, data: bytes) -> None:
         await self._hooks.receiver.receive(self, data)
@@ -346,6 +350,18 @@ class DataGroupMember(RaftMember):
         self._hooks.sender.offer(self, snapshot)
         return self._hooks.sender.encoded(snapshot)
 
+    def offer_install(self, install: GroupStep) -> tuple[MoveContent, tuple[str, ...]]:
+        """Offer the files of an install entry in this member's log, like `offer_move`. For any thread."""
+        return self._offer_staged(install.move, MoveContent.decode(install.content))
+
+    def _offer_staged(self, move: int, content: MoveContent | None) -> tuple[MoveContent, tuple[str, ...]]:
+        staging = self.store.staging(move)
+        if content is None or not staging.is_complete(content):
+            raise Busy(f"the files of move {move} are not complete here")
+        paths = tuple(staging.path_of(file) for file in content.files)
+        self._hooks.sender.offer_paths(paths)
+        return content, paths
+
     async def offer_move(
         self, record: MoveRecord, deadline: Deadline, *, fenced: bool
     ) -> tuple[MoveContent, tuple[str, ...]]:
@@ -356,13 +372,7 @@ class DataGroupMember(RaftMember):
         """
         number, slots = record.move.number, record.move.slots
         if record.move.role_of(self.group) is Role.TARGET:
-            staging = self.store.staging(number)
-            pulled = staging.content()
-            if pulled is None or not staging.is_complete(pulled):
-                raise Busy(f"the files of move {number} are not complete here")
-            paths = tuple(staging.path_of(file) for file in pulled.files)
-            self._hooks.sender.offer_paths(paths)
-            return pulled, paths
+            return self._offer_staged(number, self.store.staging(number).content())
         states = [self.slots.states.state_of(slot) for slot in slots]
         if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
             raise Busy(f"the fence of move {number} is not applied here")

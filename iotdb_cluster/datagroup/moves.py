@@ -114,33 +114,6 @@ class GroupMoveState:
         # If the fence was applied before the start, the files cover it.
         return self._fences.get(move, self._member.store.covered.index)
 
-    def is_over(self, move: int) -> bool:
-        """True if this replica no longer needs the staged files of a move."""
-        content = self._member.store.staging(move).content()
-        if content is None:
-            return False
-        states, log = self._slots.states, self._member.raft.log
-        if last_install(log.entries(max(self._member.store.applied.index, log.snapshot.index) + 1, log.last_index)):
-            return False  # A later move of other buckets may have ended first.
-        slots = [states.names.slots_of(group.path) for group in content.storage_groups]
-        return all(any(states.state_of(slot).rank >= (move, LAST_RANK) for slot in own) for own in slots)
-
-    def last_ended_install(self, applied: LogIndex) -> LogIndex:
-        """The last applied install entry whose move is over; 0 if there is none.
-
-        Its staged files may be deleted everywhere. So a member without this entry needs a snapshot that covers it.
-        """
-        states, last = self._slots.states, 0
-        if self._slots.is_untouched:
-            return last
-        raft = self._member.raft
-        for entry in raft.log.entries(raft.log.snapshot.index + 1, applied):
-            if install_in(entry.kind, entry.body):
-                step = read_step(entry.body)
-                if all(states.state_of(slot).rank > (step.move, 1) for slot in step.slots):
-                    last = entry.index
-        return last
-
     def offer(self, move: Move, snapshot: StoreSnapshot) -> None:
         """Offer the files of a move until it is over. Raise `Busy` if it is over already. For any thread."""
         offer = self._sender.offer(self._member, snapshot)
@@ -166,8 +139,3 @@ def prepare_installs(store: GroupStore, slots: GroupSlots, entries: Iterable[Ent
                     store.prepare_move(step.move, installed_content(step, slots, changed))
         except RequestError:
             continue  # it may never be committed; applying it reports the error
-
-
-def last_install(entries: Iterable[Entry]) -> LogIndex:
-    """The index of the last install among these entries; 0 if there is none."""
-    return max((entry.index for entry in entries if install_in(entry.kind, entry.body)), default=0)

@@ -6,6 +6,7 @@ from typing import Protocol
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup import snapshots
 from iotdb_cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.datagroup.room import DiskRoom
 from iotdb_cluster.errors import Fault, OutcomeUnknown, RequestError
@@ -42,6 +43,7 @@ class Member(snapshots.Member, Protocol):
     context: Context
     slots: HeldSlots
     moves: GroupMoveState
+    installs: LoggedInstalls
     room: DiskRoom
     applied: EntryId
 
@@ -120,7 +122,9 @@ class Sealer:
             self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
             self._is_requested, self._filling_since_ms = False, None
         elif not self._is_fence_up():
-            self._compact()
+            # A follower may still pull the files that an install in the log names, so they must not be merged.
+            if not member.installs:
+                self._compact()
         elif self._may_compact and store.has_cuts and member.moves.has_fence:
             # The move waits for these files, so they cannot wait for its end.
             cut = store.begin_compaction(max(0, member.room.spare_bytes()), only_cuts=True)
@@ -242,6 +246,7 @@ class Sealer:
         """Drop log entries that the files cover, but keep some for followers that are a little behind.
 
         Keep more while a follower or a repair here pulls files. Otherwise it would need newer ones right afterwards.
+        Never keep an install that the files cover (`installs.py`).
         """
         member, log = self._member, self._member.raft.log
         settings = member.context.settings
@@ -260,7 +265,7 @@ class Sealer:
         if is_alone or log.bytes_behind(max(upto, log.snapshot.index)) > keep_bytes:
             upto = covered
         upto = min(upto, self._awaited_by_followers(upto))
-        upto = max(upto, min(covered, member.moves.last_ended_install(member.applied.index)))
+        upto = max(upto, member.installs.last_up_to(covered))
         if upto > log.snapshot.index:
             member.step(Compact(upto))
 

@@ -173,6 +173,12 @@ def _moving(state: MetaState, to_move: int) -> str | None:
         return f"all moves wait until data group {state.group_of_bucket(path, 0)} reports the size of {path}"
     if state.placement.due:
         return "the next moves are being planned"
+    if to_move and (owed := state.moves.owed_discards):
+        group, move = min(owed.items())
+        return (
+            f"{counted(to_move, 'slot')} still to move; "
+            f"moves to data group {group} wait until it has discarded the aborted move {move}"
+        )
     if to_move:
         return f"{counted(to_move, 'slot')} still to move"
     return f"move {state.moves.records[0].move.number} of slots is being tidied up" if state.moves.records else None

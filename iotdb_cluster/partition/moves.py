@@ -129,6 +129,20 @@ class MoveBook:
         undecided = [record.move for record in self.records if record.decision is None]
         return {slot: NodeId(move.target) for move in undecided for slot in move.slots}
 
+    @property
+    def owed_discards(self) -> dict[GroupId, int]:
+        """The groups that have not reported the DISCARD of an aborted move yet, each with the oldest such move."""
+        owed: dict[GroupId, int] = {}
+        for record in self.records:
+            if record.decision is Decision.ABORTED and record.move.target not in record.ended:
+                owed.setdefault(record.move.target, record.move.number)
+        return owed
+
+    def has_ended_in(self, number: int, group: GroupId) -> bool:
+        """True if a group of this move has reported its last step. False for a move that this book has not seen yet."""
+        record = self.record(number)
+        return number <= self.newest if record is None else group in record.ended
+
     def owners_after(self, owners: Sequence[NodeId]) -> list[NodeId]:
         """The owners of all slots if the undecided moves succeed."""
         targets = self.targets
@@ -274,6 +288,10 @@ class GroupSlots:
             lowest = min(map(_RANK_OF, map(self.state_of, move.slots)))
             self._lowest[move.number] = lowest
         return lowest
+
+    def has_passed(self, move: int, slots: Iterable[Slot]) -> bool:
+        """True if no step of this move can have an effect on its slots any more."""
+        return all(self.state_of(slot).rank >= (move, LAST_RANK) for slot in slots)
 
     def are_installed(self, move: Move) -> bool:
         """True if this move's install is the last step of each of its slots."""

@@ -6,7 +6,7 @@ from itertools import islice
 
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.table import PartitionTable, SlotTransfer, balanced, transfers
-from iotdb_cluster.types.identity import NodeId, Slot
+from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 UNDECIDED_MOVES_MAX = 4
 """Few moves run at the same time, so that each fences its slots only briefly."""
@@ -38,11 +38,14 @@ def next_moves(missing: Iterable[SlotTransfer], book: MoveBook) -> tuple[SlotTra
     """The moves to start now, of at most `SLOTS_PER_MOVE` slots each.
 
     They alternate between the pairs of groups. At most `UNDECIDED_MOVES_MAX` moves are undecided at any time.
+    No move starts into a group that owes a DISCARD. If it cannot commit, each attempt would leave another staged copy.
     """
+    owed = book.owed_discards
     undecided = sum(record.decision is None for record in book.records)
     parts = [
         (first, number, SlotTransfer(each.source, each.target, each.slots[first : first + SLOTS_PER_MOVE]))
         for number, each in enumerate(missing)
+        if GroupId(each.target) not in owed
         for first in range(0, len(each.slots), SLOTS_PER_MOVE)
     ]
     parts.sort(key=lambda part: part[:2])

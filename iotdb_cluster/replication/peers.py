@@ -62,9 +62,12 @@ class Peers(Protocol):
         """Ask a member to offer all its files of a group, up to entry `at_least` or later."""
 
     async def pull_move(
-        self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool
+        self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool, digest: bytes | None = None
     ) -> tuple[bytes, tuple[str, ...]]:
-        """The content of a slot move, and the path of each of its files on the other node."""
+        """The content of a slot move, and the path of each of its files on the other node.
+
+        With `digest`, the content is that of one install entry in the other node's log.
+        """
 
     async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:
         """Ask who answers on a meta port. Works even if that node refuses us."""

@@ -42,6 +42,8 @@ class Feature(Enum):
     EXACT_INTEGERS = FORMAT_4, "writes that refuse to round a large integer"
     MULTI_DATABASE_BLOCKS = FORMAT_4, "blocks with rows of several databases"
 
+    INSTALL_DIGESTS = FORMAT_5, "requests for the files of one install entry"
+
     TYPED_ROUTING_ERRORS = FORMAT_5, "routing errors that name their kind"
 
     DECLINED_HANDOVERS = FORMAT_5, "hand-overs that their target can decline"

@@ -1,21 +1,25 @@
 """Copies of moved slots: urgent files come first, and a majority has the bulk before there is a fence."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
+from structlog.testing import capture_logs
 
 from iotdb_cluster.controllers.copies import SAME_SOURCE_MS, CopyController
-from iotdb_cluster.controllers.move_files import MoveSettings
+from iotdb_cluster.controllers.move_files import WARN_AFTER_MS, WARN_AGAIN_MS, MoveSettings
+from iotdb_cluster.datagroup.installs import digest_of
 from iotdb_cluster.errors import Busy, OutcomeUnknown, Unreachable
 from iotdb_cluster.partition.moves import Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
+from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile, StorageGroupContent
 from iotdb_cluster.timeseries.parquet.writer import Checksums
 from iotdb_cluster.transfer.pull import PULL_BYTES
+from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -31,6 +35,7 @@ class Source:
         self.world = world
         self.files = {}
         self.calls = []
+        self.digests = []
         self.complete_at = set()
         self.silent = set()
         self.timeouts_ms = set()
@@ -54,7 +59,8 @@ class Source:
         then()
         return self.files[int(path)][1][offset : offset + length]
 
-    async def pull_move(self, node, group, move, timeout_ms, *, fenced):
+    async def pull_move(self, node, group, move, timeout_ms, *, fenced, digest):
+        self.digests.append(digest)
         self.answers(node, timeout_ms)
         if node.identifier in (2, 3) and node.identifier not in self.complete_at:
             raise Unreachable("not yet")
@@ -79,15 +85,26 @@ class World:
         self.source = Source(self)
         self.book = MoveBook().plan(SOURCE, TARGET, [1]).plan(SOURCE, TARGET, [2])
         self.data_members = []
-        self.member = None
         self.spare_bytes = 1 << 40
         settings = SimpleNamespace(heartbeat_interval_ms=250, connection_time_out_ms=1_000)
         self.now_ms = 0
         self.members_of_source = [7]
         clock = SimpleNamespace(now_ms=lambda: self.now_ms)
-        self.context = SimpleNamespace(clock=clock, settings=settings, me=NODES[1], peers=self.source)
+        self.format = FORMAT_5
+        self.logged_moves = set()
+        self.ended_moves = []
+        self.context = SimpleNamespace(
+            clock=clock,
+            settings=settings,
+            me=NODES[1],
+            peers=self.source,
+            directory=SimpleNamespace(find=NODES.get),
+            runtime=SimpleNamespace(call_soon=lambda work: work()),
+        )
         voters = frozenset(map(NodeId, (1, 2, 3)))
-        self.target = SimpleNamespace(
+        self.target = Mock(
+            installs=SimpleNamespace(has_move=self.logged_moves.__contains__),
+            end_move=self.ended_moves.append,
             group=TARGET,
             is_closed=False,
             leader=NodeId(1),
@@ -95,7 +112,9 @@ class World:
             slots=SimpleNamespace(states=GroupSlots()),
             room=SimpleNamespace(spare_bytes=lambda: self.spare_bytes),
             store=SimpleNamespace(
-                staging=lambda move: MoveStaging(disk, "data/1", move), prepare_move=lambda move, content: None
+                staging=lambda move: MoveStaging(disk, "data/1", move),
+                staged_moves=lambda: recorded_moves(disk, "data/1"),
+                prepare_move=lambda move, content: None,
             ),
         )
         self.copies = CopyController(self.context, self, self, None, MoveSettings(mb_per_second=UNLIMITED_MB))
@@ -103,7 +122,7 @@ class World:
     @property
     def state(self):
         members = [NODES[number] for number in self.members_of_source]
-        return SimpleNamespace(moves=self.book, node=NODES.get, members_of=lambda header: members)
+        return SimpleNamespace(moves=self.book, format=self.format, node=NODES.get, members_of=lambda header: members)
 
     def get(self, group):
         return self.target if group == TARGET else None
@@ -257,3 +276,71 @@ def test_a_source_that_does_not_answer_in_time_is_left_for_the_next_one(world):
     world.source.offer(2, pieces=1)
     assert [("silent", 7, 700), ("offer", 1, 5), ("read", 1, 0)] == world.look()[:3]
     assert 700 == max(world.source.timeouts_ms)
+
+
+def wanted_install(world, move):
+    """Node 3 leads the target, and has sent the install of a move."""
+    world.source.complete_at.add(3)
+    world.target.leader = NodeId(3)
+    content, _ = world.source.files[move]
+    step = GroupStep(MoveStep.INSTALL, move, (move,), content.covered.index, content.encode())
+    world.copies.want_install(TARGET, step)
+    return step
+
+
+@pytest.mark.parametrize("cluster_format", [FORMAT_4, FORMAT_5])
+def test_the_files_of_an_install_are_pulled_though_the_meta_log_does_not_know_the_move(world, cluster_format):
+    world.format, world.book = cluster_format, MoveBook()
+    world.source.offer(1, pieces=2)
+    step = wanted_install(world, 1)
+    assert [("offer", 1, 3), ("read", 1, 0), ("read", 1, 1)] == world.look()
+    assert [digest_of(step) if cluster_format == FORMAT_5 else None] == world.source.digests
+    assert world.target.store.staging(1).is_complete(MoveContent.decode(step.content))
+
+
+def test_other_files_than_those_of_the_install_are_not_pulled_and_are_not_asked_for_again(world):
+    world.book = MoveBook()
+    world.source.offer(1, pieces=1)
+    wanted_install(world, 1)
+    world.source.offer(1, pieces=2)
+    assert [("offer", 1, 3)] == world.look()
+    assert [] == world.look()
+
+
+def test_a_move_whose_install_is_in_the_log_is_not_pulled(world):
+    world.book = MoveBook().plan(SOURCE, TARGET, [1]).report_copied(1)
+    world.source.offer(1, pieces=1)
+    world.logged_moves.add(1)
+    assert [] == world.look()
+    world.logged_moves.clear()  # Another leader has overwritten the entry.
+    assert ("read", 1, 0) in world.look()
+
+
+def test_the_bulk_of_an_aborted_move_is_not_pulled_to_its_end(world):
+    world.book = MoveBook().plan(SOURCE, TARGET, [1])
+    world.source.offer(1, pieces=3)
+    world.source.then = lambda: setattr(world, "book", world.book.decide(1, Decision.ABORTED))
+    assert [("offer", 1, 7), ("read", 1, 0)] == world.look()
+
+
+def test_files_that_arrive_after_the_discard_are_deleted_too(world):
+    def discard():
+        world.target.slots.states, _ = GroupSlots().after(MoveStep.DISCARD, 1, [1])
+
+    world.book = MoveBook().plan(SOURCE, TARGET, [1])
+    world.source.offer(1, pieces=2)
+    world.source.then = discard
+    world.look()
+    assert [1] == world.ended_moves
+
+
+def test_a_copy_that_keeps_failing_is_a_warning_once_a_minute(world):
+    world.book = MoveBook().plan(SOURCE, TARGET, [1])
+    world.source.silent.add(7)
+    warned_at = []
+    for world.now_ms in range(0, WARN_AFTER_MS + WARN_AGAIN_MS + 1, 1_000):
+        with capture_logs() as logs:
+            world.look()
+        warned_at += [(world.now_ms, each["reason"]) for each in logs if each["event"] == "move_copy_waits"]
+    reason = str(OutcomeUnknown("no answer"))
+    assert [(WARN_AFTER_MS, reason), (WARN_AFTER_MS + WARN_AGAIN_MS, reason)] == warned_at

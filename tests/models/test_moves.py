@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.partition.moves import RANK, SERVING_AFTER
-from tests.models import install_gate, slot_move, spread
+from tests.models import install_gate, install_offers, slot_move, spread
 from tests.models.explore import explore
 
 
@@ -43,6 +43,22 @@ def test_entry_and_files_as_one_unit_with_snapshots_never_wedge_a_group() -> Non
 @pytest.mark.parametrize("case", ["as written", "seeded: acknowledged without files", "stored at once, snapshot"])
 def test_an_install_entry_without_its_files_is_found(case: str) -> None:
     assert search_gate(case, 20_000).violations
+
+
+def search_offers(model: install_offers.Model) -> Any:
+    return explore("", install_offers.State(), model.steps, model.check, model.is_fair, model.is_good)
+
+
+@pytest.mark.slow
+def test_a_follower_always_gets_the_files_of_an_install() -> None:
+    result = search_offers(install_offers.Model())
+    assert result.complete and {} == result.violations and result.stuck is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", install_offers.RULES)
+def test_a_group_stops_without_a_rule_of_offers(rule: str) -> None:
+    assert search_offers(install_offers.Model(rule)).stuck
 
 
 def search_spread(model: spread.Model) -> Any:

@@ -42,6 +42,8 @@ def carried_out(table: PartitionTable, staying: list[NodeId], decide: Decision) 
             moved += len(first.move.slots)
         elif count > 20:
             break
+        else:
+            book = book.report_ended(first.move.number, first.move.target)
     for record in book.records:
         if record.decision is None:
             table = table.with_owner(record.move.slots, NodeId(record.move.target))
@@ -79,6 +81,17 @@ def test_slots_in_undecided_moves_are_not_moved_again() -> None:
     assert not {slot for each in missing_transfers(table, table.headers, book) for slot in each.slots} & set(
         first.slots
     )
+
+
+def test_no_move_starts_into_a_group_that_owes_a_discard() -> None:
+    table = table_of(1, 2).with_node(node(3)).with_node(node(4))
+
+    def targets(book: MoveBook) -> set[NodeId]:
+        return {each.target for each in next_moves(missing_transfers(table, table.headers, book), book)}
+
+    book = MoveBook().plan(GroupId(1), GroupId(4), table.slots_of(NodeId(1))[:1]).decide(1, Decision.ABORTED)
+    assert {3} == targets(book) == targets(book.report_ended(1, GroupId(1)))
+    assert {3, 4} == targets(book.report_ended(1, GroupId(4)))
 
 
 def test_after_an_abort_the_slots_are_demanded_again() -> None:

@@ -6,13 +6,14 @@ from dataclasses import dataclass
 from functools import partial
 
 from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
-from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG
+from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, RESTART_BUG
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
 from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
 from tests.sim.bugs.cluster.spread_bugs import OLD_TABLE_BUGS
 from tests.sim.bugs.group.bugs import BUGS as GROUP_BUGS
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.growth import MovingWorld
+from tests.sim.cluster.install_scene import fault_of_discards, fault_of_restarts
 from tests.sim.cluster.moving_scene import fault_of_blocks
 from tests.sim.cluster.spread_scene import fault_of_old_tables
 from tests.sim.cluster.spreading import SpreadWorld
@@ -90,6 +91,8 @@ def all_hunts() -> Iterator[Callable[[], Hunt]]:
     for bug in SPREAD_BUGS:
         yield partial(hunt, bug, spread_fault)
     yield partial(hunt, BLOCK_BUG, fault_of_blocks)
+    yield partial(hunt, RESTART_BUG, fault_of_restarts)
+    yield partial(hunt, DISCARD_BUG, fault_of_discards)
     for bug in OLD_TABLE_BUGS:
         yield partial(hunt, bug, fault_of_old_tables)
     for bug in sorted(GROUP_BUGS, key=lambda bug: -bug.budget):

@@ -167,9 +167,9 @@ class PeerCalls:
         return data
 
     async def pull_move(
-        self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool
+        self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool, digest: bytes | None = None
     ) -> tuple[bytes, tuple[str, ...]]:
-        arguments = (self.header_of(group), move, fenced)
+        arguments = (self.header_of(group), move, fenced, digest)
         answer = await self.transport.call(source, Port.DATA, "pullMove", arguments, timeout_ms)
         return answer.content, tuple(answer.paths)
 

@@ -105,12 +105,21 @@ class DataService(RaftService):
         """All data of a group that this member has applied, to repair another member."""
         return await self._member_here(header).offer_store(at_least, self._read_deadline())
 
-    async def pull_move(self, header: structs.Node, move: int, fenced: bool, caller: Caller) -> structs.PullMoveAnswer:
+    async def pull_move(
+        self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, caller: Caller
+    ) -> structs.PullMoveAnswer:
+        """An install in the member's log comes first: its files are served whatever the meta log says."""
         member = self._member_here(header)
+        install = member.installs.find(move, digest, None if caller.peer is None else caller.peer.identifier)
         record = self._node.cluster.state.moves.record(move)
-        if record is None or record.move.role_of(member.group) is None:
+        if install is not None:
+            content, places = member.offer_install(install)
+        elif digest is not None:
+            raise RequestError(f"the log of data group {member.group} does not hold this install of move {move} here")
+        elif record is None or record.move.role_of(member.group) is None:
             raise RequestError(f"no move {move} of the data group of header {member.group} is known here")
-        content, places = await member.offer_move(record, self._read_deadline(), fenced=fenced)
+        else:
+            content, places = await member.offer_move(record, self._read_deadline(), fenced=fenced)
         return structs.PullMoveAnswer(content=content.encode(), paths=list(places))
 
     def nearly_full(self, header: structs.Node, caller: Caller) -> None:

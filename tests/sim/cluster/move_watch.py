@@ -1,8 +1,10 @@
-"""Slots on their way between groups, judged at every step that a member applies (invariants 21 to 23)."""
+"""Slots on their way between groups, judged at every step that a member applies (invariants 21 to 23, and 34)."""
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 
+from iotdb_cluster.datagroup.installs import digest_of
 from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.moves import (
     DROPPED_AFTER,
     SERVING_AFTER,
@@ -12,10 +14,12 @@ from iotdb_cluster.partition.moves import (
     MoveBook,
     MoveStep,
 )
-from iotdb_cluster.payloads.moves import GroupStep
+from iotdb_cluster.payloads.moves import GroupStep, install_in, read_step
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, load_manifest
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Slot
 from tests.timeseries.content_hash import content_hash, series_hash
 
@@ -63,8 +67,29 @@ class MoveWatch:
                     self._fault(f"{fault} (group {member.group} adopts {new})")
             return new
 
+        self._watch_installs(member)
         vars(member.moves)["apply"] = watched
         vars(member.slots)["adopt"] = watched_adoption
+
+    def _watch_installs(self, member: DataGroupMember) -> None:
+        """After each turn, the member can serve the files of every install in its log."""
+        log, entries_saved, after_turn = member.raft.log, member.entries_saved, member.after_turn
+        installs = _installs_among(log.entries(log.first_index, log.last_index))
+
+        def watched_entries(entries: Sequence[Entry]) -> None:
+            installs.update(_installs_among(entries))
+            entries_saved(entries)
+
+        def watched_turn(now_ms: int) -> None:
+            after_turn(now_ms)
+            for entry_id, step in list(installs.items()):
+                if entry_id.index < log.first_index or not log.contains(entry_id):
+                    del installs[entry_id]
+                elif fault := _fault_of_offer(member, step):
+                    self._fault(f"34: {member.raft.me} has logged the install of move {step.move}, but {fault}")
+
+        vars(member)["entries_saved"] = watched_entries
+        vars(member)["after_turn"] = watched_turn
 
     def heard(self, book: MoveBook) -> None:
         """A node has applied so much of the meta log."""
@@ -128,6 +153,28 @@ class MoveWatch:
         if step.kind in UNCHANGED_AT and self._fenced.get(step.move, digest) != digest:
             yield f"22: what is in {paths} is not what was behind the fence"
         self.installs += bool(paths) and step.kind is MoveStep.INSTALL
+
+
+def _installs_among(entries: Iterable[Entry]) -> dict[EntryId, GroupStep]:
+    return {entry.id: read_step(entry.body) for entry in entries if install_in(entry.kind, entry.body)}
+
+
+def _fault_of_offer(member: DataGroupMember, step: GroupStep) -> str | None:
+    """Ask as a follower would. The offer itself is left out: it would displace those that the run needs."""
+    found = member.installs.find(step.move, digest_of(step), None)
+    if found is None:
+        return "does not find it"
+    sender = member._hooks.sender
+    vars(sender)["offer_paths"] = lambda paths: None
+    try:
+        content, paths = member.offer_install(found)
+    except RequestError as refusal:
+        return f"refuses: {refusal}"
+    finally:
+        del vars(sender)["offer_paths"]
+    if content.files != MoveContent.decode(step.content).files:
+        return "offers other files"
+    return next((f"lacks {path}" for path in paths if not member.context.disk.exists(path)), None)
 
 
 def orphans(disk: Disk, members: Iterable[DataGroupMember], dropped: Container[str] = ()) -> list[str]:

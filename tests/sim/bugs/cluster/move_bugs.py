@@ -7,10 +7,12 @@ from typing import Any
 from iotdb_cluster.controllers import moves
 from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.partition.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
+from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.raft.messages import AppendRequest
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
@@ -109,6 +111,24 @@ def deletions_do_not_move(original: Any) -> Any:
         original(self, entry_id, move, replace(content, deletions=()), spread)
 
     return install
+
+
+DISCARD_BUG = Bug("log_keeps_installs_whose_files_are_gone", LoggedInstalls, "last_up_to", lambda self, index: 0, 5)
+"""A flush does not shorten the log past an install. To be found by an abort after the install."""
+
+
+def _staging_record_is_served() -> Bug:
+    """A member serves what it has pulled last, and pulls a move again after a start. Each alone does no harm."""
+
+    def offer_install(self: DataGroupMember, install: GroupStep) -> Any:
+        return self._offer_staged(install.move, self.store.staging(install.move).content())
+
+    second = Bug("logged_move_is_pulled_again", LoggedInstalls, "has_move", lambda self, move: False, 0)
+    return Bug("staging_record_is_served", DataGroupMember, "offer_install", offer_install, budget=5, also=second)
+
+
+RESTART_BUG = _staging_record_is_served()
+"""To be found by a restart between the install and its commit, which random faults rarely hit."""
 
 
 def _blocks_pass_the_fence() -> Bug:

@@ -1,0 +1,83 @@
+"""A follower gets the files of an install entry whatever has happened to its leader, and aborts leave nothing."""
+
+import pytest
+
+from iotdb_cluster.timeseries.parquet.manifest import load_manifest
+from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
+from tests.sim.cluster.install_scene import MOVE_TIMEOUT_S, InstallScene
+from tests.sim.cluster.moving_scene import MINUTE_MS
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(("replicas", "cluster_format"), [(3, NEWEST_FORMAT), (2, NEWEST_FORMAT), (3, FORMAT_4)])
+def test_a_leader_that_restarts_with_an_uncommitted_install_serves_its_files(
+    replicas: int, cluster_format: int
+) -> None:
+    scene = InstallScene(replica_num=replicas)
+    for node in scene.nodes:
+        node.old_starts, node.old_format = 2, cluster_format
+    scene.start_move()
+    scene.restart_with_uncommitted_install()
+    scene.await_commit()
+    assert cluster_format == scene.first.node.cluster.state.format
+    assert 2 == len(set(scene.bucket_owners()))
+    for dead in scene.followers[:-1]:
+        scene.remove(dead)
+    scene.balanced()
+    scene.rest()
+
+
+def test_a_follower_gets_the_files_of_a_move_that_the_meta_log_has_forgotten() -> None:
+    scene = InstallScene().start_move()
+    scene.crash(scene.followers[0])
+    scene.until(lambda: scene.install_index(scene.first) is not None)
+    scene.first.longest_job_ms = 10 * MINUTE_MS  # No flush shortens its log.
+    scene.return_after_the_end(crashes_when=lambda: scene.record(scene.first) is None)
+    scene.await_commit()
+
+
+def test_a_leader_that_crashes_before_it_shortens_its_log_sends_no_discarded_install() -> None:
+    scene = InstallScene().start_move()
+    scene.crash(scene.followers[0])
+    scene.until(lambda: scene.install_index(scene.first) is not None)
+    scene.abort_move()
+
+    def has_flushed_the_discard() -> bool:
+        manifest = load_manifest(scene.first.disk, f"data/{scene.move.target}")
+        return manifest is not None and scene.move.number in manifest.ended_moves
+
+    scene.return_after_the_end(crashes_when=has_flushed_the_discard)
+    scene.await_commit()
+
+
+def test_no_move_starts_into_a_group_that_owes_a_discard() -> None:
+    scene = InstallScene().start_move()
+    *_, survivor = scene.followers
+    dead = [scene.first, scene.followers[0]]
+    for node in dead:
+        scene.crash(node)
+    scene.run_ms(2 * MOVE_TIMEOUT_S * 1_000 + 5 * scene.short_ms)
+    assert [scene.move.number] == scene.replica(survivor).store.staged_moves()
+    assert scene.move.number == survivor.node.cluster.state.moves.newest
+    waits = f"moves to data group {scene.move.target} wait until it has discarded the aborted move {scene.move.number}"
+    assert waits in survivor.node.report().change
+    for node in dead:
+        node.start()
+    scene.balanced()
+    scene.check_everything()
+
+
+def test_a_member_that_misses_a_discard_deletes_its_staged_files() -> None:
+    scene = InstallScene().start_move()
+    absent = scene.followers[0]
+    scene.until(lambda: scene.is_pulling(absent))
+    scene.crash(absent)
+    scene.abort_move()
+    scene.until(lambda: len(set(scene.bucket_owners())) == 2)
+    scene.run_ms(scene.short_ms)
+    absent.start()
+    assert [scene.move.number] == scene.replica(absent).store.staged_moves()
+    scene.balanced()
+    scene.rest()
+    assert [] == scene.replica(absent).store.staged_moves()
