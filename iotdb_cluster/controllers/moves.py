@@ -64,8 +64,7 @@ class MoveController:
         self._plan: tuple[tuple[SlotTransfer, ...], frozenset[NodeId]] = (), frozenset()
 
     def moving_headers(self, meta: MetaGroupMember, roster: Roster) -> frozenset[NodeId]:
-        groups = {group for record in meta.state.moves.records for group in (record.move.source, record.move.target)}
-        return frozenset(map(NodeId, groups)) | self._current_plan(roster, meta.state)[1]
+        return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state)[1]
 
     def _current_plan(self, roster: Roster, state: MetaState) -> tuple[tuple[SlotTransfer, ...], frozenset[NodeId]]:
         """The next moves, and the headers that have slots to give or to get.
@@ -85,17 +84,20 @@ class MoveController:
         return self._plan
 
     def check_meta_group(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> None:
-        """As leader of the meta group, plan, start the next moves and abort those without progress."""
+        """As leader of the meta group, plan, start the next moves and abort those that are stuck or useless."""
         book, placement = meta.state.moves, meta.state.placement
         undecided = {record.move.number: record for record in book.records if record.decision is None}
         self._unchanged_since = {number: seen for number, seen in self._unchanged_since.items() if number in undecided}
         for number, record in undecided.items():
             was_copied, since_ms = self._unchanged_since.get(number, (None, 0))
-            if was_copied != record.copied:
+            if NodeId(record.move.target) in roster.leaving:
+                # The slots would have to move again, and the removal would wait for both copies.
+                self._abort(number, now_ms)
+            elif was_copied != record.copied:
                 self._unchanged_since[number] = (record.copied, now_ms)
             elif now_ms - since_ms >= self._timeout_ms(record, placement):
                 log.warning("move_without_progress", move=number)
-                self._propose(META_GROUP, ("abort", number), progress_payload(MetaStep.ABORT, number), now_ms)
+                self._abort(number, now_ms)
         if not all(map(roster.is_settled_group, roster.groups)):
             return
         may_plan = placement.due and not any(map(placement.awaits_sizes, placement.due))
@@ -105,6 +107,9 @@ class MoveController:
         for transfer in self._current_plan(roster, meta.state)[0]:
             payload = intend_payload(GroupId(transfer.source), GroupId(transfer.target), transfer.slots)
             self._propose(META_GROUP, ("intend", book.newest, transfer), payload, now_ms)
+
+    def _abort(self, move: int, now_ms: int) -> None:
+        self._propose(META_GROUP, ("abort", move), progress_payload(MetaStep.ABORT, move), now_ms)
 
     def _timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
         """All files of a database are divided before any of its buckets is copied."""

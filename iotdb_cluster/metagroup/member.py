@@ -170,7 +170,7 @@ class MetaGroupMember(RaftMember):
         if self._leads_since_ms is None or now_ms - self._leads_since_ms < window_ms:
             raise ChangeRunning("the meta group has a new leader, which does not know yet who is alive: ask again")
         live = {peer for peer, seen in self.raft.progress.items() if seen.last_contact_ms > now_ms - window_ms}
-        return checked_change(payload, self.state.roster, frozenset(live | {self.raft.me}))
+        return checked_change(payload, self.state.roster, self.state.moves, frozenset(live | {self.raft.me}))
 
     async def catch_up(self, deadline: Deadline) -> None:
         await self.wait_applied(await self.read_index(deadline), deadline)

@@ -130,6 +130,11 @@ class MoveBook:
         return {slot: NodeId(move.target) for move in undecided for slot in move.slots}
 
     @property
+    def groups(self) -> frozenset[GroupId]:
+        """The sources and targets of all moves that are not over."""
+        return frozenset(group for record in self.records for group in (record.move.source, record.move.target))
+
+    @property
     def owed_discards(self) -> dict[GroupId, int]:
         """The groups that have not reported the DISCARD of an aborted move yet, each with the oldest such move."""
         owed: dict[GroupId, int] = {}
