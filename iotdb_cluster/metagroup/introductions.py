@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.clock import Clock
+from iotdb_cluster.metagroup.foreign_callers import ForeignCallers
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.settings import Settings
@@ -40,6 +41,7 @@ class Introductions:
         self.newest_format = NEWEST_FORMAT
         self.format_conflicts: dict[str, str] = {}
         """By meta address: why a node that this one calls has no format in common with it. Replaced, not changed."""
+        self.foreign_callers = ForeignCallers(clock)
         self.rpc_port = settings.rpc_port
         """The second port for clients; 0 if it is not served."""
 
@@ -74,6 +76,8 @@ class Introductions:
         """The answer to the introduction of a peer; `refusal` says why the peer is not accepted."""
         state = self._state()
         refusal, removed_at = self.refusal_of(peer), None
+        if self._is_of_other_cluster(peer):
+            self.foreign_callers.note(peer.node)
         if peer.node.identifier in state.tombstones:
             removed_at = state.applied
             refusal = f"node {peer.node.identifier} was removed; start with an empty directory and add the node again"
@@ -113,6 +117,10 @@ class Introductions:
         if is_founding and peer.seed_list != self._seed_list:
             return f"seed_nodes are {peer.seed_list} there and {self._seed_list} here: make the lists equal"
         return self._fault_of_starts(peer)
+
+    def _is_of_other_cluster(self, peer: Introduction) -> bool:
+        own = self._identity().cluster_id
+        return own is not None and peer.cluster_id not in (None, own)
 
     def _format_conflict(self, peer: Introduction) -> str | None:
         """Why one of the two nodes cannot read what the other one sends, or None."""

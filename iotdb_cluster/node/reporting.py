@@ -80,6 +80,7 @@ def node_report(
         },
         election_timeout_ms=context.settings.election_timeout_max_ms,
         cut_off_from=cut_off_from,
+        foreign_callers=introductions.foreign_callers.recent(),
         damaged_groups=_damaged_groups(state, groups, is_under_repair),
         samples=(
             *context.metrics.samples(),

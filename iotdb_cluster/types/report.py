@@ -161,6 +161,8 @@ class Report:
     """The setting `election_timeout_max_ms`; 0 before 0.4."""
     cut_off_from: tuple[NodeId, ...] = ()
     """The nodes that run, but cannot call this one or cannot be called by it."""
+    foreign_callers: tuple[str, ...] = ()
+    """The meta addresses of nodes of another cluster that have called this one lately."""
     damaged_groups: tuple[NodeId, ...] = ()
     """The data groups with a damaged file on this node. The name of the file would reveal that of a database."""
 

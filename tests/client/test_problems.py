@@ -67,6 +67,7 @@ def test_an_idle_cluster_has_no_problem_and_needs_no_second_survey():
         (healthy(3, is_stopping=True), "node_stopping", ["Start it again"]),
         (blind(3, group(None, None, 3)), "node_starting", ["has not met its cluster"]),
         (blind(3, node=STRANGER), "node_emptied", ["empty data directory", "iotdb-cluster replace 3"]),
+        (healthy(3, foreign_callers=("b:9003",)), "called_by_other_cluster", ["(b:9003)", "replace ID"]),
         (healthy(3, cut_off_from=(1,)), "partly_cut_off", ["127.0.0.1:9003 and 127.0.0.1:9001 cannot", "firewall"]),
         (healthy(3, disk_free_bytes=99 * MIB, disk_reserve_bytes=100 * MIB), "disk_full", ["99 MB", "is 100"]),
         (healthy(3, disk_free_bytes=100 * MIB, disk_reserve_bytes=100 * MIB), "disk_low", ["100 MB", "Make room"]),
@@ -108,7 +109,7 @@ def test_a_member_of_another_cluster_decides_nothing_even_if_its_log_is_longer()
     other = report(
         3, group(None, 77, 77, term=9), node=STRANGER, members=(STRANGER,), cluster_id="cd", table_version=99
     )
-    survey = Survey([healthy(1), healthy(2), other])
+    survey = Survey([healthy(1, format_conflicts={"127.0.0.1:9003": "it has format 9"}), healthy(2), other])
     assert (NODES, 1) == (survey.members, survey.groups[None].leader)
     assert_only(find_problems(survey), "node_of_other_cluster", THIRD, "cd, not ab", "iotdb-cluster replace 3")
 
@@ -291,6 +292,10 @@ def test_a_stuck_move_names_the_disk_or_the_node_that_it_waits_for():
     assert "wait for 127.0.0.1:9003" in problems(*moving("moved", {}, {}))[-1].message
 
 
+def test_a_move_that_is_never_discarded_is_stuck():
+    assert_only(problems(*moving("given up", {}, {}, {})), "move_stuck", "move 7", "Later moves may wait")
+
+
 def test_a_move_is_not_stuck_while_an_older_node_may_work_on_it():
     older = {"idle_ms": None}
     assert () == problems(*moving("copying", {}, {}, older))
@@ -303,6 +308,7 @@ def test_the_report_of_an_older_node_shows_no_problem_for_the_fields_that_it_lac
     raw = json.loads(moving("copying", {}, {}, {})[2].to_json())
     for name in ("unbalancing_databases", "client_ports", "election_timeout_ms", "cut_off_from", "damaged_groups"):
         del raw[name]
+    del raw["foreign_callers"]
     for each in raw["groups"]:
         del each["regressed"], each["may_lag_by_move"]
     del raw["moves"][0]["idle_ms"], raw["moves"][0]["lacks_room"]

@@ -22,6 +22,8 @@ import typer.main
 
 import iotdb_cluster
 from iotdb_cluster import errors
+from iotdb_cluster.client.admin.health.checks import CHECKS
+from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.status import CopyStatus, MoveStatus
 from iotdb_cluster.gateway.monitoring import MEANINGS
 from tests.backup.conftest import Server
@@ -263,11 +265,12 @@ def json_keys(path: str, found: object) -> Iterator[str]:
 
 
 def declared() -> Iterator[str]:
-    """What one node without TLS never shows."""
-    for path, kind in ((".moves[]", MoveStatus), (".moves[].copies[]", CopyStatus)):
+    """What one healthy node without TLS never shows."""
+    for path, kind in ((".moves[]", MoveStatus), (".moves[].copies[]", CopyStatus), (".problems[]", Problem)):
         yield from (f"json status --json: {path}.{field.name}" for field in fields(kind))
-    for name in MEANINGS.keys() & {"peer_round_trip_seconds", "certificate_expiry_days"}:
+    for name in MEANINGS.keys() & {"peer_round_trip_seconds", "certificate_expiry_days", "problem"}:
         yield f"metric iotdb_{name}"
+    yield from (f"problem {check.kind}" for check in CHECKS)
 
 
 def offered(folder: Path) -> set[str]:

@@ -10,6 +10,11 @@ from iotdb_cluster.types.report import MoveReport, group_name
 STUCK_MS = 60_000
 """A move is stuck if no node has seen progress for this long. Its size and its age do not matter."""
 
+_EFFECTS = {
+    "fenced": "Writes to its data wait. ",
+    "given up": "Later moves may wait until its target has discarded the copy. ",
+}
+
 
 def stuck(survey: Survey) -> Iterator[Finding]:
     for move in survey.newest.moves:
@@ -35,7 +40,7 @@ def _may_progress_unseen(survey: Survey, move: MoveReport, views: Mapping[NodeId
 
 
 def _why(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> str:
-    effect = "Writes to its data wait. " if move.state == "fenced" else ""
+    effect = _EFFECTS.get(move.state, "")
     if full := [node for node, view in views.items() if view.lacks_room]:
         return f"{effect}Its files do not fit on the disk of {survey.addresses_of(full)}: make room there"
     involved = sorted({*_voters(survey, move.source), *_voters(survey, move.target)})

@@ -47,6 +47,18 @@ def of_other_cluster(survey: Survey) -> Iterator[Finding]:
             )
 
 
+def called_by_other_cluster(survey: Survey) -> Iterator[Finding]:
+    """The other side of `of_other_cluster`. Without it, a second cluster would look healthy to its own clients."""
+    for report in survey.reports.values():
+        if report.foreign_callers:
+            yield about_node(
+                report.node,
+                f"is called by nodes of another cluster ({', '.join(report.foreign_callers)}), which expect a member "
+                "at this address. If it lost its directory and belongs to them, stop it, and run 'iotdb-cluster "
+                "replace ID' with the identifier from their status. If that cluster was given up, stop its nodes.",
+            )
+
+
 def emptied(survey: Survey) -> Iterator[Finding]:
     for node in survey.silent:
         stranger = _stranger_at(survey, node)
@@ -87,8 +99,11 @@ def regressed_groups(survey: Survey, node: NodeId) -> list[str]:
 
 
 def format_conflict(survey: Survey) -> Iterator[Finding]:
+    # A second cluster may have a newer format. An upgrade would be the wrong remedy for that.
+    strangers = {address_text(node.meta_address) for node in survey.silent if _stranger_at(survey, node) is not None}
     for address, reason in sorted(survey.format_conflicts.items()):
-        yield Finding(f"node {address}", f"{address} is refused: {reason}")
+        if address not in strangers:
+            yield Finding(f"node {address}", f"{address} is refused: {reason}")
 
 
 def partly_cut_off(survey: Survey) -> Iterator[Finding]:
