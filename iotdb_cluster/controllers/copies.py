@@ -79,7 +79,7 @@ class CopyController:
     def is_copied(self, member: DataGroupMember, move: int) -> bool:
         """True once a majority of the group has the bulk, this node included. An install needs a majority."""
         progress, membership = self.progress.get(move), member.raft.membership
-        if progress is None or membership is None or not progress.is_copied:
+        if progress is None or progress.replica is not member or membership is None or not progress.is_copied:
             return False
         count = len(membership.voters & {*progress.copied_at, self._context.me.identifier})
         return 2 * count > len(membership.voters)
@@ -87,7 +87,9 @@ class CopyController:
     def content_to_install(self, move: int) -> MoveContent | None:
         """The content of a move behind its fence; None until all of it is durable here."""
         progress = self.progress.get(move)
-        return None if progress is None else progress.ready
+        if progress is None or progress.replica is None:
+            return None
+        return progress.ready if progress.replica is self._groups.get(progress.replica.group) else None
 
     def want_install(self, group: GroupId, step: GroupStep) -> None:
         """Pull the files of an install entry. This member can't accept the entry without them."""
@@ -112,11 +114,17 @@ class CopyController:
         await self._copy_urgent()
         await self._leftovers.delete(self._cluster.state.moves)
         for record, member in self._incoming():
-            progress = self.progress.setdefault(record.move.number, CopyProgress())
+            progress = self._progress_of(member, record.move.number)
             if not progress.is_copied:
                 await self._attempt(record.move.number, self._copy(member, record, fenced=False))
             elif not record.copied and member.raft.is_leader and not self.is_copied(member, record.move.number):
                 await self._attempt(record.move.number, self._ask_members(member, record))
+
+    def _progress_of(self, member: DataGroupMember, move: int) -> CopyProgress:
+        progress = self.progress.get(move)
+        if progress is None or progress.replica is not member:
+            progress = self.progress[move] = CopyProgress(member)
+        return progress
 
     def _incoming(self) -> list[tuple[MoveRecord, DataGroupMember]]:
         """The undecided moves into groups of this node whose install is neither in the log here nor applied."""
@@ -139,7 +147,7 @@ class CopyController:
             if number not in self._pulling and (wanted := self._wanted_installs.pop(number, None)):
                 await self._attempt(number, self._copy_for_install(*wanted))
         for record, member in self._incoming():
-            progress = self.progress.setdefault(record.move.number, CopyProgress())
+            progress = self._progress_of(member, record.move.number)
             if record.copied and progress.ready is None and record.move.number not in self._pulling:
                 await self._attempt(record.move.number, self._copy(member, record, fenced=True))
 
@@ -240,7 +248,7 @@ class CopyController:
         offer = await self._ask_for_offer(leader, group, step.move, self._copier.call_timeout_ms, digest=digest)
         if offer.content.files != content.files:
             raise Busy(f"{leader} leads data group {group}, but offers other files than its install entry names")
-        has_bulk = self.progress.setdefault(step.move, CopyProgress()).is_copied
+        has_bulk = self._progress_of(member, step.move).is_copied
         source = MoveSource(leader, group, content, offer.paths)
         await self._pull(member, step.move, step.slots, source, pace=Pace.AT_ONCE if has_bulk else Pace.LATE)
 

@@ -47,6 +47,8 @@ class Pace(Enum):
 
 @dataclass(slots=True)
 class CopyProgress:
+    replica: DataGroupMember | None = None
+    """The replica that has the files. They are deleted with it, and this node may get a new one during the move."""
     is_copied: bool = False
     """True once the bulk is here."""
     source: Node | None = None

@@ -1,5 +1,7 @@
 """Copies of moved slots: urgent files come first, and a majority has the bulk before there is a fence."""
 
+import shutil
+from copy import copy
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -344,3 +346,14 @@ def test_a_copy_that_keeps_failing_is_a_warning_once_a_minute(world):
         warned_at += [(world.now_ms, each["reason"]) for each in logs if each["event"] == "move_copy_waits"]
     reason = str(OutcomeUnknown("no answer"))
     assert [(WARN_AFTER_MS, reason), (WARN_AFTER_MS + WARN_AGAIN_MS, reason)] == warned_at
+
+
+def test_a_replica_that_is_made_again_does_not_count_on_the_files_of_the_dropped_one(world, tmp_path):
+    world.book = MoveBook().plan(SOURCE, TARGET, [1]).report_copied(1)
+    world.source.offer(1, pieces=1)
+    world.look()
+    shutil.rmtree(tmp_path / "data/1")
+    world.target = copy(world.target)
+    assert world.copies.content_to_install(1) is None
+    assert ("read", 1, 0) in world.look()
+    assert world.copies.content_to_install(1) is not None
