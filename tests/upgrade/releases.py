@@ -108,12 +108,21 @@ class Machine:
         return "".join(path.read_text() for path in files if path.exists())
 
 
+def _are_the_members(reports):
+    return all(each and not each.blind and not each.change and len(each.members) == len(reports) for each in reports)
+
+
+def wait_until_changed(machines):
+    """Wait until these are the members, and nothing changes. Clients may go on writing."""
+    wait_for(lambda: _are_the_members([machine.report() for machine in machines]), "the change has ended", 180)
+
+
 def wait_until_settled(machines):
     """Wait until these are the members, nothing changes, and each replica has applied its log."""
 
     def is_settled():
         reports = [machine.report() for machine in machines]
-        if any(each is None or each.blind or each.change or len(each.members) != len(machines) for each in reports):
+        if not _are_the_members(reports):
             return False
         groups = [group for each in reports for group in each.groups]
         is_led = all(group.leader is not None and group.last_applied == group.last_index for group in groups)

@@ -14,7 +14,15 @@ from tests.process.clusters import GROUPS, Writer, all_written
 from tests.process.conftest import wait_for
 from tests.upgrade.content import as_printed_now, content_at
 from tests.upgrade.make_fixtures import flush, stopped_cluster, write
-from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled
+from tests.upgrade.releases import (
+    PROJECT,
+    RELEASE_0_3_0,
+    Machine,
+    Release,
+    kill_all,
+    wait_until_changed,
+    wait_until_settled,
+)
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -49,18 +57,31 @@ def machines(tmp_path):
     kill_all(found)
 
 
-@pytest.mark.parametrize(("number", "version"), [(2, "0.1.0"), (3, "0.2.0"), (4, "0.3.0")])
-def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version):
-    old = Release.unpacked(number, tmp_path)
+def steady_writers(machines):
+    cluster = SimpleNamespace(nodes=[SimpleNamespace(ip=each.host, client_port=each.client_port) for each in machines])
+    return [Writer(cluster, group) for group in GROUPS[:3]]
+
+
+def assert_nothing_is_lost(machine, writers):
+    with Session(machine.address) as session:
+        for writer in writers:
+            found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
+            assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
+
+
+@pytest.mark.parametrize(
+    ("number", "version", "commit"),
+    [(2, "0.1.0", None), (3, "0.2.0", None), (4, "0.3.0", RELEASE_0_3_0), (4, "0.3.2", None)],
+)
+def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version, commit):
+    old = Release.unpacked(number, tmp_path, commit)
     for machine in machines:
         machine.start(old, machines, log_keep_entries=200)
     wait_until_settled(machines)
     write(old, machines[0], 1, "files")
     flush(old, machines)
-    cluster = SimpleNamespace(nodes=[SimpleNamespace(ip=each.host, client_port=each.client_port) for each in machines])
-    writers = [Writer(cluster, group) for group in GROUPS[:3]]
+    writers = steady_writers(machines)
     first, second, third = machines
-    keeps_format = number == NEWEST_FORMAT
     try:
         # The first node also goes back once, which is possible until the upgrade is complete.
         steps = [(first, THIS), (first, old), (first, THIS), (second, THIS)]
@@ -69,9 +90,9 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
             wait_for(all_written(writers, 100), "writes go on", 120)
             if turn in (2, 5):
                 write(old, machine, 2 if turn == 2 else 3, "files")
-        assert (number, keeps_format, [version, VERSION, VERSION]) == upgrade_of(first)
+        assert (number, False, [version, VERSION, VERSION]) == upgrade_of(first)
         advice = f"the upgrade is not complete; upgrade or start 127.0.0.1:{third.meta_port}"
-        assert keeps_format != (advice in status(first))
+        assert advice in status(first)
         asked = ("-m", "iotdb_cluster.cli.main", "status", "--meta", f"{first.host}:{first.meta_port}")
         wait_for(lambda: old.python(*asked, stdout=subprocess.DEVNULL).wait(120) == 0, "the old status passes", 120)
         before = without_writers(content_at(third, number))
@@ -84,12 +105,7 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
             writer.stop()
     for machine in machines:
         assert before == without_writers(content_at(machine, number))
-        with Session(machine.address) as session:
-            for writer in writers:
-                found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
-                assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
-    if keeps_format:
-        return
+        assert_nothing_is_lost(machine, writers)
 
     third.stop()
     third.start(old, machines)
@@ -100,6 +116,41 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     newcomer.start(old, [first, second], joins=True)
     assert 2 == newcomer.process.wait(120)
     assert f"install release {VERSION} or later" in newcomer.log()
+
+
+def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path):
+    """Both releases offer and pull moves, hand groups over, drop databases and refuse requests for moved slots."""
+    old = Release.unpacked(4, tmp_path)
+    members = first, second, third = list(machines)
+    for machine, release in ((first, THIS), (second, old), (third, old)):
+        machine.start(release, members)
+    wait_until_settled(members)
+    for turn, machine in ((1, first), (2, second)):
+        write(old, machine, turn, "files")
+        flush(old, members)
+    before = without_writers(content_at(second, 4))
+    writers = steady_writers(members)
+    newcomer = Machine(tmp_path / "n4", "127.0.0.1")
+    machines.append(newcomer)
+    try:
+        newcomer.start(THIS, members, joins=True)
+        wait_until_changed(machines)
+        removal = ("-m", "iotdb_cluster", "-r", third.host, third.meta_port, "-c", first.directory)
+        assert 0 == THIS.python(*removal).wait()
+        members = [first, second, newcomer]
+        wait_until_changed(members)
+        wait_for(all_written(writers, 100), "writes go on", 120)
+    finally:
+        for writer in writers:
+            writer.stop()
+    assert (4, False, ["0.3.2", VERSION, VERSION]) == upgrade_of(first)
+
+    # Nothing of the new format has been stored, so the earlier release still opens these directories.
+    for machine in (first, newcomer):
+        restart(machine, old, members)
+    for machine in members:
+        assert before == without_writers(content_at(machine, 4))
+        assert_nothing_is_lost(machine, writers)
 
 
 def test_the_release_of_format_3_refuses_later_backups_and_changes_nothing(machines, tmp_path):
