@@ -28,6 +28,10 @@ bind_address: ""
 # brackets for IPv6. Only read when a node starts for the first time.
 seed_nodes: "127.0.0.1:9003:40010,127.0.0.1:9004:40011,127.0.0.1:9005:40012"
 
+# How long a node with an empty directory listens for members of an earlier cluster before it bootstraps a new
+# one. -1: three times election_timeout_max_ms, or not at all if only this machine can connect.
+bootstrap_listen_ms: -1
+
 # Nodes of clusters with different names reject each other.
 cluster_name: "default"
 

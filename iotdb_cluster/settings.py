@@ -78,6 +78,12 @@ def host_fault(host: str) -> str | None:
     return None
 
 
+def is_callable_address(host: str, port: int) -> bool:
+    """Check an address that an unproven caller has named. Sockets raise other errors than `OSError` for some."""
+    is_plain = re.fullmatch(r"(?a)(?!.*\.\.)[\w.:-]+(%\w{1,15})?", host) is not None
+    return is_plain and _advertised(host) is None and 0 < port < 65_536
+
+
 def _advertised(host: str) -> str | None:
     """Check an address that other nodes connect to. The address for all interfaces is refused."""
     with suppress(ValueError):
@@ -175,6 +181,12 @@ class Settings:
         "The first nodes, as ip:meta_port:data_port, separated by commas. Use the same list on all of them, and "
         "brackets for IPv6. Only read when a node starts for the first time.",
         _seeds,
+    )
+    bootstrap_listen_ms: int = CLUSTER.setting(
+        -1,
+        "How long a node with an empty directory listens for members of an earlier cluster before it bootstraps a new "
+        "one. -1: three times election_timeout_max_ms, or not at all if only this machine can connect.",
+        _between(-1, 86_400_000),
     )
     cluster_name: str = CLUSTER.setting(
         "default", "Nodes of clusters with different names reject each other.", _not_empty
@@ -441,6 +453,17 @@ class Settings:
     @property
     def seeds(self) -> tuple[SeedNode, ...]:
         return parse_seed_nodes(self.seed_nodes)
+
+    @property
+    def member_call_ms(self) -> int:
+        """Within this time, a running node calls each member of its cluster, even if it has no leader."""
+        return 3 * self.election_timeout_max_ms
+
+    @property
+    def listen_before_bootstrap_ms(self) -> int:
+        if self.bootstrap_listen_ms >= 0:
+            return self.bootstrap_listen_ms
+        return 0 if self.is_loopback_only else self.member_call_ms
 
     @property
     def is_loopback_only(self) -> bool:

@@ -141,6 +141,9 @@ def replace(
 
     Both may have the same address. 'iotdb-cluster status' shows the identifiers. The exit status is 0 only if the old
     node is gone.
+
+    On a machine that has lost its data directory, the configuration needs no change. If the machine has bootstrapped a
+    second cluster meanwhile, that data is kept in the subdirectory left-IDENTIFIER.
     """
     raise typer.Exit(BackgroundNode(conf, say).replace(NodeId(old), timeout_s))
 

@@ -3,6 +3,7 @@
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotAuthenticated, RequestError, StartRefused
 from iotdb_cluster.metagroup.introductions import Introductions
@@ -11,7 +12,7 @@ from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.report import NO_ANSWER_YET
+from iotdb_cluster.types.report import NO_ANSWER_YET, ForeignCaller
 
 log = structlog.get_logger()
 
@@ -22,10 +23,13 @@ ASK_MS = 250
 class Founder:
     """Asks the seed nodes who they are, until the first membership is known here."""
 
-    def __init__(self, context: Context, cluster: ClusterView, introductions: Introductions, node: OwnNode) -> None:
+    def __init__(
+        self, context: Context, cluster: ClusterView, introductions: Introductions, others: OtherClusters, node: OwnNode
+    ) -> None:
         self._context = context
         self._cluster = cluster
         self._introductions = introductions
+        self._others = others
         self._node = node
         self._seeds = context.settings.seeds
         self._met: dict[tuple[str, int], Node] = {}
@@ -41,13 +45,25 @@ class Founder:
                 f"{own[0]}:{own[1]} is not among seed_nodes ({self._context.settings.seed_nodes}): "
                 "a node that is to join a running cluster is started by 'iotdb-cluster add' or sbin/add-node.sh"
             )
+        listening = Deadline.after(self._context.clock, self._context.settings.listen_before_bootstrap_ms)
         while not self._cluster.state.is_founded:
             for seed in self._seeds:
                 if (seed.ip, seed.meta_port) != own:
                     await self._ask(seed.ip, seed.meta_port)
             self._node.waits_for = dict(self._absent)
-            self._found_if_complete()
+            if await self._may_bootstrap(listening):
+                self._found_if_complete()
             await pause(Deadline.after(self._context.clock, ASK_MS))
+
+    async def _may_bootstrap(self, listening: Deadline) -> bool:
+        """False while this node listens for members of an earlier cluster. Raises `StartRefused` if it hears one."""
+        if self._cluster.member is not None:
+            return True  # the bootstrap has begun, and the other seed nodes may have completed it
+        has_listened = listening.has_passed(self._context.clock.now_ms())
+        await self._others.call_back(at_once=has_listened)
+        if callers := self._others.callers:
+            raise _address_in_use(max(callers, key=lambda caller: caller.member is not None))
+        return has_listened
 
     async def _ask(self, ip: str, meta_port: int) -> None:
         context, address = self._context, f"{ip}:{meta_port}"
@@ -75,10 +91,12 @@ class Founder:
     def _check_place(self, peer: Introduction) -> None:
         """Raise `StartRefused` if the seed node belongs to a cluster without this node."""
         if peer.members and self._context.me.identifier not in [node.identifier for node in peer.members]:
+            if (caller := self._others.as_caller(peer)) is not None:
+                raise _address_in_use(caller)
             raise StartRefused(
                 f"{peer.node} belongs to a running cluster that does not know this node (identifier "
                 f"{self._context.me.identifier}): add it to the cluster instead of starting it as a seed "
-                "node; if it lost its disk, its old identifier has to be removed, too"
+                "node, with 'iotdb-cluster add'"
             )
 
     def _found_if_complete(self) -> None:
@@ -92,3 +110,12 @@ class Founder:
         if self._said.get(address) != what:
             self._said[address] = what
             log.info("seed_node", address=address, status=what)
+
+
+def _address_in_use(caller: ForeignCaller) -> StartRefused:
+    return StartRefused(
+        f"this data directory is empty, but {caller.node} belongs to a cluster that has a member at this address. If "
+        f"the directory of that member is lost, run '{caller.replace_command}', which needs a majority of that "
+        "cluster. If it is not, check data_dir and that its disk is mounted. If that cluster is lost for good, stop "
+        "its nodes, and start again to bootstrap a new one"
+    )

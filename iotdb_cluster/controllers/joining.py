@@ -3,6 +3,7 @@
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import MalformedInput, NotAuthenticated, RemoteError, RequestError, StartRefused
 from iotdb_cluster.metagroup.introductions import Introductions
@@ -20,34 +21,55 @@ ASK_MS = 500
 
 
 class Joiner:
-    """Asks the seed nodes in turn to add this node, until its own copy of the meta log includes it."""
+    """Asks the seed nodes in turn to add this node, until its own copy of the meta log includes it.
 
-    def __init__(self, context: Context, cluster: ClusterView, introductions: Introductions, node: OwnNode) -> None:
+    A node that replaces a lost one may have no running seed node. It then asks the members that call its address.
+    """
+
+    def __init__(
+        self, context: Context, cluster: ClusterView, introductions: Introductions, others: OtherClusters, node: OwnNode
+    ) -> None:
         self._context = context
         self._cluster = cluster
         self._introductions = introductions
+        self._others = others
         self._node = node
         self._is_removed = False
+        self._has_found_cluster = False
         self._said: dict[tuple[str, int], str] = {}
 
     async def run(self) -> None:
         """Return when the node is on the ring, or removed; raises `StartRefused` if all seed nodes refuse it."""
         own = self._context.me.meta_address
-        seeds = [seed for seed in self._context.settings.seeds if (seed.ip, seed.meta_port) != own]
-        if not seeds:
-            raise StartRefused("seed_nodes names no other node: it must name nodes of the cluster that is to be joined")
+        seeds = [(seed.ip, seed.meta_port) for seed in self._context.settings.seeds if (seed.ip, seed.meta_port) != own]
+        listening = Deadline.after(self._context.clock, self._context.settings.member_call_ms)
         while not self._is_in:
             refusals: list[str] = []
             was_heard = False
             for seed in seeds:
-                refusal, is_welcome = await self._ask(seed.ip, seed.meta_port)
+                refusal, is_welcome = await self._ask(*seed)
                 was_heard = was_heard or is_welcome
                 refusals += [refusal] if refusal is not None else []
                 if self._is_in or self._is_removed:
                     return
-            if refusals and not was_heard and not self._cluster.state.is_founded:
-                raise StartRefused(f"this node can't join: {refusals[0]}")
+            if unasked := [address for address in await self._calling_members() if address not in seeds]:
+                seeds += unasked
+                continue
+            if not was_heard and not self._cluster.state.is_founded:
+                if refusals:
+                    raise StartRefused(f"this node can't join: {refusals[0]}")
+                if not seeds and listening.has_passed(self._context.clock.now_ms()):
+                    raise StartRefused(
+                        "seed_nodes names no other node, and no cluster calls this address: it must name nodes of the "
+                        "cluster that is to be joined"
+                    )
             await pause(Deadline.after(self._context.clock, ASK_MS))
+
+    async def _calling_members(self) -> list[tuple[str, int]]:
+        if self._has_found_cluster or self._cluster.state.is_founded:
+            return []
+        await self._others.call_back()
+        return [each.node.meta_address for each in self._others.callers]
 
     @property
     def _is_in(self) -> bool:
@@ -76,6 +98,7 @@ class Joiner:
         if peer.blind:
             self._say(ip, meta_port, f"{peer.node} knows no cluster yet")
             return None, True
+        self._has_found_cluster = True
         try:
             await self._ask_to_be_added(peer.node)
         except RemoteError as refusal:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.report import Report
 
 
@@ -17,6 +18,9 @@ class OwnNode(Protocol):
 
     def remember_address(self, node: Node) -> None:
         """Remember the address of a node until the meta log has it."""
+
+    def note_hello(self, peer: Introduction) -> None:
+        """A caller has introduced itself. It has proved nothing yet."""
 
     def found_cluster(self, founders: Sequence[Node]) -> None:
         """Found the cluster with the other seed nodes, which are all known now."""

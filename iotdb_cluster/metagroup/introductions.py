@@ -5,7 +5,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.clock import Clock
-from iotdb_cluster.metagroup.foreign_callers import ForeignCallers
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.settings import Settings
@@ -41,7 +40,8 @@ class Introductions:
         self.newest_format = NEWEST_FORMAT
         self.format_conflicts: dict[str, str] = {}
         """By meta address: why a node that this one calls has no format in common with it. Replaced, not changed."""
-        self.foreign_callers = ForeignCallers(clock)
+        self.foreign_members: dict[NodeId, str] = {}
+        """The members at whose address another cluster responded last, with its id. Replaced, not changed."""
         self.rpc_port = settings.rpc_port
         """The second port for clients; 0 if it is not served."""
 
@@ -49,6 +49,11 @@ class Introductions:
     def client_port(self) -> int:
         """Where clients reach this node."""
         return self.rpc_port or self._settings.local_client_port
+
+    @property
+    def cluster_id(self) -> bytes | None:
+        """The cluster of this node's directory. After a start, the applied state may not have it yet."""
+        return self._identity().cluster_id
 
     def own(self) -> Introduction:
         """The introduction that this node sends first on each connection to another node."""
@@ -76,8 +81,6 @@ class Introductions:
         """The answer to the introduction of a peer; `refusal` says why the peer is not accepted."""
         state = self._state()
         refusal, removed_at = self.refusal_of(peer), None
-        if self._is_of_other_cluster(peer):
-            self.foreign_callers.note(peer.node)
         if peer.node.identifier in state.tombstones:
             removed_at = state.applied
             refusal = f"node {peer.node.identifier} was removed; start with an empty directory and add the node again"
@@ -93,6 +96,8 @@ class Introductions:
         """Why a connection with this answer to `hello` must not be used, or None."""
         conflict = self._format_conflict(peer)
         self.note_format_conflict(peer.node.meta_address, conflict)
+        if expected is not None:
+            self._note_cluster_at(expected, peer.cluster_id)
         if conflict is not None:
             return conflict
         if peer.refusal is not None:
@@ -118,10 +123,6 @@ class Introductions:
             return f"seed_nodes are {peer.seed_list} there and {self._seed_list} here: make the lists equal"
         return self._fault_of_starts(peer)
 
-    def _is_of_other_cluster(self, peer: Introduction) -> bool:
-        own = self._identity().cluster_id
-        return own is not None and peer.cluster_id not in (None, own)
-
     def _format_conflict(self, peer: Introduction) -> str | None:
         """Why one of the two nodes cannot read what the other one sends, or None."""
         own = self.own()
@@ -139,6 +140,14 @@ class Introductions:
         with self._guard:
             others = {each: why for each, why in self.format_conflicts.items() if each != address}
             self.format_conflicts = others if conflict is None else {**others, address: conflict}
+
+    def _note_cluster_at(self, member: NodeId, cluster_id: bytes | None) -> None:
+        """Remember for the node's report whether another cluster responds at the address of a member."""
+        with self._guard:
+            others = {each: named for each, named in self.foreign_members.items() if each != member}
+            if cluster_id is not None and self.cluster_id not in (None, cluster_id):
+                others[member] = cluster_id.hex()
+            self.foreign_members = others
 
     def identified(self, node: Node) -> Node | None:
         """The node of an authenticated caller. None if another node has its identifier: `addNode` will refuse it."""

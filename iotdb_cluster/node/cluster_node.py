@@ -20,6 +20,7 @@ from iotdb_cluster.controllers.group_maker import GroupMaker, founding_in_log, n
 from iotdb_cluster.controllers.joining import Joiner
 from iotdb_cluster.controllers.loop import ControlLoop
 from iotdb_cluster.controllers.move_files import MoveSettings
+from iotdb_cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.controllers.repair import RepairController
 from iotdb_cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.controllers.rollups import RollupController
@@ -62,6 +63,7 @@ from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature, release_too_old, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId
+from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
@@ -115,6 +117,7 @@ class ClusterNode:
         self.introductions = Introductions(
             lambda: self.context.me, settings, seeds, lambda: self._identity.current, lambda: self.cluster.state, clock
         )
+        self._other_clusters = OtherClusters(self.context, self.cluster, self.introductions)
         self._hints: dict[NodeId, Node] = {}
         self._recovered: dict[GroupId, RecoveredGroup] = {}
         shared = self.context, self.cluster, self.groups
@@ -179,6 +182,10 @@ class ClusterNode:
     def remember_address(self, node: Node) -> None:
         self._hints[node.identifier] = node
 
+    def note_hello(self, peer: Introduction) -> None:
+        if self._other_clusters.note_hello(peer):
+            self._looks_again.notify()
+
     def require_format(self, number: int) -> None:
         self._identity.require_format(number)
 
@@ -193,6 +200,7 @@ class ClusterNode:
             self._move_progress,
             self._move_targets,
             agreed_time_ns=self._agreed_clock.estimate_ns(),
+            called_by=self._other_clusters.callers,
             is_stopping=self.is_stopping,
             cut_off_from=self._control.reachability.cut_off_from,
             is_under_repair=self._repairs.is_damaged,
@@ -272,18 +280,21 @@ class ClusterNode:
         Returns when the node is removed, or after `end`. Raises `StartRefused` if it has no place in the cluster.
         """
         if not self.cluster.state.is_founded and self.identity.cluster_id is None:
-            parts = (self.context, self.cluster, self.introductions, self)
+            parts = (self.context, self.cluster, self.introductions, self._other_clusters, self)
             await (Joiner(*parts).run() if self.identity.joins else Founder(*parts).run())
         while True:
             woken = self._looks_again.upcoming()
             if self._end.done:
                 return
+            await self._other_clusters.check()
             is_announced = await self._announce_start()
             has_leader = self.cluster.member is not None and self.cluster.member.raft.leader is not None
             if (self._may_be_removed or not has_leader) and await self._was_removed():
                 return
             await self._expiry.run()
             pause_ms = min(MEMBERSHIP_CHECK_MS if is_announced else ASK_AGAIN_MS, self._expiry.due_in_ms)
+            if (call_back_ms := self._other_clusters.due_in_ms) is not None:
+                pause_ms = min(pause_ms, call_back_ms)
             await pause(Deadline.after(self.context.clock, pause_ms), woken)
 
     async def move_slots(self) -> None:

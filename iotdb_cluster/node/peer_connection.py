@@ -87,6 +87,14 @@ class Connector:
         with self._connect(address, Port.META, ends_at_ms) as client:
             return self._greet(client, address, Port.META, ends_at_ms)[0]
 
+    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], ends_at_ms: int) -> Any:
+        """Make one call to a meta port without introducing this node; raises `RequestError`."""
+        greeting = Greeting(self.secret, None, expected=to)
+        with self._connect(to.meta_address, Port.META, ends_at_ms) as client:
+            _, proof = greeting.accepted(client.call("hello", (greeting.request(),), self.left_ms(ends_at_ms)))
+            client.call("prove", (proof,), self.left_ms(ends_at_ms))
+            return client.call(method, arguments, self.left_ms(ends_at_ms))
+
     def left_ms(self, ends_at_ms: int) -> int:
         return max(0, ends_at_ms - self.now_ms())
 

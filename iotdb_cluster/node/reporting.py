@@ -30,7 +30,7 @@ from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
-from iotdb_cluster.types.report import DatabaseReport, GroupReport, MoveReport, Report, Sample, counted
+from iotdb_cluster.types.report import DatabaseReport, ForeignCaller, GroupReport, MoveReport, Report, Sample, counted
 from iotdb_cluster.version import VERSION
 
 _UNEVEN = 0.7
@@ -48,6 +48,7 @@ def node_report(
     move_targets: MoveTargets,
     *,
     agreed_time_ns: int,
+    called_by: tuple[ForeignCaller, ...],
     is_stopping: bool,
     cut_off_from: tuple[NodeId, ...],
     is_under_repair: Callable[[GroupId], bool],
@@ -80,7 +81,8 @@ def node_report(
         },
         election_timeout_ms=context.settings.election_timeout_max_ms,
         cut_off_from=cut_off_from,
-        foreign_callers=introductions.foreign_callers.recent(),
+        called_by=called_by,
+        foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
         damaged_groups=_damaged_groups(state, groups, is_under_repair),
         samples=(
             *context.metrics.samples(),

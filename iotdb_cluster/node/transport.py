@@ -73,6 +73,10 @@ class PeerTransport:
         ends_at_ms = self._connector.now_ms() + timeout_ms
         return BlockingCall(lambda: lambda _: self._connector.introduce((ip, meta_port), ends_at_ms))
 
+    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
+        ends_at_ms = self._connector.now_ms() + timeout_ms
+        return BlockingCall(lambda: lambda _: self._connector.call_as_tool(to, method, arguments, ends_at_ms))
+
     def close(self, timeout_s: float = 2.0) -> bool:
         with self._guard:
             self._connector.is_closed = True

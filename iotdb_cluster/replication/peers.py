@@ -72,5 +72,11 @@ class Peers(Protocol):
     async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:
         """Ask who answers on a meta port. Works even if that node refuses us."""
 
+    async def confirmed_members(self, of: Node, timeout_ms: int) -> tuple[Node, ...]:
+        """The current members of the cluster of a node, which may be another cluster.
+
+        Raises `RequestError` unless a majority of that cluster has just confirmed its leader.
+        """
+
     async def add_node(self, seed: Node, new: Node) -> tuple[int, bytes | None]:
         """Ask a node of the cluster to add `new`. Return the interface's answer, and the partition table on success."""

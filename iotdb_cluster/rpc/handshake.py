@@ -66,9 +66,14 @@ class Handshake:
 
 
 class Greeting:
-    """The caller's side: `request` is sent by `hello`, then the proof by `prove`. `own` is None for tools."""
+    """The caller's side: `request` is sent by `hello`, then the proof by `prove`. `own` is None for tools.
 
-    def __init__(self, secret: bytes, own: Introduction | None) -> None:
+    Pass `expected` for a node that an unproven caller has named. Otherwise, a program at that address could pass both
+    proofs on, and so get a proven connection to a real node.
+    """
+
+    def __init__(self, secret: bytes, own: Introduction | None, *, expected: Node | None = None) -> None:
+        self._expected = expected
         self._secret = secret
         self._own = own
         self._nonce = new_nonce()
@@ -83,4 +88,6 @@ class Greeting:
         handshake = Handshake(self._secret, self._nonce, answer.nonce)
         if not handshake.is_proof(answer.proof, Side.LISTENER, peer.node):
             raise NotAuthenticated(f"{peer.node}: {OTHER_SECRET}")
+        if self._expected not in (None, peer.node):
+            raise NotAuthenticated(f"{peer.node} responds where {self._expected} was expected")
         return peer, handshake.proof(Side.CALLER, None if self._own is None else self._own.node)

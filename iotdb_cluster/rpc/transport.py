@@ -58,3 +58,6 @@ class Transport(Protocol):
 
     def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Pending[Introduction]:
         """Send `hello` to a meta port. Works even if that node refuses us."""
+
+    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
+        """Call the meta port of a node as the commands do. So it may be of another cluster with the same secret."""

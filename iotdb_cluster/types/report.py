@@ -76,6 +76,21 @@ class DatabaseReport:
     """What to do if it keeps the nodes unbalanced."""
 
 
+@dataclass(frozen=True, slots=True)
+class ForeignCaller:
+    """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
+
+    node: Node
+    cluster_id: str
+    member: NodeId | None
+    """The node that it expects at this address. None if it has restarted, and does not know its members yet."""
+
+    @property
+    def replace_command(self) -> str:
+        """The command that gives the address back to the cluster of the caller."""
+        return f"iotdb-cluster replace {'OLD_IDENTIFIER' if self.member is None else self.member}"
+
+
 SECONDS = (0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """Upper bounds of the histogram buckets for durations."""
 
@@ -161,10 +176,12 @@ class Report:
     """The setting `election_timeout_max_ms`; 0 before 0.4."""
     cut_off_from: tuple[NodeId, ...] = ()
     """The nodes that run, but cannot call this one or cannot be called by it."""
-    foreign_callers: tuple[str, ...] = ()
-    """The meta addresses of nodes of another cluster that have called this one lately."""
     damaged_groups: tuple[NodeId, ...] = ()
     """The data groups with a damaged file on this node. The name of the file would reveal that of a database."""
+    called_by: tuple[ForeignCaller, ...] = ()
+    """The nodes of another cluster that take this address for their member."""
+    foreign_members: dict[NodeId, str] = field(default_factory=dict)
+    """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
 
     @property
     def meta(self) -> GroupReport | None:

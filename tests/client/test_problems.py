@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.health.checks import CHECKS, find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.report import CERTIFICATE_DAYS, DatabaseReport, MoveReport, Report, Sample
+from iotdb_cluster.types.report import CERTIFICATE_DAYS, DatabaseReport, ForeignCaller, MoveReport, Report, Sample
 from tests.client.reports import HEADERS, NODES, at, blind, group, healthy, report
 from tests.project.pages import PROJECT
 
@@ -67,7 +67,6 @@ def test_an_idle_cluster_has_no_problem_and_needs_no_second_survey():
         (healthy(3, is_stopping=True), "node_stopping", ["Start it again"]),
         (blind(3, group(None, None, 3)), "node_starting", ["has not met its cluster"]),
         (blind(3, node=STRANGER), "node_emptied", ["empty data directory", "iotdb-cluster replace 3"]),
-        (healthy(3, foreign_callers=("b:9003",)), "called_by_other_cluster", ["(b:9003)", "replace ID"]),
         (healthy(3, cut_off_from=(1,)), "partly_cut_off", ["127.0.0.1:9003 and 127.0.0.1:9001 cannot", "firewall"]),
         (healthy(3, disk_free_bytes=99 * MIB, disk_reserve_bytes=100 * MIB), "disk_full", ["99 MB", "is 100"]),
         (healthy(3, disk_free_bytes=100 * MIB, disk_reserve_bytes=100 * MIB), "disk_low", ["100 MB", "Make room"]),
@@ -112,6 +111,19 @@ def test_a_member_of_another_cluster_decides_nothing_even_if_its_log_is_longer()
     survey = Survey([healthy(1, format_conflicts={"127.0.0.1:9003": "it has format 9"}), healthy(2), other])
     assert (NODES, 1) == (survey.members, survey.groups[None].leader)
     assert_only(find_problems(survey), "node_of_other_cluster", THIRD, "cd, not ab", "iotdb-cluster replace 3")
+
+
+def test_the_members_remember_another_cluster_until_something_else_responds_at_the_address():
+    heard = healthy(1, foreign_members={3: "cd"})
+    assert_only(problems(heard, healthy(2)), "node_of_other_cluster", THIRD, "cd, not ab", "iotdb-cluster replace 3")
+    assert () == problems(heard, healthy(2), healthy(3))
+
+
+@pytest.mark.parametrize(("member", "command"), [(9, "replace 9"), (None, "replace OLD_IDENTIFIER")])
+def test_a_node_that_another_cluster_calls(member, command):
+    caller = ForeignCaller(replace(STRANGER, ip="10.0.0.7"), "cd", member)
+    third = Report.from_json(healthy(3, called_by=(caller,)).to_json())
+    assert_only(problems(healthy(1), healthy(2), third), "called_by_other_cluster", THIRD, "cd, at 10.0.0.7", command)
 
 
 @pytest.mark.parametrize("third", [[healthy(3, group(2, None, 3, **at(20)))], []], ids=["runs", "has exited"])
@@ -308,7 +320,7 @@ def test_the_report_of_an_older_node_shows_no_problem_for_the_fields_that_it_lac
     raw = json.loads(moving("copying", {}, {}, {})[2].to_json())
     for name in ("unbalancing_databases", "client_ports", "election_timeout_ms", "cut_off_from", "damaged_groups"):
         del raw[name]
-    del raw["foreign_callers"]
+    del raw["called_by"], raw["foreign_members"]
     for each in raw["groups"]:
         del each["regressed"], each["may_lag_by_move"]
     del raw["moves"][0]["idle_ms"], raw["moves"][0]["lacks_room"]

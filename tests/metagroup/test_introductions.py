@@ -1,12 +1,10 @@
 """Whom a node accepts: by its settings, and by the starts that its folder remembers."""
 
-from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from iotdb_cluster.metagroup.foreign_callers import MAX_CALLERS, REMEMBER_MS, ForeignCallers
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.identity import Identity, LocalAddress
@@ -61,29 +59,6 @@ def test_a_peer_that_forgot_a_start_in_the_meta_log_is_an_old_copy(known: Known)
     known.fault_of(Start(1, 11))
     known.in_log = Start(3, 13)
     assert "start number 3" in str(known.fault_of(Start(1, 11), Start(2, 12), Start(3, 99)))
-
-
-def test_only_callers_of_another_cluster_are_remembered(known: Known) -> None:
-    known.state.tombstones, known.state.nodes = frozenset(), (ME, PEER)
-    member = known._introductions(PEER, (Start(1, 2),)).own()
-    for caller in (member, replace(member, cluster_id=None)):
-        known.mine.answer(caller)
-    assert () == known.mine.foreign_callers.recent()
-    known.mine.answer(replace(member, cluster_id=b"another cluster!"))
-    assert ("10.0.0.2:9003",) == known.mine.foreign_callers.recent()
-
-
-def test_foreign_callers_are_bounded_and_forgotten() -> None:
-    clock = SimpleNamespace(now_ms=lambda: 0)
-    callers = ForeignCallers(clock)
-    for ip in ("\x1b[2J", "a" * 1_000):
-        callers.note(replace(PEER, ip=ip))
-    assert () == callers.recent()
-    for port in range(1, 100):
-        callers.note(replace(PEER, meta_port=port))
-    assert (MAX_CALLERS, "10.0.0.2:99") == (len(callers.recent()), callers.recent()[-1])
-    clock.now_ms = lambda: REMEMBER_MS
-    assert () == callers.recent()
 
 
 @pytest.mark.parametrize("is_blind", [True, False])

@@ -466,6 +466,14 @@ def test_an_introduction_gives_the_answer_whoever_it_is() -> None:
         assert 99 == made.introduce(to.ip, to.meta_port, TIME_MS).wait().node.identifier
 
 
+def test_a_call_as_a_tool_gives_its_proof_only_to_the_node_that_is_meant() -> None:
+    with peer_and_transport() as (peer, to, made):
+        peer.identifier = OTHER_IDENTIFIER
+        with pytest.raises(NotAuthenticated, match="was expected"):
+            made.call_as_tool(to, "requestCommitIndex", (None,), TIME_MS).wait()
+        assert 0 == peer.proofs
+
+
 def test_a_node_without_the_secret_is_not_called() -> None:
     with peer_and_transport() as (peer, to, made):
         peer.secret = b"another cluster's"

@@ -13,6 +13,7 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.cli.local.single_node import FOLDER, SETTINGS
+from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.node.config_text import as_yaml
 from tests.process.clusters import GROUPS, Watcher, Writer, has_settled
 
@@ -87,6 +88,15 @@ def run_command() -> Callable[..., subprocess.CompletedProcess[str]]:
         )
 
     return run
+
+
+@pytest.fixture
+def no_node_stays(tmp_path):
+    """Stops the nodes that a test has started in the background."""
+    yield
+    for pid_file in tmp_path.rglob("node.pid"):
+        if running_pid(pid_file.parent):
+            stop_node([next(each / "conf" for each in pid_file.parents if (each / "conf").is_dir())])
 
 
 def home_with_free_ports(home: Path) -> dict[str, object]:

@@ -8,20 +8,11 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.cli.local.cluster import choose_ports
-from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.node.config_text import as_yaml
 from tests.process.conftest import COMMAND, home_with_free_ports
 from tests.project.pages import NODE, PROJECT, Reader, examples_of
 
-pytestmark = pytest.mark.process
-
-
-@pytest.fixture(autouse=True)
-def no_node_stays(tmp_path):
-    yield
-    for pid_file in tmp_path.rglob("node.pid"):
-        if running_pid(pid_file.parent):
-            stop_node([next(each / "conf" for each in pid_file.parents if (each / "conf").is_dir())])
+pytestmark = [pytest.mark.process, pytest.mark.usefixtures("no_node_stays")]
 
 
 def test_the_readme_works_in_a_clone(tmp_path):

@@ -383,3 +383,18 @@ def test_a_secret_that_everybody_on_the_machine_can_read_is_a_warning(tmp_path, 
     conf = written(tmp_path, text)
     (conf / "iotdb-cluster.yaml").chmod(mode)
     assert is_warned == any("can read cluster_secret" in notice for notice in load(conf).notices)
+
+
+@pytest.mark.parametrize(
+    ("chosen", "expected_ms"),
+    [
+        ({}, 0),
+        ({"local_ip": "127.0.0.2"}, 0),
+        ({"local_ip": "10.0.0.1"}, 4_500),
+        ({"local_ip": "db1", "bind_address": "0.0.0.0"}, 4_500),
+        ({"local_ip": "10.0.0.1", "bootstrap_listen_ms": 0}, 0),
+        ({"bootstrap_listen_ms": 700}, 700),
+    ],
+)
+def test_only_a_node_that_others_can_reach_listens_before_it_bootstraps(chosen, expected_ms):
+    assert expected_ms == Settings(**chosen).listen_before_bootstrap_ms

@@ -35,7 +35,7 @@ def test_a_node_with_an_empty_disk_at_its_old_address_is_nobody() -> None:
     wiped.may_be_refused = True
     wiped.start()
     scene.run_until(lambda: None if wiped.refusal else "it is not refused", 20_000, "the wiped node")
-    assert "add it" in str(wiped.refusal)
+    assert f"'iotdb-cluster replace {before}'" in str(wiped.refusal)
     assert before not in [member.raft.me for node, member in scene.members() if node is wiped]
     # With one more node gone there is no majority, whatever the wiped one says.
     other.crash(power_loss=False)

@@ -1,6 +1,7 @@
 """Upgrades of real processes, from the earlier releases themselves."""
 
 import json
+import shutil
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -207,3 +208,28 @@ def test_from_format_1_a_mixed_cluster_says_so_and_then_opens_whole(tmp_path):
         for machine in machines:
             assert as_printed_now(before, 1) == content_at(machine, 1)
         wait_for(lambda: (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first), "the upgrade is complete", 120)
+
+
+def test_a_machine_that_lost_its_disk_hears_members_of_the_release_before(machines, tmp_path):
+    old = Release.unpacked(4, tmp_path)
+    first, *others = machines
+    first.start(old, [first])
+    for count, machine in enumerate(others, 2):
+        machine.start(old, [first], joins=True)
+        wait_for(lambda count=count: len(getattr(first.report(), "slots", ())) == count, "it has joined")
+    assert 0 == command("replicas", 3, "--meta", f"{first.host}:{first.meta_port}").returncode
+    wait_until_settled(machines)
+    lost = first.report().node.identifier
+    first.stop()
+
+    # On loopback, it bootstraps at once unless it is told to listen.
+    for settings, said in (({"bootstrap_listen_ms": 10_000}, "is empty, but"), ({}, "bootstrapped a second cluster")):
+        shutil.rmtree(first.data)
+        first.start(THIS, [first], **settings)
+        assert 2 == first.process.wait(120)
+        assert said in first.log()
+    done = command("replace", lost, "-c", first.directory)
+    try:
+        assert (0, True) == (done.returncode, done.stdout.endswith("\nremoved\n")), done
+    finally:
+        command("stop", "-c", first.directory)

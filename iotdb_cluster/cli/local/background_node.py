@@ -10,20 +10,22 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
+from contextlib import closing
 from pathlib import Path
 
+from iotdb_cluster.cli.local.calling_members import calling_members
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
 from iotdb_cluster.client.admin.node_changes import JoinWatch, NodeEnded, Removal, RemovalResult, start_progress
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, StartRefused
+from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NotAuthenticated, StartRefused
 from iotdb_cluster.node.config import load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
-from iotdb_cluster.storage.identity import IDENTITY_FILE, IdentityStore
-from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.storage.identity import IDENTITY_FILE, Identity, IdentityStore
+from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report
 
 OWN_FILES = (IDENTITY_FILE, "raft", "data", "repair", "damaged")
@@ -127,18 +129,39 @@ class BackgroundNode:
 
     # -- join a running cluster ----------------------------------------------------------------------------------------
 
-    def cluster(self) -> Report:
-        """The report of a seed node that is in a cluster; raises `CommandRefused`."""
-        for seed in self.settings.seeds:
-            report = ask_report((seed.ip, seed.meta_port), timeout_ms=2_000)
-            if report is not None and not report.blind:
-                return report
-            if refusal := refusal_at((seed.ip, seed.meta_port)):
-                self._say(refusal)
+    def cluster(self, *, having: NodeId | None = None) -> Report:
+        """The report of a node that is in a cluster, and in that of node `having`; raises `CommandRefused`."""
+        found: list[Report] = []
+        with closing(self._possible_members()) as addresses:
+            for report in filter(None, map(self._member_report, addresses)):
+                if having is None or having in (node.identifier for node in report.members):
+                    return report
+                found.append(report)
+        if found:
+            known = ", ".join(map(str, found[0].members))
+            advice = ". To look for another cluster, stop this node first" if self.is_running else ""
+            raise CommandRefused(f"the cluster has no node {having}; it has {known}{advice}")
         raise CommandRefused(
-            f"no seed node responds as a member of a cluster ({self.settings.seed_nodes}): "
-            "start one of them, or name nodes that run in seed_nodes"
+            f"no seed node responds as a member of a cluster ({self.settings.seed_nodes}), and no member calls this "
+            "address: start one of them, or name nodes that run in seed_nodes"
         )
+
+    def _possible_members(self) -> Generator[Address, None, None]:
+        """The seed nodes, then the nodes that call this address. The first node of a cluster has no other seed node."""
+        yield from ((seed.ip, seed.meta_port) for seed in self.settings.seeds)
+        if not self.is_running:
+            self._say(f"listening for members that call {address_text(self.address)}")
+            yield from calling_members(self.settings)
+
+    def _member_report(self, address: Address) -> Report | None:
+        try:
+            report = ask_report(address, timeout_ms=2_000)
+        except NotAuthenticated as error:
+            self._say(error.message)
+            return None
+        if report is None and (refusal := refusal_at(address)):
+            self._say(refusal)
+        return None if report is None or report.blind else report
 
     def add(self, timeout_s: float) -> Report:
         """Start the node, unless it runs. Wait until it is in the cluster; raises `NodeEnded` or `CommandRefused`."""
@@ -154,18 +177,31 @@ class BackgroundNode:
 
     def replace(self, old: NodeId, timeout_s: float) -> RemovalResult:
         """Add this node, then remove `old`; raises `CommandRefused` if there is nothing to replace."""
-        report = self.cluster()
-        gone = next((node for node in report.members if node.identifier == old), None)
-        if gone is None:
-            known = ", ".join(map(str, report.members))
-            raise CommandRefused(f"the cluster has no node {old}; it has {known}")
+        report = self.cluster(having=old)
+        gone = next(node for node in report.members if node.identifier == old)
         if self._identifier() == gone.identifier:
             raise CommandRefused(
                 f"{self.folder} belongs to node {gone.identifier} itself: run 'iotdb-cluster start', or, if it is "
                 "damaged, 'iotdb-cluster rejoin'"
             )
+        self._put_other_cluster_aside(report)
         self.add(timeout_s)
         return self._remove(gone, report, timeout_s)
+
+    def _put_other_cluster_aside(self, report: Report) -> None:
+        """Empty the folder if this machine has bootstrapped a second cluster at the address of a member."""
+        identity = self._identity()
+        if identity is None or identity.cluster_id is None or identity.cluster_id.hex() == report.cluster_id:
+            return
+        belongs = f"{self.folder} belongs to another cluster ({identity.cluster_id.hex()}, not {report.cluster_id})"
+        if self.address not in (node.meta_address for node in report.members):
+            raise CommandRefused(f"{belongs}: set data_dir to an empty directory, or correct seed_nodes")
+        if self.is_running:
+            raise CommandRefused(f"{belongs}, and its node runs: run 'iotdb-cluster stop' first")
+        aside = self._put_aside(identity.identifier)
+        self._say(
+            f"the data of the second cluster is kept; 'iotdb-cluster backup DEST --from-dir {aside}' saves its points"
+        )
 
     def rejoin(self, timeout_s: float) -> RemovalResult:
         """Move the content of the folder away, and replace the old node by a new one in this folder.
@@ -192,14 +228,17 @@ class BackgroundNode:
         others = [node.meta_address for node in report.members if node != gone]
         return Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier).run(timeout_s, wait=True)
 
-    def _identifier(self) -> NodeId | None:
-        """The identifier of the folder's node. None if the folder is new, or too damaged to read it."""
+    def _identity(self) -> Identity | None:
+        """None if the folder is new, or too damaged to read its identity."""
         if not (self.folder / IDENTITY_FILE).exists():
             return None
         try:
-            identity = IdentityStore(RealDisk(self.folder, read_only=True)).load()
+            return IdentityStore(RealDisk(self.folder, read_only=True)).load()
         except Corruption:
             return None
+
+    def _identifier(self) -> NodeId | None:
+        identity = self._identity()
         return None if identity is None else identity.identifier
 
     def _put_aside(self, identifier: NodeId | None) -> Path:

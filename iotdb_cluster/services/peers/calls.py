@@ -9,6 +9,7 @@ import structlog
 from iotdb_cluster.errors import (
     MalformedInput,
     MetadataRefused,
+    NotReady,
     OutcomeUnknown,
     PathNotFound,
     RemoteError,
@@ -30,6 +31,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.links import Links
+from iotdb_cluster.types.report import Report
 from iotdb_cluster.wire import structs
 
 log = structlog.get_logger()
@@ -175,6 +177,13 @@ class PeerCalls:
 
     async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:
         return await self.transport.introduce(ip, meta_port, timeout_ms)
+
+    async def confirmed_members(self, of: Node, timeout_ms: int) -> tuple[Node, ...]:
+        index = await self.transport.call_as_tool(of, "requestCommitIndex", (None,), timeout_ms)
+        report = Report.from_json((await self.transport.call_as_tool(of, "report", (), timeout_ms)).json)
+        if report.meta is None or report.meta.last_applied < index:
+            raise NotReady(f"{of} has not applied all {index} entries of its meta log yet")
+        return report.members
 
     async def add_node(self, seed: Node, new: Node) -> tuple[int, bytes | None]:
         timeout_ms = self._settings.connection_time_out_ms

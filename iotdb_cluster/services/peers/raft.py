@@ -292,6 +292,7 @@ class RaftService:
             if caller.certificate is not None and not is_issued_for(caller.certificate, peer.node.ip):
                 raise NotAuthenticated(f"the caller claims to be {peer.node}, but its certificate lacks that name")
             answer, node = introductions.answer(peer), peer.node
+            self._parts.own.note_hello(peer)
         handshake = Handshake(self._node.context.settings.secret, request.nonce, new_nonce())
         caller.is_proven, caller.peer = False, None
         caller.handshake = (handshake, node) if answer.refusal is None else None

@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from iotdb_cluster.errors import Unreachable
+from iotdb_cluster.errors import NotAuthenticated, Unreachable
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.rpc.handshake import Greeting
@@ -74,10 +74,43 @@ class SimTransport:
             connection.close()
             if isinstance(answer, Exception):
                 pending.fail(Unreachable(f"{ip}:{meta_port} did not answer hello: {answer}"))
-            else:
+                return
+            try:
                 pending.resolve(greeting.accepted(answer)[0])
+            except NotAuthenticated as error:
+                pending.fail(error)
 
         connection.call("hello", (greeting.request(),), timeout_ms, done)
+        return pending
+
+    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
+        """Call a meta port over a new connection, on which nobody is introduced."""
+        connection = self.connect(to, Port.META)
+
+        def call(method: str, *arguments: Any) -> Pending[Any]:
+            answered: Pending[Any] = Pending()
+
+            def done(result: Any) -> None:
+                (answered.fail if isinstance(result, Exception) else answered.resolve)(result)
+
+            connection.call(method, arguments, timeout_ms, done)
+            return answered
+
+        async def work() -> Any:
+            greeting = Greeting(self._secret, None, expected=to)
+            await call("prove", greeting.accepted(await call("hello", greeting.request()))[1])
+            return await call(method, *arguments)
+
+        pending: Pending[Any] = Pending()
+
+        def ended(result: Any, error: Exception | None) -> None:
+            connection.close()
+            if error is None:
+                pending.resolve(result)
+            else:
+                pending.fail(error)
+
+        self._caller.actor.run(work(), ended)
         return pending
 
     @property
@@ -101,7 +134,12 @@ class SimTransport:
             if isinstance(answer, Exception):
                 on_done(Unreachable(f"{to} did not answer hello: {answer}"))
                 return
-            peer, proof = greeting.accepted(answer)
+            try:
+                peer, proof = greeting.accepted(answer)
+            except NotAuthenticated as error:
+                connection.close()
+                on_done(Unreachable(error.message))
+                return
             fault = self._introductions().fault_of_answer(to.identifier, peer)
             if fault is not None:
                 self.refusals += 1

@@ -17,7 +17,7 @@ RENEW_DAYS = 30
 def silent(survey: Survey) -> Iterator[Finding]:
     for node in survey.silent:
         # These have a kind of their own, because starting them again does not help.
-        if _stranger_at(survey, node) is not None or regressed_groups(survey, node.identifier):
+        if _stranger_at(survey, node) or _other_cluster_at(survey, node) or regressed_groups(survey, node.identifier):
             continue
         silent_ms = survey.silent_ms(node.identifier)
         heard = "" if silent_ms is None else f"; it last answered the leader {duration_text(silent_ms / 1000)} ago"
@@ -45,17 +45,33 @@ def of_other_cluster(survey: Survey) -> Iterator[Finding]:
                 f"it accepts do not reach this one. Stop it, and run 'iotdb-cluster replace {node.identifier}' on its "
                 "machine.",
             )
+        elif cluster_id := _other_cluster_at(survey, node):
+            yield about_node(
+                node,
+                f"does not respond, and belonged to another cluster ({cluster_id}, not {survey.newest.cluster_id}) "
+                f"when it last did. Run 'iotdb-cluster replace {node.identifier}' on its machine.",
+            )
+
+
+def _other_cluster_at(survey: Survey, member: Node) -> str | None:
+    """The other cluster that a node has heard at the address of a member, unless something responds there now."""
+    if survey.answer_at(member) is not None:
+        return None
+    heard = (report.foreign_members.get(member.identifier) for report in survey.reports.values())
+    return next(filter(None, heard), None)
 
 
 def called_by_other_cluster(survey: Survey) -> Iterator[Finding]:
     """The other side of `of_other_cluster`. Without it, a second cluster would look healthy to its own clients."""
     for report in survey.reports.values():
-        if report.foreign_callers:
+        if report.called_by:
+            callers = ", ".join(address_text(each.node.meta_address) for each in report.called_by)
+            informed = max(report.called_by, key=lambda each: each.member is not None)
             yield about_node(
                 report.node,
-                f"is called by nodes of another cluster ({', '.join(report.foreign_callers)}), which expect a member "
-                "at this address. If it lost its directory and belongs to them, stop it, and run 'iotdb-cluster "
-                "replace ID' with the identifier from their status. If that cluster was given up, stop its nodes.",
+                f"is called as a member by another cluster ({informed.cluster_id}, at {callers}), so clients may "
+                "write to both. If that cluster is obsolete, stop its nodes. If this one was bootstrapped by mistake, "
+                f"stop all its nodes, and run '{informed.replace_command}' on this machine.",
             )
 
 

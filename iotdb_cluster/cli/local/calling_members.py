@@ -1,0 +1,82 @@
+"""Finds the cluster of a machine whose `seed_nodes` name no running node, by listening for members that call it."""
+
+import queue
+import time
+from collections.abc import Iterator
+from contextlib import closing, suppress
+
+from iotdb_cluster.client.admin.calls import META_SERVICE
+from iotdb_cluster.client.cluster_secrets import remember_configuration, tls_for
+from iotdb_cluster.client.failover import Address
+from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.errors import Fault, NotReady, RequestError
+from iotdb_cluster.node.certificates import node_certificates
+from iotdb_cluster.rpc.caller import ThriftClient, shared_codec
+from iotdb_cluster.rpc.dispatch import Access, Method, Service
+from iotdb_cluster.rpc.frames import TransportLimits
+from iotdb_cluster.rpc.handshake import Greeting
+from iotdb_cluster.rpc.listener import ThriftServer
+from iotdb_cluster.rpc.nodes import node_of
+from iotdb_cluster.settings import Settings, is_callable_address
+from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.identity import Node
+from iotdb_cluster.wire import structs
+
+CALLERS_MAX_COUNT = 64
+"""Anybody may send `hello`. Members that find no room call again."""
+
+
+def calling_members(settings: Settings) -> Iterator[Address]:
+    """Listen on the meta port of a stopped node, and yield the meta address of each caller that knows the secret.
+
+    It ends when every running member has had time to call. Close it to free the port. Raises `StartRefused`.
+    """
+    callers: queue.Queue[Node] = queue.Queue(CALLERS_MAX_COUNT)
+    asked: set[Node] = set()
+    with closing(_listener(settings, callers)) as server:
+        server.start()
+        ends_at_s = time.monotonic() + settings.member_call_ms / 1000
+        while (left_s := ends_at_s - time.monotonic()) > 0:
+            try:
+                node = callers.get(timeout=left_s)
+            except queue.Empty:
+                return
+            if node not in asked and is_callable_address(*node.meta_address):
+                asked.add(node)
+                if _proves_secret(node, settings):
+                    yield node.meta_address
+
+
+def _listener(settings: Settings, callers: queue.Queue[Node]) -> ThriftServer:
+    def hello(request: structs.HelloRequest, connection: object) -> None:
+        if request.introduction is not None and request.introduction.cluster_id is not None:
+            with suppress(queue.Full):
+                callers.put_nowait(node_of(request.introduction.node))
+        raise NotReady("the node at this address is being replaced")
+
+    def fail(fault: Fault) -> None:
+        raise fault
+
+    certificates = node_certificates(settings) if settings.has_tls else None
+    return ThriftServer(
+        (settings.bind_address, settings.local_meta_port),
+        Service(META_SERVICE, {"hello": Method(hello, Access.ANYONE)}, lambda access, call, connection: connection),
+        shared_codec(),
+        limits=TransportLimits.of(settings),
+        clock=MonotonicClock(),
+        on_fault=fail,
+        tls=Tls.in_mode(settings.peer_tls, certificates, verifies_callers=True),
+    )
+
+
+def _proves_secret(node: Node, settings: Settings) -> bool:
+    """True if exactly this node responds at its address, with the secret. It gets no proof of ours here."""
+    address, timeout_ms = node.meta_address, settings.election_timeout_max_ms
+    remember_configuration(settings, address)
+    greeting = Greeting(settings.secret, None, expected=node)
+    try:
+        with ThriftClient(address, META_SERVICE, connect_timeout_ms=timeout_ms, tls=tls_for(address)) as client:
+            greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
+    except RequestError:
+        return False
+    return True
