@@ -195,6 +195,12 @@ struct NodeReport {
   1: required string json
 }
 
+// From format 5 on, the target of a hand-over in a data group may decline.
+struct HandOverCondition {
+  1: required i64 meta_applied  // the target answers -7 unless it has applied the meta log up to here, after a short wait
+  2: required bool only_asks  // the target answers what it would do, and does not campaign
+}
+
 // Served on the meta port.
 service MetaExtension extends cluster.TSMetaService {
   HelloAnswer hello(1: HelloRequest request)
@@ -206,8 +212,8 @@ service MetaExtension extends cluster.TSMetaService {
   // that the leader itself asked for (handover).
   i64 vote(1: cluster.ElectionRequest request, 2: bool preVote, 3: bool handover)
 
-  // The leader of `term` asks a caught-up voter to campaign at once.
-  i64 timeoutNow(1: i64 term, 2: cluster.Node leader, 3: cluster.Node header)
+  // The leader of `term` asks a caught-up voter to campaign at once. `condition` may be absent.
+  i64 timeoutNow(1: i64 term, 2: cluster.Node leader, 3: cluster.Node header, 4: HandOverCondition condition)
 
   ProposeAnswer propose(1: ProposeRequest request)
 
@@ -234,7 +240,7 @@ service DataExtension extends cluster.TSDataService {
   // The caller's proof, behind `hello`; only then the other calls of this extension are served.
   void prove(1: binary proof)
   i64 vote(1: cluster.ElectionRequest request, 2: bool preVote, 3: bool handover)
-  i64 timeoutNow(1: i64 term, 2: cluster.Node leader, 3: cluster.Node header)
+  i64 timeoutNow(1: i64 term, 2: cluster.Node leader, 3: cluster.Node header, 4: HandOverCondition condition)
   ProposeAnswer propose(1: ProposeRequest request)
   ReadIndexAnswer readIndex(1: cluster.Node header, 2: i64 deadline_ms)
   void exile(1: i32 identifier)

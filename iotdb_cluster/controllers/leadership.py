@@ -10,8 +10,11 @@ CLOSE_BYTES = 256 * 1024
 
 
 def can_lead(raft: Raft, peer: NodeId) -> bool:
-    """True if the leader `raft` can hand over to `peer` now: it has caught up, and the membership is stable."""
-    if not raft.has_committed_own_term or raft.is_handing_over or raft.me == peer:
+    """True if the leader `raft` can hand over to `peer` now.
+
+    The peer has caught up and has not refused lately, and the membership is stable.
+    """
+    if not raft.has_committed_own_term or raft.is_handing_over or raft.me == peer or raft.backs_off_from(peer):
         return False
     membership = raft.membership
     if membership is None or membership != raft.committed_membership or membership.is_joint:
@@ -32,7 +35,8 @@ class LeadershipController:
     """Decides which groups this node should hand back to their headers.
 
     The header must have answered for `settle_ms`, without a pause of `contact_ms`. So a node that has just started or
-    is about to stop gets no group. A failed hand-over is repeated after another `settle_ms`.
+    is about to stop gets no group. A failed hand-over is repeated after another `settle_ms`, or later if the
+    leader still backs off.
     """
 
     def __init__(self, settle_ms: int, contact_ms: int) -> None:

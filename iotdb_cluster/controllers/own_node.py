@@ -12,10 +12,6 @@ class OwnNode(Protocol):
     waits_for: dict[str, str]
     """Until the node knows a cluster: the seed nodes that did not answer, or their answers, by address."""
 
-    @property
-    def is_stopping(self) -> bool:
-        """True once the node hands over its groups in order to stop."""
-
     def remember_address(self, node: Node) -> None:
         """Remember the address of a node until the meta log has it."""
 

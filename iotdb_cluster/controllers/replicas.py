@@ -15,6 +15,7 @@ from iotdb_cluster.partition.roster import GroupRecord, Roster
 from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.events import ContextChanged
 from iotdb_cluster.replication.context import Context
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -106,7 +107,10 @@ class ReplicaController:
 
     def _context_changed(self) -> ContextChanged | None:
         meta = self._cluster.member
-        return None if meta is None else ContextChanged(meta.raft.last_id, meta.applied, meta.state.tombstones)
+        if meta is None:
+            return None
+        targets_may_decline = supports(meta.state.format, Feature.DECLINED_HANDOVERS)
+        return ContextChanged(meta.raft.last_id, meta.applied, meta.state.tombstones, targets_may_decline)
 
     def _make(self, record: GroupRecord) -> None:
         """Make a replica; only a founder that never had one starts with the founding entry."""

@@ -13,6 +13,7 @@ from iotdb_cluster.raft.events import (
     ContextChanged,
     Event,
     Persisted,
+    PrepareStop,
     Propose,
     ReadIndex,
     Received,
@@ -39,6 +40,7 @@ from iotdb_cluster.raft.messages import (
 from iotdb_cluster.raft.replication import Leadership
 from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.raft.state import Draw, GroupState
+from iotdb_cluster.raft.succession import Offer
 from iotdb_cluster.raft.view import RaftView
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, NodeId, Term
 from iotdb_cluster.types.membership import Membership
@@ -79,6 +81,8 @@ class Raft(RaftView):
         self._follower = Follower(self._state)
         self._leadership: Leadership | None = None
         self._ballot: Ballot | None = None
+        self._offer: Offer | None = None
+        self._is_stopping = False
         self._announced: tuple[Role, Term, NodeId | None] = (Role.FOLLOWER, self.term, None)
         self._election_deadline_ms = 0
         self._reset_election_timer()
@@ -95,6 +99,8 @@ class Raft(RaftView):
         self._state.now_ms = now_ms
         for event in events:
             self._handle(event)
+            if self._offer is not None:
+                self._consider(self._offer)
             if self._leadership is not None and self._leadership.is_over:
                 self._become_follower(None)
             self._announce()
@@ -130,6 +136,10 @@ class Raft(RaftView):
             case TransferLeadership(to):
                 if leadership is not None:
                     leadership.transfer.begin(to)
+            case PrepareStop():
+                self._is_stopping = True
+                if leadership is not None:
+                    leadership.transfer.begin_to_stop()
             case SnapshotSent():
                 if leadership is not None:
                     leadership.snapshot_sent(event)
@@ -230,7 +240,7 @@ class Raft(RaftView):
         elif self._state.now_ms >= self._election_deadline_ms:
             self._become_follower(None)
             self._reset_election_timer()
-            if self._state.may_campaign:
+            if self._state.may_campaign and not self._is_stopping:
                 self._ask_for_votes(pre=True)
 
     def _ask_for_votes(self, *, pre: bool, handover: bool = False) -> None:
@@ -283,6 +293,8 @@ class Raft(RaftView):
         self._watch.heard(state.now_ms)
         self._leadership = Leadership(state)
         self._leadership.commit()  # a single seed node gets no answer that would commit its first entry
+        if self._is_stopping:
+            self._leadership.transfer.begin_to_stop()  # its campaign had begun before the stop
 
     def _vote_asked(self, request: VoteRequest, token: Token) -> None:
         """Judge a vote request. A refusal by `refusal_before_term` does not change the term of this member."""
@@ -304,14 +316,24 @@ class Raft(RaftView):
         self._reset_election_timer()
         self._reply(token, answer, durable=True)
 
+    # ---- taking over ----
+
     def _timeout_now_received(self, message: TimeoutNow, token: Token) -> None:
-        """The leader asks this voter to take over now. Other voters then ignore that the leader is still alive."""
-        state = self._state
-        verdict = Verdict.NOT_IN_GROUP
-        if self._leadership is None and state.is_voter and state.has_reached_mark and state.role is Role.FOLLOWER:
-            verdict = Verdict.AGREE
+        """The leader asks this voter to take over. It no longer waits for the answer to an earlier request."""
+        if self._offer is not None:
+            self._reply(self._offer.token, HeartbeatAnswer(Verdict.META_LOG_STALE, self.term, self.last_id))
+        self._offer = Offer(self._state, message, token)
+
+    def _consider(self, offer: Offer) -> None:
+        """Answer the offer, unless it still waits. Voters ignore that the leader is alive if this member campaigns."""
+        verdict = offer.verdict(is_stopping=self._is_stopping)
+        if verdict is None:
+            return
+        self._offer = None
+        answer = HeartbeatAnswer(verdict, self.term, self.last_id)
+        if verdict is Verdict.AGREE and not offer.message.pre:
             self._ask_for_votes(pre=False, handover=True)
-        self._reply(token, HeartbeatAnswer(verdict, message.term, state.log.last_id))
+        self._reply(offer.token, answer)
 
     # ---- following ----
 

@@ -79,6 +79,7 @@ def judge(state: GroupState, watch: LeaderWatch, request: VoteRequest) -> Verdic
 
     This is the "Election restriction" of the Raft paper. A learner answers like a voter, because only the candidate
     counts the votes. A stale meta log is no danger, so it is refused only for a short time after the leader was lost.
+    It is never refused in a hand-over: the candidate's term has deposed the leader, so the group would have none.
     """
     # A pre-vote asks about a later term, in which nobody has voted yet.
     vote = state.hard_state.vote if request.term == state.term else None
@@ -86,7 +87,7 @@ def judge(state: GroupState, watch: LeaderWatch, request: VoteRequest) -> Verdic
         return Verdict.STALE_TERM
     if request.last < state.voting_position:
         return Verdict.LOG_MISMATCH
-    if request.meta_last is not None and request.meta_last < state.context.meta_applied:
+    if not request.handover and request.meta_last is not None and request.meta_last < state.context.meta_applied:
         settings = state.settings
         if watch.lost_within(state.now_ms, settings.election_timeout_min_ms, settings.election_timeout_max_ms):
             return Verdict.META_LOG_STALE

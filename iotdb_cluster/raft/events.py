@@ -73,9 +73,17 @@ class ChangeMembership:
 
 @value
 class TransferLeadership:
-    """Hand leadership over to `to`, or to the best follower. Ignored by a member that does not lead."""
+    """Hand leadership over to `to`, or to the best follower. Ignored by a member that does not lead.
+
+    The target may decline. The leader then goes on, and ignores that target for a while.
+    """
 
     to: NodeId | None = None
+
+
+@value
+class PrepareStop:
+    """This node stops soon. The member hands over if it leads, and does not campaign or take over any more."""
 
 
 @value
@@ -104,11 +112,15 @@ class Compact:
 
 @value
 class ContextChanged:
-    """This node's meta log has changed: its last entry, its last applied entry, or the removed nodes."""
+    """This node's meta log has changed: its last entry, its last applied entry, or the removed nodes.
+
+    `targets_may_decline`: the cluster's format allows a meta index in `TimeoutNow`. It is never set in the meta group.
+    """
 
     meta_last: EntryId
     meta_applied: EntryId
     tombstones: frozenset[NodeId] = frozenset()
+    targets_may_decline: bool = False
 
 
 Event = (
@@ -121,6 +133,7 @@ Event = (
     | Persisted
     | ChangeMembership
     | TransferLeadership
+    | PrepareStop
     | SnapshotSent
     | SnapshotInstalled
     | Compact

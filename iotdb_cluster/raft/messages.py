@@ -28,7 +28,7 @@ class VoteRequest:
     """RequestVote. `last` is the candidate's last entry in this group's log.
 
     `pre`: a pre-vote. It changes nothing, and `term` is the term that the candidate would begin.
-    `handover`: the leader told the candidate to campaign, so LEADER_STILL_ONLINE does not apply.
+    `handover`: the leader told the candidate to campaign, so LEADER_STILL_ONLINE and META_LOG_STALE do not apply.
     `meta_last`: in a data group, the last entry of the candidate's meta log.
     """
 
@@ -79,7 +79,7 @@ class Heartbeat:
 class HeartbeatAnswer:
     """AGREE: the sender is accepted as leader, and `last` is the follower's last entry.
 
-    It also answers `TimeoutNow`. There AGREE means that the follower campaigns.
+    It also answers `TimeoutNow`. There AGREE means that the follower accepts, and META_LOG_STALE that it lags.
     """
 
     verdict: Verdict
@@ -89,10 +89,16 @@ class HeartbeatAnswer:
 
 @value
 class TimeoutNow:
-    """The leader of `term` asks a caught-up voter to campaign now."""
+    """The leader of `term` asks a caught-up voter to campaign now.
+
+    `meta_applied`: the voter declines unless it has applied the meta log up to this index.
+    `pre`: only a question, like a pre-vote. The voter answers what it would do, and does not campaign.
+    """
 
     term: Term
     leader: NodeId
+    meta_applied: LogIndex | None = None
+    pre: bool = False
 
 
 Message = VoteRequest | AppendRequest | Heartbeat | TimeoutNow

@@ -12,6 +12,7 @@ from iotdb_cluster.raft.progress import Progress
 from iotdb_cluster.raft.replication import Leadership
 from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.raft.state import GroupState
+from iotdb_cluster.raft.succession import Offer
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
 
@@ -21,6 +22,7 @@ class RaftView:
     _watch: LeaderWatch
     _follower: Follower
     _leadership: Leadership | None
+    _offer: Offer | None
     _election_deadline_ms: int
 
     @property
@@ -110,7 +112,17 @@ class RaftView:
 
     @property
     def is_handing_over(self) -> bool:
+        """True for a leader that accepts no proposals, because it hands over or stops."""
         return self._leadership is not None and self._leadership.transfer.is_under_way
+
+    @property
+    def seeks_successor(self) -> bool:
+        """True for a leader whose hand-over has begun, and has not failed."""
+        return self._leadership is not None and self._leadership.transfer.seeks_successor
+
+    def backs_off_from(self, peer: NodeId) -> bool:
+        """True for a leader that would not hand over to `peer` now, because that has failed lately."""
+        return self._leadership is not None and self._leadership.transfer.backs_off_from(peer)
 
     @property
     def is_busy_appending(self) -> bool:
@@ -139,4 +151,8 @@ class RaftView:
     @property
     def next_deadline_ms(self) -> int:
         """The latest time for the next `Tick`."""
-        return self._leadership.next_beat_ms if self._leadership is not None else self._election_deadline_ms
+        if self._leadership is not None:
+            return self._leadership.next_beat_ms
+        if self._offer is not None:
+            return min(self._offer.deadline_ms, self._election_deadline_ms)
+        return self._election_deadline_ms

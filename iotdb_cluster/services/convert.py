@@ -83,7 +83,7 @@ def invocation(message: Message, me: Node, head: structs.Node | None) -> Invocat
                 return "vote", (election, message.pre, message.handover)
             return "startElection", (election,)
         case TimeoutNow():
-            return "timeoutNow", (message.term, node_struct(me), head)
+            return "timeoutNow", (message.term, node_struct(me), head, _condition_struct(message))
 
 
 def answer(message: Message, result: Any) -> Answer:
@@ -113,6 +113,13 @@ def _election_struct(message: VoteRequest, me: Node, head: structs.Node | None) 
         dataLogLastIndex=None if head is None else message.last.index,
         dataLogLastTerm=None if head is None else message.last.term,
     )
+
+
+def _condition_struct(message: TimeoutNow) -> structs.HandOverCondition | None:
+    if message.meta_applied is None:
+        assert not message.pre, "without a condition, the target would take the question for an order to campaign"
+        return None
+    return structs.HandOverCondition(meta_applied=message.meta_applied, only_asks=message.pre)
 
 
 def _verdict(number: int, own_term: int) -> tuple[Verdict, int]:
@@ -169,8 +176,12 @@ def vote_request(request: structs.ElectionRequest, *, pre: bool = False, handove
     return VoteRequest(term, candidate, data_last, last, pre, handover)
 
 
-def timeout_now(term: int, leader: structs.Node) -> TimeoutNow:
-    return TimeoutNow(_term(term), NodeId(leader.nodeIdentifier))
+def timeout_now(term: int, leader: structs.Node, condition: structs.HandOverCondition | None) -> TimeoutNow:
+    if condition is None:
+        return TimeoutNow(_term(term), NodeId(leader.nodeIdentifier))
+    if condition.meta_applied < 0:
+        raise MalformedInput(f"a hand-over with meta index {condition.meta_applied}")
+    return TimeoutNow(_term(term), NodeId(leader.nodeIdentifier), condition.meta_applied, condition.only_asks)
 
 
 def number(given: Answer) -> int:

@@ -91,6 +91,10 @@ class GatherSeries(_Struct):
     filterBytes: bytes | None = ...
     functions: Sequence[str]
 
+class HandOverCondition(_Struct):
+    meta_applied: int
+    only_asks: bool
+
 class HeartBeatRequest(_Struct):
     term: int
     commitLogIndex: int

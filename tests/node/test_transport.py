@@ -102,7 +102,7 @@ class Peer:
         assert handshake.is_proof(proof, Side.CALLER, caller)
         self.proofs += 1
 
-    def timeout_now(self, term: int, leader: Any, header: Any, connection: Any) -> int:
+    def timeout_now(self, term: int, leader: Any, header: Any, condition: Any, connection: Any) -> int:
         self.seen.append(term)
         self.connection = connection
         self.before_answer(term)
@@ -138,7 +138,7 @@ def peer_and_transport(**options: Any) -> Iterator[tuple[Peer, Node, PeerTranspo
 
 
 def arguments(term: int) -> tuple[Any, ...]:
-    return (term, STRUCTS["Node"].make(ip="x", metaPort=1, nodeIdentifier=1, dataPort=2), None)
+    return (term, STRUCTS["Node"].make(ip="x", metaPort=1, nodeIdentifier=1, dataPort=2), None, None)
 
 
 class Outcomes:
@@ -196,7 +196,7 @@ def test_a_call_to_an_idle_lane_is_sent_by_the_thread_that_brings_it() -> None:
 def test_a_call_that_the_socket_does_not_take_at_once_arrives_whole() -> None:
     with peer_and_transport() as (peer, to, made):
         outcomes = Outcomes()
-        large = (2, STRUCTS["Node"].make(ip="x" * 900_000, metaPort=1, nodeIdentifier=1, dataPort=2), None)
+        large = (2, STRUCTS["Node"].make(ip="x" * 900_000, metaPort=1, nodeIdentifier=1, dataPort=2), None, None)
         for _ in range(20):
             send(made, to, 1, outcomes)
             outcomes.wait(1)
@@ -494,7 +494,7 @@ def test_a_server_that_knows_no_hello_is_not_called() -> None:
 
 
 def test_an_answer_to_another_call_is_never_taken_for_this_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    def answer_of_another(term: int, leader: Any, header: Any, connection: Any) -> int:
+    def answer_of_another(term: int, leader: Any, header: Any, condition: Any, connection: Any) -> int:
         return term
 
     def off_by_one(call: Any, result: Any) -> bytes:

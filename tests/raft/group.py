@@ -28,8 +28,10 @@ from iotdb_cluster.raft.events import (
     CallFailed,
     ChangeMembership,
     Compact,
+    ContextChanged,
     Event,
     Persisted,
+    PrepareStop,
     Propose,
     ReadIndex,
     Received,
@@ -46,6 +48,7 @@ from iotdb_cluster.types.membership import Membership
 from tests.sim.group.disk import SimulatedDisk
 
 FOUNDING = EntryId(0, 1)
+RUN_STEP_MS = 10
 SETTINGS = RaftSettings(
     heartbeat_interval_ms=100,
     commit_heartbeat_interval_ms=0,
@@ -84,6 +87,7 @@ class Call:
     target: NodeId
     message: Message
     answer: Answer | None = None
+    has_arrived: bool = False
 
     def __repr__(self) -> str:
         return f"{self.source}->{self.target} {type(self.message).__name__}"
@@ -291,6 +295,7 @@ class Group:
     def request(self, call: Call) -> None:
         """Bring a request over; it may be brought again."""
         if self.members[call.target].is_up:
+            call.has_arrived = True
             self.step(call.target, Received(call.message, call))
 
     def answer(self, call: Call, answer: Answer | None = None) -> None:
@@ -357,6 +362,18 @@ class Group:
             self.step(call.source, CallFailed(call.target, call.message))
         raise AssertionError("messages never end")
 
+    def run(self, ms: int) -> None:
+        """Let time pass, and deliver calls and answers as they come. Unlike in `settle`, an answer may take time."""
+        for _ in range(ms // RUN_STEP_MS):
+            self.wait(RUN_STEP_MS)
+            while call := next((c for c in self.calls if not c.has_arrived or c.answer is not None), None):
+                if not self.members[call.target].is_up:
+                    self.lose(call.source, call.target)
+                elif call.has_arrived:
+                    self.answer(call)
+                else:
+                    self.request(call)
+
     # ---- what tests want to say ----
 
     def elect(self, number: int, *among: int) -> None:
@@ -381,6 +398,16 @@ class Group:
     def transfer(self, number: int, to: int | None = None) -> list[Effect]:
         """An operator moves the leadership."""
         return self.step(number, TransferLeadership(None if to is None else NodeId(to)))
+
+    def stop(self, number: int) -> list[Effect]:
+        """The node of this member begins a planned stop."""
+        return self.step(number, PrepareStop())
+
+    def apply_meta(self, index: int, *numbers: int, targets_may_decline: bool = True) -> None:
+        """The nodes of these members have applied the meta log up to `index`."""
+        applied = EntryId(1, index)
+        for number in numbers:
+            self.step(number, ContextChanged(applied, applied, targets_may_decline=targets_may_decline))
 
     def compact(self, number: int, upto: int) -> list[Effect]:
         """The machine holds everything up to there."""

@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster.raft.effects import Role
-from iotdb_cluster.raft.events import ContextChanged
+from iotdb_cluster.raft.events import ContextChanged, TransferLeadership
 from iotdb_cluster.raft.messages import Heartbeat, Verdict, VoteAnswer, VoteRequest
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, NodeId
 from tests.raft.group import Group, entry, ids, members
@@ -187,6 +187,17 @@ def test_a_candidate_with_an_older_meta_log_waits_for_one_maximum_election_time_
     assert Verdict.META_LOG_STALE is stale_meta(group, 1, 4)
     group.now_ms += 1
     assert Verdict.AGREE is stale_meta(group, 1, 5)
+
+
+def test_a_hand_over_succeeds_although_the_successor_has_not_applied_the_newest_meta_entry() -> None:
+    group = Group(1, 2, 3)
+    group.time_out(1)
+    group.settle()
+    for member, index in ((1, 9), (2, 8), (3, 9)):
+        group.step(member, ContextChanged(EntryId(1, index), EntryId(1, index)))
+    group.step(1, TransferLeadership(NodeId(2)))
+    group.settle()
+    assert group[2].is_leader
 
 
 def test_the_newest_data_log_and_the_newest_meta_log_on_different_nodes_do_not_wedge_a_group() -> None:

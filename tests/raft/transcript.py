@@ -11,6 +11,9 @@ A transcript is a text of commands; the indented lines behind a command are what
     read N                a client wants a strong read at N
     change N 1 2 + 3      an operator wants this membership, at leader N
     hand-over N [TO]      an operator moves the leadership
+    stop N                the node of N begins a planned stop
+    meta INDEX N...       the nodes of these have applied the meta log up to there
+    wait MS               time passes for all, and meanwhile everything is delivered that has an answer
     bring A B [KIND]      the oldest request (vote, append, heartbeat, now) of A reaches B, and the answer A
     ask A B [KIND]        the request alone; the answer waits
     answer A B [KIND]     the oldest answer that waits for A from B
@@ -100,6 +103,15 @@ class Transcript:
 
     def _do_hand_over(self, number: str, *to: str) -> None:
         self.group.transfer(int(number), int(to[0]) if to else None)
+
+    def _do_stop(self, number: str) -> None:
+        self.group.stop(int(number))
+
+    def _do_meta(self, index: str, *numbers: str) -> None:
+        self.group.apply_meta(int(index), *map(int, numbers))
+
+    def _do_wait(self, ms: str) -> None:
+        self.group.run(int(ms))
 
     def _do_bring(self, source: str, target: str, *kind: str) -> None:
         self._do_ask(source, target, *kind)

@@ -16,7 +16,9 @@ from iotdb_cluster.raft.messages import (
 )
 from iotdb_cluster.services import convert
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, NodeId
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, Node, NodeId
+from iotdb_cluster.wire import structs
+from iotdb_cluster.wire.codec import Codec
 
 ME = NodeId(7)
 NUMBERED: list[tuple[Message, type[Answer]]] = [
@@ -35,3 +37,20 @@ def test_a_number_is_the_answer_that_belongs_to_the_message(message: Message, ki
         convert.answer(message, -6)
     with pytest.raises(MalformedInput):
         convert.answer(message, True)
+
+
+def timeout_now_frame(message: TimeoutNow) -> bytes:
+    method, arguments = convert.invocation(message, Node("10.0.0.7", 9003, ME, 40010), None)
+    return Codec().encode_call("DataExtension", method, arguments, seqid=1)
+
+
+@pytest.mark.parametrize("message", [TimeoutNow(5, ME), TimeoutNow(5, ME, 0), TimeoutNow(5, ME, 9, pre=True)])
+def test_a_timeout_now_arrives_with_its_condition(message: TimeoutNow) -> None:
+    term, leader, _, condition = Codec().decode_call(timeout_now_frame(message), "DataExtension").args
+    assert message == convert.timeout_now(term, leader, condition)
+
+
+def test_a_timeout_now_with_a_negative_meta_index_is_refused() -> None:
+    leader = structs.Node(ip="10.0.0.7", metaPort=9003, nodeIdentifier=ME, dataPort=40010)
+    with pytest.raises(MalformedInput, match="meta index -1"):
+        convert.timeout_now(5, leader, structs.HandOverCondition(meta_applied=-1, only_asks=False))

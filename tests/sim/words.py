@@ -69,7 +69,8 @@ def of_message(message: Message) -> str:
         case Heartbeat():
             return f"heartbeat term {message.term}, commit {message.commit_index}, round {message.round}"
         case TimeoutNow():
-            return f"campaign now, term {message.term}"
+            meta = "" if message.meta_applied is None else f", if meta {message.meta_applied} is applied"
+            return f"{'would you campaign?' if message.pre else 'campaign now,'} term {message.term}{meta}"
 
 
 def of_answer(answer: Answer) -> str:
@@ -101,6 +102,8 @@ def of_event(event: ev.Event) -> str:
             return f"may forget up to {upto}"
         case ev.TransferLeadership(to):
             return f"is to hand over to {to or 'the best'}"
+        case ev.PrepareStop():
+            return "is to stop"
         case ev.ContextChanged(meta_last, meta_applied, tombstones):
             return f"meta last {of_id(meta_last)}, applied {of_id(meta_applied)}, tombstones {sorted(tombstones)}"
         case ev.Tick():

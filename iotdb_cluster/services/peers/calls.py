@@ -21,7 +21,7 @@ from iotdb_cluster.errors import (
     Unreachable,
 )
 from iotdb_cluster.payloads.blocks import decode_positions
-from iotdb_cluster.raft.messages import Answer, AppendRequest, Message
+from iotdb_cluster.raft.messages import Answer, AppendRequest, Message, TimeoutNow
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
 from iotdb_cluster.rpc import nodes
 from iotdb_cluster.rpc.transport import Invocation, Lane, Port, Transport
@@ -54,7 +54,7 @@ class PeerCalls:
     def send_message(
         self, to: Node, group: GroupId, message: Message, on_done: Callable[[Answer | None], None]
     ) -> None:
-        lane = (Lane.APPEND, group) if isinstance(message, AppendRequest) else (Lane.CONTROL, 0)
+        lane = _lane_of(message, group)
 
         def done(result: Any) -> None:
             answer = None
@@ -199,6 +199,15 @@ class PeerCalls:
 
 def _port(group: GroupId) -> Port:
     return Port.META if group == META_GROUP else Port.DATA
+
+
+def _lane_of(message: Message, group: GroupId) -> tuple[Lane, int]:
+    if isinstance(message, AppendRequest):
+        return Lane.APPEND, group
+    if isinstance(message, TimeoutNow) and message.meta_applied is not None:
+        # Its target may wait for the meta log, which must not delay the heartbeats and votes of all groups.
+        return Lane.REPORT, group
+    return Lane.CONTROL, 0
 
 
 def outcome_of(status: structs.TSStatus, kind: int | None = None) -> Outcome:

@@ -5,6 +5,8 @@ from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+import structlog
+
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.controllers.reachability import Reachability
@@ -45,6 +47,8 @@ from iotdb_cluster.types.links import Links
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.schema import TimeseriesSchema
 from iotdb_cluster.wire import structs
+
+log = structlog.get_logger()
 
 READ_FILE_MAX_BYTES = 4 * 1024 * 1024
 _AUDITED_PLANS = frozenset(kind for kind in PlanKind if kind.name.startswith(("DELETE", "SET_TTL", "EXPIRE")))
@@ -166,11 +170,23 @@ class RaftService:
         member = self._raft_member(request.header)
         return int(Verdict.NOT_IN_GROUP) if member is None else convert.number(await member.receive(message))
 
-    async def timeout_now(self, term: int, leader: structs.Node, header: structs.Node | None, caller: Caller) -> int:
+    async def timeout_now(
+        self,
+        term: int,
+        leader: structs.Node,
+        header: structs.Node | None,
+        condition: structs.HandOverCondition | None,
+        caller: Caller,
+    ) -> int:
+        """Extension: the leader hands its group over to this node, which accepts or declines."""
         member = self._raft_member(header)
-        if member is None or self._parts.own.is_stopping:
+        if member is None:
             return int(Verdict.NOT_IN_GROUP)
-        return convert.number(await member.receive(convert.timeout_now(term, leader)))
+        message = convert.timeout_now(term, leader, condition)
+        answer = await member.receive(message)
+        if answer.verdict is Verdict.META_LOG_STALE:
+            log.info("hand_over_declined", group=member.group, leader=message.leader, needs_meta=message.meta_applied)
+        return convert.number(answer)
 
     async def append_entry(self, request: structs.AppendEntryRequest, caller: Caller) -> int:
         return await self._append(request.term, [request.entry], request.header)

@@ -169,5 +169,5 @@ class Operator:
         before = node.context.meta_last.index if node.context is not None else 0
         last = EntryId(1, before + random.randint(0, 5))
         applied = EntryId(1, random.randint(before, last.index))
-        node.context = ContextChanged(last, applied, frozenset(self._tombstones))
+        node.context = ContextChanged(last, applied, frozenset(self._tombstones), targets_may_decline=True)
         node.deliver(node.context)
