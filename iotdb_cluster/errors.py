@@ -212,7 +212,7 @@ class TlsFailed(Unreachable):
 
 
 class ReadOnly(NoLeader):
-    """This member is leaving the cluster and could not forward the call. The call had no effect."""
+    """This node stops or is leaving the cluster, and could not forward the call. The call had no effect."""
 
     code = StatusCode.NODE_READ_ONLY
 

@@ -2,7 +2,6 @@
 
 import structlog
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.cluster_format import raise_format
 from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.controllers.first_password import has_first_password
@@ -14,17 +13,16 @@ from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.controllers.reports import MetaReports, RemovalNotices
 from iotdb_cluster.controllers.sizes import changed_sizes
+from iotdb_cluster.controllers.stopping import StopController
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.readers import Readers
-from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.placement import Measured, placement_payload
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.payloads.roster import report_payload
-from iotdb_cluster.pending import pause
 from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.events import ChangeMembership, TransferLeadership
 from iotdb_cluster.replication.context import Context
@@ -42,11 +40,6 @@ MOVING_CHECK_MS = 10
 """The interval while slots move: writers wait for each step behind a fence."""
 
 IDLE_CHECK_MS = 1_000
-
-HAND_OVER_MS = 500
-"""A node that stops waits no longer than this for other leaders."""
-
-HAND_OVER_POLL_MS = 5
 
 
 class ControlLoop:
@@ -80,12 +73,11 @@ class ControlLoop:
         self.reachability = Reachability(context)
         self._check_at_ms = 0
         self._idle_check_at_ms = 0
-        self.is_stopping = False
-        """True once the node hands over its groups. It does not become leader again."""
+        self.stop = StopController(context, self._members)
 
     def after_turn(self, now_ms: int) -> None:
         """Do what is due; the runtime calls this at the end of every turn."""
-        if now_ms >= self._check_at_ms and not self.is_stopping:
+        if now_ms >= self._check_at_ms and not self.stop.has_begun:
             self._check_at_ms = now_ms + (MOVING_CHECK_MS if self._cluster.state.moves.records else CHECK_MS)
             self._check_groups(now_ms)
         if now_ms >= self._idle_check_at_ms:
@@ -191,7 +183,8 @@ class ControlLoop:
     def _move_leadership(self, member: DataGroupMember, now_ms: int) -> None:
         """Hand a group over to a member with room on its disk, or back to its header."""
         should_lead = self.reachability.should_lead
-        candidates = list(filter(should_lead, self._caught_up(member.raft, now_ms)))
+        caught_up = self._caught_up(member.raft, now_ms)
+        candidates = [peer for peer in caught_up if should_lead(peer) and not member.raft.backs_off_from(peer)]
         successor = member.room.better_leader(member.raft, candidates, now_ms)
         if successor is not None:
             log.warning("leadership_handed_over", group=member.group, to=successor, reason="the disk is nearly full")
@@ -203,27 +196,6 @@ class ControlLoop:
         if not member.room.is_full(header) and not member.sealing.awaits_follower:
             log.info("leadership_handed_over", group=member.group, to=header, reason="it is the header")
             member.step(TransferLeadership(header))
-
-    async def hand_over(self) -> None:
-        """Before a stop, hand over all groups that this node leads; returns at the latest after `HAND_OVER_MS`."""
-        clock, runtime = self._context.clock, self._context.runtime
-        deadline = Deadline.after(clock, HAND_OVER_MS)
-        while not deadline.has_passed(clock.now_ms()):
-            try:
-                if await runtime.run_in_turn(self._hand_over_all).within(deadline) == 0:
-                    return
-            except OutcomeUnknown:
-                return  # the runtime has stopped already, or hangs
-            await pause(Deadline.after(clock, HAND_OVER_POLL_MS))
-
-    def _hand_over_all(self) -> int:
-        """Start to hand over all groups that this node leads. Returns how many hand-overs are running."""
-        self.is_stopping = True
-        members = self._members()
-        for member in members:
-            if member.raft.is_leader and not member.raft.is_handing_over:
-                member.step(TransferLeadership())
-        return sum(member.raft.is_leader and member.raft.is_handing_over for member in members)
 
 
 def _changeable(raft: Raft) -> Membership | None:

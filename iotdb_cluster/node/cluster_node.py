@@ -319,7 +319,15 @@ class ClusterNode:
 
     async def hand_over(self) -> None:
         """Before a planned stop, let others lead. The node serves meanwhile."""
-        await self._control.hand_over()
+        await self._control.stop.hand_over()
+
+    def refuse_waiting_calls(self) -> None:
+        """The ports close soon. End the calls that wait for a leader, so that their callers know they had no effect.
+
+        Writes that are in a log or on their way to a leader go on. From any thread.
+        """
+        self.context.is_closing = True
+        self.reach.refuse_unsent()
 
     async def flush_before_stop(self) -> None:
         """Flush the groups for which that takes only a moment. The log has the points of the others."""
@@ -331,7 +339,7 @@ class ClusterNode:
 
     @property
     def is_stopping(self) -> bool:
-        return self._control.is_stopping
+        return self._control.stop.has_begun
 
     def close(self) -> None:
         self.context.runtime.journal.close()

@@ -47,14 +47,17 @@ from iotdb_cluster.wire.limits import Limits
 
 log = structlog.get_logger()
 
+GRACE_S = 1.0
+"""The time for clients' calls to end by themselves when the node stops. Then those without effect are refused."""
+
 CALLS_TIMEOUT_S = 1.5
-"""The time for calls that run when the node stops. A caller that is cut off does not know the outcome."""
+"""The time for calls that still run after that. A caller that is cut off does not know the outcome."""
 
 STOP_TIMEOUT_S = 1.0
 """The time for each other part of the node to stop."""
 
-STOP_ALL_S = 4.0
-"""The time for everything after the hand-over, so that a stop takes less than 5 s."""
+STOP_ALL_S = 4.5
+"""The time for everything, so that a stop takes less than 5 s."""
 
 STOP_LEAST_S = 0.2
 """The time for a part that comes after `STOP_ALL_S` is over."""
@@ -213,10 +216,10 @@ class NodeProcess:
     def _stop(self, *, in_good_order: bool) -> None:
         self._is_stopping.set()
         notify("STOPPING=1")
+        ends_at_s = time.monotonic() + STOP_ALL_S
         self._node.end()
         if in_good_order:
             drive(self._node.hand_over(), self._clock)
-        ends_at_s = time.monotonic() + STOP_ALL_S
 
         def at_most(timeout_s: float) -> float:
             return max(STOP_LEAST_S, min(timeout_s, ends_at_s - time.monotonic()))
@@ -224,6 +227,9 @@ class NodeProcess:
         # Load balancers had time to notice that the node is not ready.
         if self._gateway is not None:
             self._gateway.stop(at_most(CALLS_TIMEOUT_S))
+        if in_good_order:
+            self._drain_clients(at_most(GRACE_S))
+        self._node.refuse_waiting_calls()
         # Clients first, because their running calls need the other two ports.
         for server in reversed(self._servers):
             server.close(at_most(CALLS_TIMEOUT_S))
@@ -237,6 +243,18 @@ class NodeProcess:
         if in_good_order and stopped:
             self._node.close()
         self._disk.close()
+
+    def _drain_clients(self, timeout_s: float) -> None:
+        """Accept no more calls of clients, and let the running ones end.
+
+        They are not refused yet, because a call with several steps would then be carried out in part.
+        """
+        ends_at_s = time.monotonic() + timeout_s
+        _meta, _data, *for_clients = self._servers
+        for server in for_clients:
+            server.drain(0.0)
+        for server in for_clients:
+            server.drain(max(0.0, ends_at_s - time.monotonic()))
 
 
 def run_node(settings: Settings, ready: Callable[[], None] | None = None, **options: Any) -> int:

@@ -36,7 +36,7 @@ class Submit(Protocol):
 class Context:
     """Dependencies of a member, so that the simulator can replace them.
 
-    Only `me` changes: a node may take another identifier until others rely on it.
+    Only `me` and `is_closing` change. A node may take another identifier until others rely on it.
     """
 
     me: Node
@@ -50,6 +50,8 @@ class Context:
     """Returns a random number between two bounds, both included."""
     submit: Submit
     metrics: Metrics
+    is_closing: bool = False
+    """True in the last moments of a stop. No call looks for a leader any more."""
 
     def write_deadline(self) -> Deadline:
         return Deadline.after(self.clock, self.settings.write_deadline_ms)

@@ -11,7 +11,7 @@ from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import Busy, NoLeader, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.replication.peers import Peers
-from iotdb_cluster.replication.waiting import NotLeader, Outcome
+from iotdb_cluster.replication.waiting import NotLeader, Outcome, node_stops
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 SMALL_BYTES = 16_384
@@ -36,6 +36,15 @@ class PlanForwarder:
         self._guard = threading.Lock()
         # The callers that wait for the next call, by leader and group. A key exists while a call is in flight or due.
         self._waiting: dict[tuple[NodeId, GroupId], list[_Caller]] = {}
+        self._is_closed = False
+
+    def close(self) -> None:
+        """This node stops. Refuse the plans that wait for a later call, because its answer might come too late."""
+        with self._guard:
+            self._is_closed = True
+            for waiting in self._waiting.values():
+                # A caller that was chosen to send has its answer already, so it stays.
+                waiting[:] = [caller for caller in waiting if not caller.answer.fail(node_stops())]
 
     async def propose(self, to: Node, group: GroupId, plan: bytes, deadline: Deadline) -> Outcome:
         """Like `Peers.propose`, for one plan."""
@@ -45,8 +54,11 @@ class PlanForwarder:
         target = (to.identifier, group)
         mine = _Caller(plan, deadline)
         with self._guard:
+            if self._is_closed:
+                raise node_stops()
             waiting = self._waiting.get(target)
             if waiting is None:
+                mine.answer.resolve(())  # This caller is chosen to send, so `close` leaves it in the list.
                 self._waiting[target] = [mine]
             else:
                 waiting.append(mine)

@@ -85,6 +85,11 @@ class RaftMember(ABC):
         """The leader of the group, as far as this member knows."""
         return self.raft.leader
 
+    @property
+    def has_waiting_proposals(self) -> bool:
+        """True while callers wait for the outcome of entries that this member has appended."""
+        return len(self._waiting) > 0
+
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
         """Step the core and carry out its effects. While the member is suspended, queue the events."""
         if self.is_closed:
@@ -300,6 +305,8 @@ class RaftMember(ABC):
     async def _pause_before_retry(self, attempt: int, deadline: Deadline) -> None:
         now_ms = self.context.clock.now_ms()
         left_ms = deadline.left_ms(now_ms)
+        if self.context.is_closing:
+            raise NotLeader(f"this node stops, and no leader of group {self.group} has answered", None)
         if left_ms <= RETRY_MS:
             raise NotLeader(f"no leader of group {self.group} answered in time", None)
         pause_ms = backoff_ms(attempt, RETRY_MS, self.context.settings.election_timeout_min_ms // 6)

@@ -25,7 +25,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.pending import backoff_ms, pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.forwarding import PlanForwarder
-from iotdb_cluster.replication.waiting import NotLeader, Outcome
+from iotdb_cluster.replication.waiting import NotLeader, Outcome, node_stops
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node, NodeId
 
 T = TypeVar("T")
@@ -87,6 +87,10 @@ class Reach:
         view._guard = guard
         return view
 
+    def refuse_unsent(self) -> None:
+        """This node stops. Refuse the plans that wait to share a call."""
+        self._forwarder.close()
+
     def last_leader(self, group: GroupId) -> NodeId | None:
         """The member that accepted the last plans from this node."""
         return self._leaders.get(group)
@@ -131,6 +135,8 @@ class Reach:
         refusal: ClusterError | None = None
         rounds = 0
         while True:
+            if self._context.is_closing:
+                raise node_stops()
             target = self._next_target(group, hint, asked)
             if target is None:
                 asked.clear()

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError
+from iotdb_cluster.errors import NoLeader, OutcomeUnknown, ReadOnly, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Event
 from iotdb_cluster.types.entries import Entry, Payload
@@ -73,6 +73,11 @@ def refuse(events: Iterable[Event], group: GroupId) -> None:
 def has_left(group: GroupId) -> NotLeader:
     """The error for calls to a member that has gone meanwhile."""
     return NotLeader(f"this node has left group {group}", None)
+
+
+def node_stops() -> ReadOnly:
+    """The error for plans that a stopping node has neither appended nor sent to a leader."""
+    return ReadOnly("this node stops; the call had no effect: send it to another node")
 
 
 class WaitingProposals:

@@ -104,15 +104,18 @@ class ThriftServer:
         Calls that still run in the last quarter of that time lose their connections.
         """
         ends_at_s = time.monotonic() + timeout_s
+        self.drain(timeout_s * 3 / 4)
+        return join_all(self._end_connections(at_once=True), ends_at_s)
+
+    def drain(self, timeout_s: float) -> None:
+        """Accept no more connections or calls, and wait at most `timeout_s` for the running calls. They go on then."""
+        ends_at_s = time.monotonic() + timeout_s
         self._closing = True
         if self._thread.ident is not None:
             Stream(self._listener).shut_down()  # this ends a waiting `accept`
             self._thread.join(timeout_s)
         self._listener.close()
-        threads = self._end_connections(at_once=False)
-        join_all(threads, ends_at_s - timeout_s / 4)
-        threads = self._end_connections(at_once=True)
-        return join_all(threads, ends_at_s)
+        join_all(self._end_connections(at_once=False), ends_at_s)
 
     # ---- the listener's thread ----
     def _accept_until_closed(self) -> None:

@@ -2,11 +2,15 @@
 
 import json
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from iotdb_cluster import Session
 from iotdb_cluster.client.admin.calls import ask_report
-from tests.process.clusters import all_written, check_on_every_member, has_settled, log_of
+from iotdb_cluster.errors import RequestError, StatusCode
+from tests.nodes.rig import LoggedIn, said, stock
+from tests.process.clusters import all_written, check_on_every_member, has_settled, log_of, report_of
 from tests.process.conftest import wait_for
 from tests.process.moving import groups_that_will_move
 
@@ -42,6 +46,25 @@ def test_a_rolling_restart_hands_groups_over_and_fails_no_write_also_when_slots_
         writer.stop()
         assert {} == writer.unknown
     check_on_every_member(cluster, rows)
+
+
+def test_a_stopping_node_refuses_a_write_that_waits_for_a_leader(cluster_of):
+    cluster = cluster_of(3, write_deadline_ms=120_000)
+    last, *others = cluster.nodes
+    with stock("TSIService", (last.ip, last.client_port)) as client, ThreadPoolExecutor(1) as pool:
+        session = LoggedIn(client)
+        assert StatusCode.SUCCESS_STATUS == said(session.insert("root.a.d", 1, v="1.5"))[0]
+        for node in others:
+            cluster.kill(node)
+        wait_for(lambda: all(group.leader is None for group in report_of(last).groups), "no group has a leader")
+        answer = pool.submit(session.insert, "root.a.d", 2, v="2.5")
+        # The write reaches the node while this read uses up its time.
+        with Session([(last.ip, last.client_port)], timeout_ms=1_000) as reader, pytest.raises(RequestError):
+            list(reader.query("SELECT v FROM root.a.d"))
+        last.process.send_signal(signal.SIGTERM)
+        code, message = said(answer.result())
+    assert (StatusCode.NODE_READ_ONLY, True) == (code, "this node stops" in message), message
+    assert 0 == last.process.wait(120)
 
 
 def test_after_a_fail_over_every_header_leads_its_group_again(cluster_of):

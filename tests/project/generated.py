@@ -49,7 +49,7 @@ MEANINGS = {
     "TIME_OUT": "The [outcome is unknown](guarantees.md#unknown-outcomes).",
     "NO_LEADER": "No leader, or too busy. Nothing was done; retry.",
     "UNSUPPORTED_OPERATION": "Not supported.",
-    "NODE_READ_ONLY": "The node is leaving. Retry on another one.",
+    "NODE_READ_ONLY": "The node stops or is leaving. Nothing was done; retry on another one.",
 }
 """Of every error code; None for those that a node never sends."""
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.clock import Deadline, MonotonicClock
-from iotdb_cluster.errors import NoLeader, OutcomeUnknown, PathNotFound, RequestError
+from iotdb_cluster.errors import NoLeader, OutcomeUnknown, PathNotFound, ReadOnly, RequestError
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.replication.forwarding import SMALL_BYTES, PlanForwarder
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
@@ -130,3 +130,16 @@ def test_a_large_plan_waits_for_nobody(callers: Callers) -> None:
     for answer in callers.calls.answers:
         answer.resolve([None])
     callers.join()
+
+
+def test_a_stop_refuses_the_plans_that_were_not_sent_and_awaits_the_others(callers: Callers) -> None:
+    callers.send(b"queued")
+    callers.wait_until_queued(1)
+    callers.forwarder.close()
+    callers.send(b"later")
+    for thread in callers.threads[1:]:
+        thread.join(10)
+    assert {b"queued": ReadOnly, b"later": ReadOnly} == {plan: type(each) for plan, each in callers.results.items()}
+    callers.calls.answers[0].resolve([None])
+    callers.join()
+    assert (None, [[b"first"]]) == (callers.results[b"first"], callers.calls.sent)

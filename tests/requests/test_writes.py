@@ -71,7 +71,7 @@ class OneNode:
         transport: Any = None
         self.peers = PeerCalls(transport, Settings(), lambda: ME, directory.find)
         self.context: Any = SimpleNamespace(
-            me=ME, clock=MonotonicClock(), settings=Settings(), directory=directory, peers=self.peers
+            me=ME, clock=MonotonicClock(), settings=Settings(), directory=directory, peers=self.peers, is_closing=False
         )
         self.cluster = ClusterView()
         self.cluster.member = self  # type: ignore[assignment]

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
+from tests.sim.bugs.cluster.handover_bugs import BUGS as HANDOVER_BUGS
 from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, RESTART_BUG
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
 from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
@@ -95,5 +96,7 @@ def all_hunts() -> Iterator[Callable[[], Hunt]]:
     yield partial(hunt, DISCARD_BUG, fault_of_discards)
     for bug in OLD_TABLE_BUGS:
         yield partial(hunt, bug, fault_of_old_tables)
+    for bug, fault_of_scene in HANDOVER_BUGS:
+        yield partial(hunt, bug, fault_of_scene)
     for bug in sorted(GROUP_BUGS, key=lambda bug: -bug.budget):
         yield partial(hunt, bug, group_fault)

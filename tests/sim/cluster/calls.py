@@ -99,6 +99,10 @@ class Endpoint:
         self._codec = codec
         self._stop = stop
         self.served = 0
+        self.running = 0
+        """The calls that have begun and are not answered yet."""
+        self.is_closed = False
+        """True once a stopping node accepts no more calls here."""
 
     def serve(self, frame: bytes, connection: SimConnection, reply: Callable[[bytes], None]) -> None:
         """Serve one call; `reply` gets the answer's frame, at once or later."""
@@ -111,7 +115,10 @@ class Endpoint:
                 reply(self._codec.encode_exception(head, ApplicationError.PROTOCOL_ERROR, error.message))
             return
 
+        self.running += 1
+
         def done(result: Any, error: Exception | None) -> None:
+            self.running -= 1
             if error is None:
                 reply(self._codec.encode_reply(call, result))
             elif isinstance(error, Fault):
@@ -137,6 +144,8 @@ class Target(Protocol):
 
     place: Place
     incarnation: int
+    clean_stops: set[int]
+    """The incarnations that closed their connections in order."""
 
     @property
     def is_alive(self) -> bool:
@@ -229,9 +238,11 @@ class Connection:
             return  # no power: nobody says anything
         endpoint = target.endpoint(self._port) if target.is_alive else None
         is_stale = self._opened is not None and self._opened[0] != target.incarnation
-        if endpoint is None or is_stale:
-            # Nobody listens, or the process that did is gone: the operating system says so.
-            error = OutcomeUnknown("the connection was lost") if is_stale else Unreachable(f"{self._host} refused")
+        if endpoint is None or endpoint.is_closed or is_stale:
+            # Nobody listens, or the process that did is gone: the operating system says so. A stopping node refuses
+            # late calls, and later ones are not sent, because their callers see that the connection is closed.
+            is_lost = self._opened is not None and is_stale and self._opened[0] not in target.clean_stops
+            error = OutcomeUnknown("the connection was lost") if is_lost else Unreachable(f"{self._host} refused")
             network.send(place, actor.place, lambda: actor.now(lambda: self._fail(seqid, error)), is_answer=True)
             return
         if self._opened is None:

@@ -151,6 +151,8 @@ class Client:
         self.is_stopped = False
         self.configuration: dict[str, str] | None = None
         """Of its logins. Without one it is a plain client of 2020, whose new databases are not spread."""
+        self.only_host: str | None = None
+        """If set, it logs in at this node only."""
         self._host: str | None = None
         self._session: tuple[Connection, int] | None = None
         self._data: dict[str, Connection] = {}
@@ -532,7 +534,7 @@ class Client:
         if self._session is not None and not self._session[0].is_broken and self.random.random() < 0.9:
             return self._session
         self._leave()
-        self._host = self.random.choice(list(self.around.hosts()))
+        self._host = self.only_host or self.random.choice(list(self.around.hosts()))
         connection = self.caller.connect(self._host, CLIENT_PORT, "ClientExtension")
         answer = await self._call(connection, "openSession", (_OpenSession(0, "root", "root", self.configuration),))
         if isinstance(answer, Exception) or answer.status.statusType.code != StatusCode.SUCCESS_STATUS:

@@ -235,6 +235,8 @@ class Growing:
         for node in staying:
             if not node.is_alive:
                 return f"{node.place} is not alive ({node.refusal})"
+            if node.node.is_stopping:
+                return f"{node.place} stops"
             state = node.node.cluster.state
             if state.roster is None:
                 return f"{node.place} is blind"

@@ -7,10 +7,13 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
+from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers import repair
 from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.errors import ClusterError, Fault
 from iotdb_cluster.node.cluster_node import ClusterNode
+from iotdb_cluster.node.process import CALLS_TIMEOUT_S, GRACE_S
+from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.runtime import Runtime, Steppable
 from iotdb_cluster.requests.clients import Clients
@@ -35,6 +38,8 @@ repair.CHECK_AGAIN_MS = 2_000
 
 TURN_US = 20
 """What a turn takes at least."""
+
+DRAIN_POLL_MS = 5
 
 
 @dataclass(slots=True)
@@ -165,6 +170,7 @@ class SimNode:
         self.disk_factor = 1
         self.longest_job_ms = 50
         self.incarnation = 0
+        self.clean_stops: set[int] = set()
         self.process: Process | None = None
         self.is_dark = False
         self.is_paused = False
@@ -391,11 +397,29 @@ class SimNode:
         self.disk.crash(power_loss=power_loss)
 
     def stop_politely(self) -> None:
-        """What SIGTERM comes to: others lead, then the log is synced and closed."""
+        """What SIGTERM comes to: others lead, running calls end, then the log is synced and closed."""
         if self.process is None or self.is_paused or self.node.is_stopping:
             return
         self.hardware.trace.note(self.place, "hands over")
-        self.run(self.node.hand_over(), lambda *_: self._stop())
+        self.run(self._hand_over_and_close_ports(), lambda *_: self._stop())
+
+    async def _hand_over_and_close_ports(self) -> None:
+        """The steps of `NodeProcess._stop`, on virtual time."""
+        settings = self.settings
+        await self.node.hand_over()
+        await self._drain(settings.local_client_port, GRACE_S)
+        self.node.refuse_waiting_calls()
+        for port in (settings.local_client_port, settings.local_data_port, settings.local_meta_port):
+            await self._drain(port, CALLS_TIMEOUT_S * 3 / 4)
+        self.clean_stops.add(self.incarnation)
+
+    async def _drain(self, port: int, timeout_s: float) -> None:
+        endpoint = self.endpoint(port)
+        assert endpoint is not None
+        endpoint.is_closed = True
+        deadline = Deadline.after(self.clock, int(timeout_s * 1000))
+        while endpoint.running and not deadline.has_passed(self.clock.now_ms()):
+            await pause(Deadline.after(self.clock, DRAIN_POLL_MS))
 
     def was_removed(self, why: str) -> None:
         """The cluster told the node to go; its process ends."""

@@ -1,0 +1,114 @@
+"""Hand-overs while meta logs lag, and clean stops while clients write."""
+
+import pytest
+
+from iotdb_cluster.types.formats import Feature
+from tests.sim.cluster.handover_scene import (
+    HandoverScene,
+    fault_of_lagging_header,
+    fault_of_stop,
+    fault_of_stop_without_leader,
+    unknown,
+)
+from tests.sim.cluster.oracle import Fate
+from tests.sim.cluster.scheduler import MS
+
+
+def test_a_header_that_lags_costs_no_election_and_leads_once_it_is_level() -> None:
+    assert fault_of_lagging_header(0) is None
+
+
+@pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (1, 3), (2, 5)])
+def test_a_clean_stop_of_the_leader_costs_one_election_and_no_unknown_outcome(seed: int, nodes: int) -> None:
+    assert fault_of_stop(seed, nodes) is None
+
+
+@pytest.mark.parametrize("lagging", [0, 1])
+def test_a_stopping_leader_prefers_the_successor_that_is_level(lagging: int) -> None:
+    scene = HandoverScene().begin()
+    followers = [scene.header, *scene.others]
+    scene.let_lead(scene.first)
+    term = scene.raft(scene.first).term
+    with scene.lagging(followers.pop(lagging)):
+        scene.stop(scene.first)
+        (level,) = followers
+        assert (True, term + 1) == (scene.raft(level).is_leader, scene.raft(level).term)
+
+
+def test_a_stopping_leader_insists_if_every_successor_lags() -> None:
+    scene = HandoverScene(5, replica_num=3).begin()
+    leader = scene.header
+    scene.let_lead(leader)
+    followers = [node for node in scene.replicas() if node is not leader]
+    term = scene.raft(leader).term
+    with scene.lagging(*followers):
+        scene.stop(leader)
+        assert (True, [term + 1] * 2) == (scene.has_leader(), [scene.raft(node).term for node in followers])
+
+
+@pytest.mark.parametrize("lagging", [0, 1])
+def test_before_the_upgrade_no_successor_declines_and_no_voter_refuses_it(lagging: int) -> None:
+    scene = HandoverScene()
+    for node in scene.nodes:
+        node.old_starts, node.old_format = 1, Feature.DECLINED_HANDOVERS.first_format - 1
+    scene.begin()
+    followers = sorted([scene.header, *scene.others], key=lambda node: node.node.context.me.identifier)
+    scene.let_lead(scene.first)
+    term = scene.raft(scene.first).term
+    with scene.lagging(followers[lagging]):
+        scene.stop(scene.first)
+        assert (True, term + 1) == (scene.raft(followers[0]).is_leader, scene.raft(followers[0]).term)
+
+
+def test_a_leader_passes_over_a_successor_that_stops_too() -> None:
+    scene = HandoverScene(5).begin()
+    scene.let_lead(scene.first)
+    term = scene.raft(scene.first).term
+    best = min((node for node in scene.nodes if node is not scene.first), key=lambda n: n.node.context.me.identifier)
+    scene.stop(best, scene.first)
+    assert {term + 1} == {scene.raft(node).term for node in scene.nodes if node.is_alive}
+    assert scene.has_leader()
+
+
+def test_a_stopping_node_refuses_the_writes_that_wait_for_a_leader() -> None:
+    assert fault_of_stop_without_leader(0) is None
+
+
+def test_a_stopping_node_refuses_a_write_that_waits_for_the_meta_group() -> None:
+    scene = HandoverScene(write_deadline_ms=20_000).begin()
+    scene.write_via(scene.first, scene.database)  # The first login at a node needs the leader of the meta group.
+    scene.stop(scene.header, *scene.others)
+    scene.run_ms(2 * scene.knobs.election_timeout_max_ms)
+    scene.first.in_ms(100, scene.first.stop_politely)
+    new_database = next(path for path in scene.space.storage_groups if path != scene.database)
+    attempt = scene.write_via(scene.first, new_database)
+    assert attempt is not None
+    assert (Fate.REFUSED, True) == (attempt.fate, "this node stops" in attempt.answer)
+
+
+@pytest.mark.parametrize(("pause_ms", "fates"), [(300, {Fate.ACKED}), (1_400, {Fate.ACKED, Fate.REFUSED})])
+def test_a_stopping_node_waits_for_the_writes_that_it_has_forwarded(pause_ms: int, fates: set[Fate]) -> None:
+    """The leader stands still. One write is on its way there, and another one waits to share the next request."""
+    scene = HandoverScene(election_timeout_min_ms=2_000, election_timeout_max_ms=3_000, write_deadline_ms=20_000)
+    scene.begin()
+    for group in scene.data_groups():
+        scene.let_lead(scene.header, group)
+    (stopping,) = scene.others
+    with scene.writing() as attempts:
+        scene.header.pause()
+        scene.run_ms(20)
+        waiting = scene.waiting_at(stopping)
+        scene.scheduler.after(pause_ms * MS, scene.header.resume)
+        scene.stop(stopping)
+    assert [] == unknown(attempts)
+    assert (2, fates) == (len(waiting), {attempt.fate for attempt in waiting})
+
+
+def test_a_stop_of_all_nodes_at_once_gives_no_unknown_outcome() -> None:
+    scene = HandoverScene(write_deadline_ms=20_000).begin()
+    with scene.writing() as attempts:
+        scene.stop(*scene.nodes)
+    assert [] == unknown(attempts)
+    for node in scene.nodes:
+        node.start()
+    scene.check_everything()
