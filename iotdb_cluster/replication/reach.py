@@ -104,8 +104,7 @@ class Reach:
         """
         context = self._context
         members = [node for node in self._members_of(group) if node.identifier != context.me.identifier]
-        now_ms = context.clock.now_ms()
-        members.sort(key=lambda node: self._silent_until_ms.get(node.identifier, now_ms) > now_ms)
+        members.sort(key=lambda node: self._is_silent(node.identifier))
         if not members:
             # This node asks others only while it cannot read its own replica.
             raise SlotMoving(f"the only replica of the data group of header {group} is not ready")
@@ -116,7 +115,7 @@ class Reach:
                 return await call(member, left_ms // (len(members) - asked))
             except RequestError as error:
                 if isinstance(error, Unreachable | OutcomeUnknown):
-                    self._silent_until_ms[member.identifier] = context.clock.now_ms() + SILENT_MS
+                    self._note_silence(member.identifier)
                 refusals.append(error)
         refusal = max(refusals, key=_weight)
         if isinstance(refusal, NoReplica):
@@ -138,7 +137,8 @@ class Reach:
             if self._context.is_closing:
                 raise node_stops()
             target = self._next_target(group, hint, asked)
-            if target is None:
+            # A call without any time would fail, and its member would count as silent.
+            if target is None or (asked and deadline.has_passed(self._context.clock.now_ms())):
                 asked.clear()
                 hint = None
                 await self._pause_before_round(group, deadline, refusal, rounds)
@@ -150,11 +150,18 @@ class Reach:
             try:
                 outcomes = await self._propose(target, group, plans, deadline, may_share=may_share)
                 self._leaders[group] = target
+                self._silent_until_ms.pop(target, None)
                 return outcomes
             except NotLeader as not_leader:
                 refusal, hint = not_leader, not_leader.leader
-            except (Unreachable, Busy) as fault:
-                refusal, hint = fault, None
+            except Busy as busy:
+                refusal, hint = busy, None
+            except Unreachable as unreachable:
+                self._note_silence(target)
+                refusal, hint = unreachable, None
+            except OutcomeUnknown:
+                self._note_silence(target)
+                raise
 
     async def one(self, group: GroupId, plan: bytes, deadline: Deadline) -> None:
         """Like `leader` for a single plan, which may share a call with others, but raise its error."""
@@ -195,14 +202,27 @@ class Reach:
         return await context.peers.propose(node, group, plans, deadline.left_ms(context.clock.now_ms()))
 
     def _next_target(self, group: GroupId, hint: NodeId | None, asked: set[NodeId]) -> NodeId | None:
-        """The next member to ask: the hinted leader, the one known here, then all others. Each only once per round."""
+        """The next member to ask: the hinted leader, the one known here, then all others. Each only once per round.
+
+        A node outside the group knows no leader. It asks the last one first, and silent members last, because a call to
+        a machine without power fails only after seconds.
+        """
         if hint is not None and hint not in asked:
             return hint
         own = self._local(group)
         leader = None if own is None else own.leader
         if leader is not None and leader not in asked:
             return leader
-        return next((node.identifier for node in self._members_of(group) if node.identifier not in asked), None)
+        last_leader = self._leaders.get(group)
+        left = (node.identifier for node in self._members_of(group) if node.identifier not in asked)
+        return min(left, key=lambda member: (self._is_silent(member), member != last_leader), default=None)
+
+    def _note_silence(self, member: NodeId) -> None:
+        self._silent_until_ms[member] = self._context.clock.now_ms() + SILENT_MS
+
+    def _is_silent(self, member: NodeId) -> bool:
+        until_ms = self._silent_until_ms.get(member)
+        return until_ms is not None and self._context.clock.now_ms() < until_ms
 
     async def _pause_before_round(
         self, group: GroupId, deadline: Deadline, refusal: ClusterError | None, rounds: int
