@@ -125,7 +125,8 @@ class ControlLoop:
         if not has_first_password(self._context, meta):
             return False
         moving = self._moves.moving_headers(meta, roster)
-        due = next_meta_membership(roster, membership, self._caught_up(meta.raft, now_ms), moving)
+        caught_up, silent = self._caught_up(meta.raft, now_ms), self._silent(meta.raft, now_ms)
+        due = next_meta_membership(roster, membership, caught_up, moving, silent)
         if due is not None:
             _change_membership(meta, due)
         return due is None
@@ -154,6 +155,11 @@ class ControlLoop:
         return frozenset(
             peer for peer, seen in raft.progress.items() if seen.is_caught_up and seen.last_contact_ms > heard_after_ms
         )
+
+    def _silent(self, raft: Raft, now_ms: int) -> frozenset[NodeId]:
+        """The members that have not answered this leader for an election timeout. A new leader knows of none."""
+        heard_after_ms = now_ms - self._contact_ms
+        return frozenset(peer for peer, seen in raft.progress.items() if seen.last_contact_ms <= heard_after_ms)
 
     # -- leadership --------------------------------------------------------------------------------------------------
 

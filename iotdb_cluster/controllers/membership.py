@@ -5,16 +5,19 @@ core refuses if another change came first.
 """
 
 from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
 Nodes = frozenset[NodeId]
 
 
-def next_meta_membership(roster: Roster, current: Membership, caught_up: Nodes, moving: Nodes) -> Membership | None:
+def next_meta_membership(
+    roster: Roster, current: Membership, caught_up: Nodes, moving: Nodes, silent: Nodes = frozenset()
+) -> Membership | None:
     """The next membership of the meta group, if any. It changes the role of one node.
 
     `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
+    `silent` are the members that have not answered the leader lately.
     """
     leaving = sorted(current.voters & roster.leaving)
     if leaving and len(current.voters) > 1:
@@ -30,13 +33,24 @@ def next_meta_membership(roster: Roster, current: Membership, caught_up: Nodes, 
     arriving = {node.identifier for node in roster.joining} - roster.leaving
     if not arriving <= current.members:
         return Membership(current.voters, current.learners | (arriving - current.voters))
-    if moving or roster.change_under_way is not None:
-        return None
+    is_calm = not moving and roster.change_under_way is None
     for node in roster.joining:
         identifier = node.identifier
-        if identifier in arriving and identifier in caught_up:
+        if identifier in arriving and identifier in caught_up and (is_calm or _replaces_dead(roster, node, silent)):
             return Membership(current.voters | {identifier}, current.learners - {identifier})
     return None
+
+
+def _replaces_dead(roster: Roster, node: Node, silent: Nodes) -> bool:
+    """True if a dead node can be removed only once `node` is on the ring, because too few would stay without it.
+
+    Then `node` must not wait for other changes, which may wait for the dead node. But it founds a group with the next
+    nodes on the ring, and that group could never change its members without a live majority of them.
+    """
+    if len(roster.staying) > roster.table.replica_num or silent.isdisjoint(roster.staying):
+        return False
+    founders = {founder.identifier for founder in roster.table.with_node(node).group_of(node.identifier)}
+    return 2 * len(founders - silent) > len(founders)
 
 
 def next_group_membership(current: Membership, wanted: Nodes | None, caught_up: Nodes) -> Membership | None:

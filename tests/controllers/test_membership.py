@@ -104,6 +104,23 @@ def test_while_slots_move_no_node_leaves_or_becomes_a_voter():
     assert None is next_meta_membership(coming, coming.membership, ids(5), ids(1))
 
 
+@pytest.mark.parametrize(
+    ("ring", "silent", "is_promoted"),
+    [
+        ([1, 2, 3, 4], [2], True),
+        ([1, 2, 3, 4], [], False),
+        ([1, 2, 3, 4], [1], False),  # only the node that leaves is dead
+        ([1, 2, 3, 4], [1, 2], False),  # 9 would found its group with these two
+        ([1, 2, 3, 4, 5], [2], False),  # enough nodes stay to remove the dead one
+    ],
+)
+def test_a_node_joins_during_a_removal_only_if_a_dead_node_cannot_be_removed_without_it(ring, silent, is_promoted):
+    roster = roster_of(*ring).after_removing(node(1), is_urgent=False).after_adding(node(9))
+    roster = roster.after_membership(of(ring[1:], [1, 9]), 50)
+    expected = of([*ring[1:], 9], [1]) if is_promoted else None
+    assert expected == next_meta_membership(roster, roster.membership, ids(9), ids(1), ids(*silent))
+
+
 def test_an_addition_that_is_undone_leaves_no_learner():
     roster = roster_of(1, 2, 3).after_adding(node(4)).after_membership(of([1, 2, 3], [4]), 5)
     meta = Meta(roster.after_removing(node(4), is_urgent=False))
