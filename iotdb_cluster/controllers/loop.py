@@ -178,10 +178,14 @@ class ControlLoop:
                 member.step(TransferLeadership(able[0]))
 
     def _well_connected(self, raft: Raft) -> list[NodeId]:
-        """The members that have answered this leader lately, and that all nodes can call."""
-        heard_after_ms = self._context.clock.now_ms() - self._contact_ms
-        heard = (peer for peer, seen in raft.progress.items() if seen.last_contact_ms > heard_after_ms)
-        return sorted(filter(self.reachability.should_lead, heard))
+        """The members that have answered this leader lately, and that all nodes can call.
+
+        Those that were cut off a moment ago come last. They are still better than a leader that is cut off now.
+        """
+        now_ms = self._context.clock.now_ms()
+        heard = sorted(raft.progress.keys() - self._silent(raft, now_ms))
+        steady = [peer for peer in heard if self.reachability.should_lead(peer)]
+        return steady + [peer for peer in heard if peer not in steady and self.reachability.is_connected(peer, now_ms)]
 
     def _members(self) -> list[RaftMember]:
         return [*self._groups, *filter(None, [self._cluster.member])]

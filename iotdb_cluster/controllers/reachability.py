@@ -46,6 +46,14 @@ class Reachability:
     def should_lead(self, peer: NodeId) -> bool:
         return peer not in self._heard or self._heard[peer][1].should_lead
 
+    def is_connected(self, peer: NodeId, now_ms: int) -> bool:
+        """True if all links of a node work now, as far as this one has heard. It may have been cut off a moment ago."""
+        recent = self._recent_links(list(self._heard), now_ms)
+        if peer not in recent:
+            return False
+        known = (self._own, *recent.values())
+        return all(peer not in links.silent and recent[peer].silent.isdisjoint(links.answering) for links in known)
+
     def exchange(self, peer: NodeId, links: Links) -> Links:
         """Note the links of another node, and return those of this one."""
         self._heard[peer] = (self._context.clock.now_ms(), links)
@@ -75,10 +83,13 @@ class Reachability:
 
     def _broken_links(self, peers: Iterable[NodeId], silent: frozenset[NodeId], now_ms: int) -> list[NodeId]:
         """The nodes that cannot call this one, and those that only others can call."""
-        heard = {peer: self._heard[peer] for peer in peers if peer in self._heard}
-        recent = {peer: links for peer, (at_ms, links) in heard.items() if now_ms - at_ms <= 2 * self._round_ms}
+        recent = self._recent_links(peers, now_ms)
         broken = {peer for peer, links in recent.items() if self._context.me.identifier in links.silent}
         return sorted(broken.union(*(silent & links.answering for links in recent.values())))
+
+    def _recent_links(self, peers: Iterable[NodeId], now_ms: int) -> dict[NodeId, Links]:
+        heard = {peer: self._heard[peer] for peer in peers if peer in self._heard}
+        return {peer: links for peer, (at_ms, links) in heard.items() if now_ms - at_ms <= 2 * self._round_ms}
 
     def _judge(self, broken: list[NodeId]) -> None:
         was_cut_off = self.is_cut_off

@@ -57,6 +57,24 @@ def test_writes_resume_and_groups_return_to_their_headers_afterwards(cut):
     scene.check_everything()
 
 
+@pytest.mark.slow
+def test_a_leader_that_is_cut_off_hands_over_although_all_others_were_cut_off_a_moment_ago():
+    """Those nodes get no group for 30 rounds, unless nobody else can take it."""
+    scene = MovingScene(storage_groups=4).boot()
+    scene.write_everywhere()
+    leader = scene.leader()
+    first, second = (node for node in scene.nodes if node is not leader)
+    scene.network.split([first.place], [second.place])
+    scene.run_ms(6_000)
+    scene.network.heal()
+    nobody_calls_it(scene, leader, first, second)
+
+    scene.run_ms(8_000)
+
+    assert [] == [member.group for node, member in scene.members() if node is leader and member.raft.is_leader]
+    assert all(scene.write_via(first, group).fate is Fate.ACKED for group in scene.space.storage_groups)
+
+
 def data_members(scene):
     return [member for _, member in scene.members() if member.group != META_GROUP]
 
