@@ -4,6 +4,7 @@
 --bugs              looks for each planted mistake within its budget of seeds
 --seed N            one cluster seed with a readable transcript; gN for a group seed
 --cluster-seeds N --group-seeds N --first N --jobs N: so many, from that one on, in so many processes
+--minutes M --first N --jobs N: cluster seeds from that one on, until the time is over
 """
 
 import argparse
@@ -12,7 +13,7 @@ import sys
 import time
 from itertools import chain
 
-from tests.sim.batch import jobs_for, kept_jobs, run_all, spread
+from tests.sim.batch import cluster_jobs_until, jobs_for, kept_jobs, run_all, spread
 from tests.sim.cluster.play import play
 from tests.sim.group.run import GroupRun
 from tests.sim.hunt import all_hunts
@@ -41,6 +42,15 @@ def look_for_bugs(processes: int) -> int:
     return 1 if missed else 0
 
 
+def search(first: int, minutes: float, processes: int) -> int:
+    """Exit status 0 when every cluster seed held that began within the time."""
+    began_s = time.monotonic()
+    totals = run_all(cluster_jobs_until(first, lambda: time.monotonic() - began_s >= 60 * minutes), processes)
+    totals.tell(time.monotonic() - began_s)
+    print(f"to continue the search: --first {first + len(totals.clusters)}")
+    return 1 if totals.failures else 0
+
+
 def main() -> int:
     """Exit status 0 when every seed held."""
     parser = argparse.ArgumentParser(
@@ -51,6 +61,7 @@ def main() -> int:
     parser.add_argument("--seed")
     parser.add_argument("--cluster-seeds", type=int, default=100)
     parser.add_argument("--group-seeds", type=int, default=1_000)
+    parser.add_argument("--minutes", type=float)
     parser.add_argument("--first", type=int, default=1)
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     arguments = parser.parse_args()
@@ -58,6 +69,8 @@ def main() -> int:
         return show_seed(arguments.seed)
     if arguments.bugs:
         return look_for_bugs(arguments.jobs)
+    if arguments.minutes is not None:
+        return search(arguments.first, arguments.minutes, arguments.jobs)
     began_s = time.monotonic()
     first, clusters, groups = arguments.first, arguments.cluster_seeds, arguments.group_seeds
     kept = kept_jobs() if arguments.short else []

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC
 from functools import partial
+from itertools import count
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import TypeVar
@@ -25,6 +26,9 @@ GROUP_BATCH = 25
 LEAST_ACKED = 100
 LEAST_READINGS = 50
 """What a cluster seed has to get through on average: without it, nothing could be found."""
+
+REPORT_EVERY = 50
+"""A long run says how far it is after so many cluster seeds."""
 
 SHORT_SEED = 3
 """A cluster seed that is over in less than half a second."""
@@ -52,6 +56,8 @@ class Totals:
             if isinstance(result, Result):
                 self.clusters.append(result)
                 command = f"python -m tests.sim --seed {result.seed}"
+                if len(self.clusters) % REPORT_EVERY == 0:
+                    print(f"{len(self.clusters)} cluster seeds so far, {len(self.failures)} failed", flush=True)
             else:
                 self.groups.append(result)
                 command = f"python -m tests.sim --seed g{result.seed}"
@@ -99,6 +105,14 @@ def jobs_for(clusters: range, groups: range) -> Iterator[Job]:
         yield Job(True, range(seed, seed + 1))
     for first in range(groups.start, groups.stop, GROUP_BATCH):
         yield Job(False, range(first, min(first + GROUP_BATCH, groups.stop)))
+
+
+def cluster_jobs_until(first: int, is_over: Callable[[], bool]) -> Iterator[Job]:
+    """Cluster seeds from `first` on. `is_over` is asked whenever a process is free for the next one."""
+    for seed in count(first):
+        if is_over():
+            return
+        yield Job(True, range(seed, seed + 1))
 
 
 def kept_jobs() -> list[Job]:
