@@ -9,6 +9,7 @@ from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
 from tests.sim.bugs.cluster.handover_bugs import BUGS as HANDOVER_BUGS
 from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, RESTART_BUG
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
+from tests.sim.bugs.cluster.progress_bugs import BUGS as PROGRESS_BUGS
 from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
 from tests.sim.bugs.cluster.spread_bugs import OLD_TABLE_BUGS
 from tests.sim.bugs.group.bugs import BUGS as GROUP_BUGS
@@ -17,7 +18,7 @@ from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.install_scene import fault_of_discards, fault_of_restarts
 from tests.sim.cluster.moving_scene import fault_of_blocks
 from tests.sim.cluster.spread_scene import fault_of_old_tables
-from tests.sim.cluster.spreading import SpreadWorld
+from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.world import run_seed
 from tests.sim.group.run import GroupRun
 
@@ -83,10 +84,17 @@ def spread_fault(seed: int) -> str | None:
     return SpreadWorld(f"spread/{seed}").run().fault
 
 
+def progress_fault(seed: int) -> str | None:
+    """What a cluster seed says in which buckets move while a node stays dead."""
+    return MoveCrashWorld(f"progress/{seed}").run().fault
+
+
 def all_hunts() -> Iterator[Callable[[], Hunt]]:
     """The search for each mistake, those that take longest first."""
     for bug in sorted(CLUSTER_BUGS, key=lambda bug: -bug.budget):
         yield partial(hunt, bug, cluster_fault)
+    for bug in PROGRESS_BUGS:
+        yield partial(hunt, bug, progress_fault)
     for bug in MOVE_BUGS:
         yield partial(hunt, bug, moving_fault)
     for bug in SPREAD_BUGS:

@@ -20,4 +20,8 @@ CLUSTER_SEEDS = {
     296: "a founder of a new group was removed before it had founded it, and the group never had a majority",
     491: "many unknown writes: the search for an order ran out of its budget",
     544: "a node that had not learned of its removal asked seed nodes that were all removed: nobody corrected its list",
+    8: "a removal waited for a dead node, too few stayed to remove that one, and no new node could join meanwhile",
+    23: "a node outside a group sent every write to the dead header first",
+    39: "a restarted leader did not serve the files of its install; a dead node was not removed while slots moved",
+    71: "the simulator flushed a new replica that had no membership yet",
 }

@@ -1,7 +1,4 @@
-"""Clusters that grow and shrink: nodes join and are removed while everything else goes on.
-
-Until slots can move, only nodes that own none are removed: those that have joined.
-"""
+"""Clusters that grow and shrink: nodes join and are removed while everything else goes on."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -12,6 +9,7 @@ from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import slot_of
@@ -21,25 +19,32 @@ from iotdb_cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL, REJECT
 from iotdb_cluster.rpc.handshake import Greeting
 from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
-from tests.sim.cluster.calls import Caller
+from tests.sim.cluster.changes import CHANGE_TIMEOUTS, ChangeCheck
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.knobs import Knobs
+from tests.sim.cluster.move_crashes import crash_in_move, draw_crash, flush_at_different_moments
 from tests.sim.cluster.nemesis import Ending, Nemesis
 from tests.sim.cluster.node import SimNode
-from tests.sim.cluster.world import CLUSTER_SECRET, World, shared_codec
+from tests.sim.cluster.progress import check_commits
+from tests.sim.cluster.world import CLUSTER_SECRET, World
 
 META_PORT = 9003
 SPARES = 3
-CHANGE_TIMEOUTS = 120
-"""Within so many election time-outs without faults every change that was asked for is over."""
+"""So many machines join among the faults."""
+
+LATE_SPARES = 4
+"""So many more may join during the progress check: one to start a change, the others to replace faulty nodes."""
+
+STEP_TIMEOUTS = 8
+"""A crash waits so many election timeouts for its step of a move. The change may wait for a faulty node instead."""
 
 
 def with_spares(knobs: Knobs) -> Knobs:
     """Knobs for a few machines more than the cluster begins with."""
     return replace(
         knobs,
-        sync_us=knobs.sync_us + knobs.sync_us[:1] * SPARES,
-        drift_ppm=knobs.drift_ppm + knobs.drift_ppm[:1] * SPARES,
+        sync_us=knobs.sync_us + knobs.sync_us[:1] * (SPARES + LATE_SPARES),
+        drift_ppm=knobs.drift_ppm + knobs.drift_ppm[:1] * (SPARES + LATE_SPARES),
     )
 
 
@@ -55,6 +60,10 @@ class Operator:
         self.answers: list[tuple[Node, int]] = []
         self.refusals: list[str] = []
         """Why a number of replicas is not possible."""
+        self.replica_counts: list[int] = []
+        """Every number of replicas that was asked for."""
+        self.last_answer: object = None
+        """The last answer to a removal, also one after which it asks again."""
 
     def remove(self, node: Node) -> None:
         """Begin to ask for a removal."""
@@ -73,7 +82,7 @@ class Operator:
     async def _remove(self, node: Node) -> int:
         while True:
             host = self.client.random.choice(list(self._hosts()))
-            answer = await self.ask(host, "removeNode", node_struct(node))
+            self.last_answer = answer = await self.ask(host, "removeNode", node_struct(node))
             if answer in (AGREE, REJECT, CLUSTER_TOO_SMALL):
                 return int(answer)
             self.client.around.trace.note("operator", host, "answers", answer)
@@ -82,6 +91,7 @@ class Operator:
     def set_replicas(self, count: int) -> None:
         """Begin to ask for so many replicas."""
         self.under_way.append(count)
+        self.replica_counts.append(count)
 
         def done(_: None, error: Exception | None) -> None:
             if error is not None:
@@ -127,13 +137,8 @@ class Growing:
 
     def __init__(self, world: World) -> None:
         self.world = world
-        around = world.clients[0].around
-
-        def connect(client: Client) -> Caller:
-            return Caller(client, world.network, shared_codec(), world.at)
-
-        client = Client("operator", around, Random(f"{world.seed}/operator"), connect)
-        self.operator = Operator(client, lambda: world.hosts, 4 * world.short_ms)
+        client = world.connect_client("operator", Random(f"{world.seed}/operator"))
+        self.operator = Operator(client, world.healthy_hosts, 4 * world.short_ms)
         self.founders = len(world.nodes)
         self.moves: MoveSettings | None = None
 
@@ -151,18 +156,22 @@ class Growing:
         return node
 
     def stranded(self) -> list[SimNode]:
-        """Nodes that know no cluster, and whose seed nodes have all been removed from it."""
+        """Nodes that know no cluster, and whose seed nodes have all been removed from it or stay faulty."""
         roster = self.roster()
         if roster is None:
             return []
-        members = {node.ip for node in roster.nodes}
+        members = {node.ip for node in roster.nodes}.intersection(self.world.healthy_hosts())
         return [
             node
-            for node in self.world.nodes
+            for node in self.world.healthy
             if node.is_alive
             and not node.node.cluster.state.is_founded
             and members.isdisjoint(seed.ip for seed in node.settings.seeds)
         ]
+
+    def rescue_stranded(self) -> None:
+        for node in self.stranded():
+            self.name_other_seeds(node)
 
     def name_other_seeds(self, node: SimNode) -> None:
         """Start a stranded node again with `seed_nodes` that name members, as the documentation asks for."""
@@ -181,8 +190,7 @@ class Growing:
 
     def roster(self) -> Roster | None:
         """What the node that is furthest says of the cluster."""
-        states = [node.node.cluster.state for node in self.world.nodes if node.is_alive]
-        return max(states, key=lambda state: state.applied).roster if states else None
+        return self.world.newest_state().roster
 
     def machine_of(self, node: Node) -> SimNode | None:
         """The machine at a node's address."""
@@ -214,16 +222,27 @@ class Growing:
     def objection_to_slots(self) -> str | None:
         """Why slots are not where they should be when nothing is under way; None when they are (invariants 20, 30)."""
         for node in self.world.nodes:
-            if not node.is_alive or node.node.cluster.state.table is None:
-                continue
-            state = node.node.cluster.state
-            counts = [len(state.table.name_slots_of(header)) for header in state.table.headers]
-            if max(counts) - min(counts) > 1:
-                return f"{node.place} has slots {counts}"
-            if state.moves.records:
-                return f"{node.place} has moves {[record.move.number for record in state.moves.records]}"
-            if objection := _objection_to_placement(state.table, state.placement):
+            if node.is_alive and (objection := self.objection_to_slots_of(node.node.cluster.state)):
                 return f"{node.place}: {objection}"
+        return None
+
+    @staticmethod
+    def objection_to_slots_of(state: MetaState) -> str | None:
+        """The same for the meta state of one node."""
+        if state.table is None:
+            return None
+        if state.moves.records:
+            return f"moves {[record.move.number for record in state.moves.records]} are not over"
+        counts = [len(state.table.name_slots_of(header)) for header in state.table.headers]
+        if max(counts) - min(counts) > 1:
+            return f"the groups have {counts} slots"
+        return _objection_to_placement(state.table, state.placement)
+
+    @staticmethod
+    def objection_to_roster(roster: Roster) -> str | None:
+        """Which change of nodes or groups is under way; None if there is none."""
+        if roster.joining or roster.leaving or roster.change_under_way:
+            return f"joining {roster.joining}, leaving {sorted(roster.leaving)}, {roster.change_under_way}"
         return None
 
     def objection(self) -> str | None:
@@ -247,8 +266,8 @@ class Growing:
                 return f"{node.place} has something waiting"
         roster = staying[0].node.cluster.state.roster
         assert roster is not None
-        if roster.joining or roster.leaving or roster.change_under_way:
-            return f"joining {roster.joining}, leaving {sorted(roster.leaving)}, {roster.change_under_way}"
+        if objection := self.objection_to_roster(roster):
+            return objection
         if roster.table.identifiers != {node.node.context.me.identifier for node in staying}:
             return f"the ring has {sorted(roster.table.identifiers)}"
         if len({node.node.cluster.state.to_snapshot() for node in staying}) > 1:
@@ -335,13 +354,18 @@ class GrowingWorld(World):
         """As in any world, and every change that was asked for is over."""
         limit_ms, what = CHANGE_TIMEOUTS * self.short_ms, "without faults it does not converge"
         self.run_until(lambda: None if self.growing.stranded() else self._objection(), limit_ms, what)
-        for node in self.growing.stranded():
-            self.growing.name_other_seeds(node)
+        self.growing.rescue_stranded()
         self.run_until(self._objection, limit_ms, what)
 
 
 class MovingWorld(GrowingWorld):
     """A world in which slots follow the nodes that come and go, so that founders are removed, too."""
+
+    crashes_in_moves: Sequence[int] = (0, 0, 1)
+    """How often the healthy nodes crash in a move while the minority is faulty. Each seed draws one number."""
+
+    share_of_held_copies = 1 / 8
+    """In this share of the seeds, the faulty nodes must be removed while a move copies for ever."""
 
     def __init__(
         self, seed: str, show: Callable[[str], None] | None = None, adjust: Callable[[Knobs], Knobs] | None = None
@@ -353,6 +377,42 @@ class MovingWorld(GrowingWorld):
 
     def _objection(self) -> str | None:
         return super()._objection() or self.growing.objection_to_slots()
+
+    def _fewest_replicas(self) -> int:
+        """A request that had no answer can take effect at any time, so all numbers count."""
+        return min([super()._fewest_replicas(), *self.growing.operator.replica_counts])
+
+    def _check_progress(self, random: Random) -> None:
+        """As in any world, and every change ends. Most changes of the fight are over, so more may begin now."""
+        changes = ChangeCheck(self.growing)
+        for _ in range(random.choice(self.crashes_in_moves)):
+            if not self._crash_in_a_move(random):
+                break
+            check_commits(self)
+            self.run_while(lambda: changes.objection() is not None, STEP_TIMEOUTS * self.short_ms)
+        patience = random.choice([2, 10, 20])
+        if random.random() < self.share_of_held_copies:
+            changes.hold_copies()
+            self._begin_change(random)
+            patience = 2
+        super()._check_progress(random)
+        changes.check(patience * self.short_ms)
+
+    def _crash_in_a_move(self, random: Random) -> bool:
+        """Begin a change, and crash healthy nodes at a step of one of its moves. False if no such step comes."""
+        running = [node for node in self.healthy if node.is_alive]
+        flush_at_different_moments(self, random.sample(running, len(running) - 1))
+        self._begin_change(random)
+        return crash_in_move(self, draw_crash(random, self.short_ms), STEP_TIMEOUTS * self.short_ms)
+
+    def _begin_change(self, random: Random) -> None:
+        """Add a machine, or remove a healthy node."""
+        roster = self.growing.roster()
+        removable = [(machine, node) for machine, node in self.growing.removable() if machine not in self.faulty]
+        if roster is not None and len(roster.staying) > roster.table.replica_num and removable:
+            self.growing.remove(*random.choice(removable))
+        elif len(self.nodes) <= self.growing.founders + SPARES:
+            self.trace.note("world", self.growing.add().place, "is to join")
 
 
 class ReplicaWorld(MovingWorld):

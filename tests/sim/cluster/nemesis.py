@@ -88,7 +88,8 @@ class Nemesis:
         self.begun = 0
         self.calm = field.network.weather
         self.storms = 0
-        self.has_given_up = False
+        self.is_frozen = False
+        """True once faults neither go on nor end by themselves."""
 
     def add_faults(self, faults: Sequence[tuple[Fault, int]]) -> None:
         """Draw these, too, from now on."""
@@ -104,7 +105,7 @@ class Nemesis:
         field.trace.note("nemesis", "begins", number, fault.__name__)
         self._endings[number] = fault(self)
         lasts_ms = field.random.choice([field.short_ms // 4, field.short_ms, 3 * field.short_ms, 8 * field.short_ms])
-        field.scheduler.after(lasts_ms * MS, lambda: self._end(number))
+        field.scheduler.after(lasts_ms * MS, lambda: None if self.is_frozen else self._end(number))
 
     def _end(self, number: int) -> None:
         ending = self._endings.pop(number, None)
@@ -112,16 +113,20 @@ class Nemesis:
             self.field.trace.note("nemesis", "ends", number)
             ending()
 
+    def freeze(self) -> None:
+        """Leave every fault as it is now, until `give_up`."""
+        self.is_frozen = True
+
     def give_up(self) -> None:
         """End every fault now, and begin nothing more."""
-        self.has_given_up = True
+        self.freeze()
         for number in sorted(self._endings):
             self._end(number)
         self.field.network.heal()
 
     def later(self, delay_ms: int, act: Callable[[], None]) -> None:
         """Do a further part of a fault in a while, unless all is over by then."""
-        self.field.scheduler.after(delay_ms * MS, lambda: None if self.has_given_up else act())
+        self.field.scheduler.after(delay_ms * MS, lambda: None if self.is_frozen else act())
 
     # -- choosing --------------------------------------------------------------------------------------------------
 

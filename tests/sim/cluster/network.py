@@ -115,6 +115,12 @@ class Network:
         self.cut_one_way(left, right)
         self.cut_one_way(right, left)
 
+    def heal_except(self, places: set[Place]) -> None:
+        """Every link works again, but for those from and to `places`."""
+        self.cut = {link for link in self.cut if not places.isdisjoint(link)}
+        self.firewalled = {link for link in self.firewalled if not places.isdisjoint(link)}
+        self.slow = {place: factor for place, factor in self.slow.items() if place in places}
+
     def heal(self) -> None:
         """Every link works again, at its usual pace."""
         self.cut.clear()

@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from iotdb_cluster.columns import sparse
 from tests.sim.cluster.growth import MovingWorld, ReplicaWorld
-from tests.sim.cluster.spreading import SpreadWorld
+from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.world import Result, World
 
 MOVING_EVERY = 8
@@ -17,6 +17,9 @@ REPLICAS_EVERY = 16
 
 SPREAD_EVERY = 4
 """Of so many seeds one has spread databases."""
+
+MOVE_CRASHES_EVERY = 8
+"""Of so many seeds one spends most of its time on crashes in moves, while one replica stays dead."""
 
 SPARSE_EVERY = 3
 """Of so many seeds one stores all rows with a gap as sparse rows. Its few series would never be sparse otherwise."""
@@ -29,5 +32,7 @@ def play(seed: int, show: Callable[[str], None] | None = None) -> Result:
         world = ReplicaWorld
     if seed % SPREAD_EVERY == SPREAD_EVERY // 2:
         world = SpreadWorld
+    if seed % MOVE_CRASHES_EVERY == MOVE_CRASHES_EVERY - 1:
+        world = MoveCrashWorld
     with patch.object(sparse, "CELLS_PER_POINT", 1) if seed % SPARSE_EVERY == 0 else nullcontext():
         return world(str(seed), show).run()

@@ -1,6 +1,6 @@
 """Clusters whose databases are spread over data groups, gathered again, dropped and created among all other faults."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from random import Random
@@ -9,17 +9,18 @@ from typing import Any
 from iotdb_cluster.errors import RequestError, StatusCode, Unreachable
 from iotdb_cluster.partition.placement import ALL_GROUPS
 from iotdb_cluster.types.dialect import SQL, SqlDialect
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire.idl import STRUCTS
-from tests.sim.cluster.calls import Caller
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.knobs import Knobs
+from tests.sim.cluster.minority import STOPS, LastingFault
 from tests.sim.cluster.nemesis import Ending, Nemesis
+from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.oracle import Key
 from tests.sim.cluster.scheduler import MS
-from tests.sim.cluster.world import shared_codec
 from tests.timeseries.content_hash import content_hash
 
 LIMITS = (ALL_GROUPS, ALL_GROUPS, 1, 1, 2, 3)
@@ -104,7 +105,58 @@ def _with_devices(seed: str, knobs: Knobs) -> Knobs:
     )
 
 
-class SpreadWorld(MovingWorld):
+class BucketWorld(MovingWorld):
+    """A world with several devices in each database. The changes during its progress check mostly move buckets."""
+
+    def _spread(self, node: SimNode, database: str, limit: int) -> None:
+        def done(_: Any, error: Exception | None) -> None:
+            self.trace.note(node.place, "spreads", database, "over", limit, error or "")
+            if error is not None and not isinstance(error, RequestError):
+                raise error
+
+        if node.is_alive:
+            node.run(node.node.parts().writes.spread(database, limit, node.node.context.write_deadline()), done)
+
+    def _begin_change(self, random: Random) -> None:
+        """Spread a database or gather it again, or change the nodes."""
+        state = self.newest_state()
+        if not supports(state.format, Feature.SPREAD_DATABASES) or random.random() < 1 / 8:
+            super()._begin_change(random)
+            return
+        database = random.choice(self.space.storage_groups)
+        limit = random.choice([2, ALL_GROUPS]) if state.placement.limits.get(database, 1) == 1 else 1
+        self._spread(random.choice([node for node in self.healthy if node.is_alive]), database, limit)
+
+
+class MoveCrashWorld(BucketWorld):
+    """A short fight, and then crashes in several moves while one of three replicas stays dead."""
+
+    crashes_in_moves = (3,)
+    share_of_held_copies = 1 / 3
+
+    def __init__(self, seed: str, show: Callable[[str], None] | None = None) -> None:
+        def adjust(knobs: Knobs) -> Knobs:
+            nodes = Random(f"{seed}/nodes").choice([3, 4, 4])
+            return replace(
+                _with_devices(seed, knobs),
+                nodes=nodes,
+                replica_num=3,
+                sync_us=(knobs.sync_us * nodes)[:nodes],
+                drift_ppm=(knobs.drift_ppm * nodes)[:nodes],
+                operations=30,
+                faults=2,
+            )
+
+        super().__init__(seed, show, adjust)
+
+    def _lasting_faults(self) -> Sequence[LastingFault]:
+        return STOPS
+
+    def _choose_releases(self, random: Random) -> None:
+        """All nodes have this release. A faulty node of an earlier one could keep databases from spreading."""
+
+
+class SpreadWorld(BucketWorld):
     """Databases are spread at their creation and later. Meta logs lag, and in half of the seeds nodes come and go."""
 
     def __init__(self, seed: str, show: Callable[[str], None] | None = None) -> None:
@@ -112,15 +164,12 @@ class SpreadWorld(MovingWorld):
         self._orders = Random(f"{seed}/spread")
         self._is_fighting = False
         self._alters_left = MOST_ALTERS
+        self._held_meta_logs: list[Ending] = []
         self._changes_nodes = self._orders.random() < 1 / 2
         self.nemesis.add_faults(((self._hold_meta_log, 4),))
         for client in self.clients:
             client.configuration = self._orders.choice([OWN_CLIENT, None, None])
-
-        def connect(client: Client) -> Caller:
-            return Caller(client, self.network, shared_codec(), self.at)
-
-        self.dropper = Dropper(Client("dropper", self.clients[0].around, Random(f"{seed}/dropper"), connect))
+        self.dropper = Dropper(self.connect_client("dropper", Random(f"{seed}/dropper")))
 
     def _operations_of(self, client: Client) -> list[tuple[Callable[[], Awaitable[object]], int]]:
         more = [(partial(client.insert_rows, repeats=True), 4), (partial(client.select, all_devices=True), 3)]
@@ -158,14 +207,7 @@ class SpreadWorld(MovingWorld):
         self._alter_soon()
         node, limit = self._orders.choice(self.nodes), self._orders.choice(LIMITS)
         database = self._orders.choice((*self.space.storage_groups * 2, self.dropper.database))
-
-        def done(_: Any, error: Exception | None) -> None:
-            self.trace.note(node.place, "spreads", database, "over", limit, error or "")
-            if error is not None and not isinstance(error, RequestError):
-                raise error
-
-        if node.is_alive:
-            node.run(node.node.parts().writes.spread(database, limit, node.node.context.write_deadline()), done)
+        self._spread(node, database, limit)
 
     def _grow(self, nemesis: Nemesis) -> Ending:
         return super()._grow(nemesis) if self._changes_nodes else self._hold_meta_log(nemesis)
@@ -192,9 +234,17 @@ class SpreadWorld(MovingWorld):
         incarnation = node.incarnation
 
         def resume() -> None:
-            node.now(lambda: node.node.context.runtime.call_soon(meta.resume))
+            if node.incarnation == incarnation:
+                node.now(lambda: node.node.context.runtime.call_soon(meta.resume))
 
-        return lambda: resume() if node.incarnation == incarnation else None
+        self._held_meta_logs.append(resume)
+        return resume
+
+    def _heal(self, nodes: Sequence[SimNode]) -> None:
+        """No meta log stays held. That stands for a delay: a real node would be cut off or slow."""
+        while self._held_meta_logs:
+            self._held_meta_logs.pop()()
+        super()._heal(nodes)
 
     def judge(self) -> None:
         """As in any world; and all replicas of a group have the same content."""

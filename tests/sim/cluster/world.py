@@ -3,7 +3,8 @@
 import gc
 import logging
 import traceback
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cache
 from random import Random
@@ -14,21 +15,24 @@ from iotdb_cluster.controllers.loop import IDLE_CHECK_MS
 from iotdb_cluster.controllers.reachability import ROUND_MS
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
 from tests.sim.cluster.calls import Caller
 from tests.sim.cluster.clients import TYPES, Client, Space, Surroundings
 from tests.sim.cluster.knobs import FIGHT_TIMEOUTS, Knobs, draw_knobs
+from tests.sim.cluster.minority import CUTS, SLOW_OR_FULL, STOPS, LastingFault, choose_minority, leave_faults
 from tests.sim.cluster.move_watch import orphans
 from tests.sim.cluster.nemesis import Battlefield, Nemesis, Victim, faults_for
 from tests.sim.cluster.network import Network, Weather
 from tests.sim.cluster.node import Hardware, SimNode
 from tests.sim.cluster.oracle import Fate, Oracle
+from tests.sim.cluster.progress import check_commits, check_writes
 from tests.sim.cluster.scheduler import MS, Scheduler
 from tests.sim.cluster.trace import Trace
 from tests.sim.cluster.watch import Watch
@@ -117,10 +121,16 @@ class World:
         self.nodes = [
             SimNode(number, self._settings(number), self.hardware) for number in range(1, len(self.hosts) + 1)
         ]
+        self.faulty: list[SimNode] = []
+        """The minority whose faults stay in place during the progress check."""
         self.space = self._space(Random(f"{seed}/space"))
         self.oracle = Oracle()
         self.dropped: set[str] = set()
-        self.clients = self._clients(codec)
+        self._around = self._surroundings()
+        self.clients = [
+            self.connect_client(f"c{number}", Random(f"{seed}/client/{number}"))
+            for number in range(1, self.knobs.clients + 1)
+        ]
         self.nemesis = Nemesis(self._battlefield(), faults_for(self.knobs.nodes, Random(f"{seed}/mix")))
         self._pace = Random(f"{seed}/pace")
         self._operations = 0
@@ -166,25 +176,28 @@ class World:
             device_names=("d", *(f"d{number}" for number in random.sample(range(100), self.knobs.devices - 1))),
         )
 
-    def _clients(self, codec: Codec) -> list[Client]:
-        around = Surroundings(
+    def _surroundings(self) -> Surroundings:
+        return Surroundings(
             self.scheduler,
             self.trace,
             self.oracle,
             self.space,
             self.violated,
-            lambda: self.hosts,
+            self.healthy_hosts,
             self.members_of,
             call_timeout_ms=CLIENT_PATIENCE * self.knobs.write_deadline_ms,
         )
 
-        def connect(client: Client) -> Caller:
-            return Caller(client, self.network, codec, self.at)
+    def connect_client(self, name: str, random: Random) -> Client:
+        """A client on this world's network, whose writes and reads the oracle judges."""
+        return Client(name, self._around, random, lambda client: Caller(client, self.network, shared_codec(), self.at))
 
-        return [
-            Client(f"c{number}", around, Random(f"{self.seed}/client/{number}"), connect)
-            for number in range(1, self.knobs.clients + 1)
-        ]
+    @contextmanager
+    def clients_at(self, node: SimNode) -> Iterator[None]:
+        """Clients open their new sessions at this node only."""
+        hosts, self._around.hosts = self._around.hosts, lambda: (node.host,)
+        yield
+        self._around.hosts = hosts
 
     def _battlefield(self) -> Battlefield:
         return Battlefield(
@@ -209,6 +222,21 @@ class World:
         """The node at an address."""
         number = int(host.rsplit(".", 1)[1])
         return self.nodes[number - 1] if number <= len(self.nodes) else None
+
+    @property
+    def healthy(self) -> list[SimNode]:
+        """All machines but the faulty minority."""
+        return [node for node in self.nodes if node not in self.faulty]
+
+    def healthy_hosts(self) -> list[str]:
+        """The addresses that clients and the operator use. They know which nodes stay faulty, and avoid them."""
+        avoided = {node.host for node in self.faulty}
+        return [host for host in self.hosts if host not in avoided]
+
+    def newest_state(self) -> MetaState:
+        """The meta state of the living node that has applied most; an empty one if none is alive."""
+        states = [node.node.cluster.state for node in self.nodes if node.is_alive]
+        return max(states, key=lambda state: state.applied, default=MetaState())
 
     def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
         """Header and members of the data group of a device, as soon as any node knows the table."""
@@ -241,7 +269,21 @@ class World:
 
     def run_ms(self, duration_ms: int) -> None:
         """Let time pass."""
-        self._run(self.scheduler.now_us + duration_ms * MS)
+        self.run_us(duration_ms * MS)
+
+    def run_us(self, duration_us: int) -> None:
+        """Let time pass."""
+        self._run(self.scheduler.now_us + duration_us)
+
+    def run_while(self, holds: Callable[[], bool], limit_ms: int) -> None:
+        """Let time pass as long as something holds, at most for `limit_ms`. It is asked twice in a heartbeat."""
+        ends_us = self.scheduler.now_us + limit_ms * MS
+        while holds() and self.scheduler.now_us < ends_us:
+            self.run_us(self.knobs.heartbeat_interval_ms * MS // 2)
+
+    def run_to_the_moment(self, has_come: Callable[[], bool], limit_ms: int) -> None:
+        """Let time pass until the event that makes `has_come` true, at most for `limit_ms`."""
+        self._run(self.scheduler.now_us + limit_ms * MS, has_come)
 
     def run_until(self, holds: Callable[[], str | None], limit_ms: int, what: str) -> None:
         """Let time pass until `holds` has nothing to object to; its last objection is a violation at the limit."""
@@ -285,6 +327,7 @@ class World:
         return (
             self.begin,
             self.fight,
+            self.make_progress,
             self.calm_down,
             self.converge,
             self.rest,
@@ -340,6 +383,8 @@ class World:
         """The steps of a disk may be far apart, so the crash can come long after `_disturb`."""
 
         def revive() -> None:
+            if victim in self.faulty:
+                return
             victim.start()
             if self._objection_to_founding() is not None:
                 self._revive_until_founded(victim)
@@ -373,6 +418,31 @@ class World:
                 self.nemesis.strike()
         is_over[0] = True
 
+    def make_progress(self) -> None:
+        """Only a majority of each group is healed, and the cluster has to work with it (invariants 35 and 36)."""
+        random = Random(f"{self.seed}/progress")
+        minority = choose_minority(self.nodes, self._fewest_replicas(), random)
+        if not minority:
+            return
+        self.faulty = minority
+        self.nemesis.freeze()
+        self._heal(self.healthy)
+        leave_faults(minority, self.healthy, self._lasting_faults(), random)
+        self._check_progress(random)
+
+    def _lasting_faults(self) -> Sequence[LastingFault]:
+        """Without probes, which releases before 0.2.0 lack, a leader never learns that it is partly cut off."""
+        has_probes = supports(self.newest_state().format, Feature.PROBES)
+        return (*STOPS, *SLOW_OR_FULL, *(CUTS if has_probes else ()))
+
+    def _fewest_replicas(self) -> int:
+        """No group has had fewer voters, and none will have."""
+        return self.knobs.groups
+
+    def _check_progress(self, random: Random) -> None:
+        check_commits(self)
+        check_writes(self)
+
     def calm_down(self) -> None:
         """Clients end what they are at while the faults go on; then all faults end."""
         self.run_until(
@@ -381,8 +451,19 @@ class World:
             "calls are not answered",
         )
         self.nemesis.give_up()
+        self.heal_everything()
+
+    def heal_everything(self) -> None:
+        """End the faults of all nodes, and wait until their damaged files are replaced."""
+        self.faulty = []
+        self._heal(self.nodes)
+        self.run_until(self._damage, REPAIR_LIMIT_MS + CONVERGE_TIMEOUTS * self.short_ms, "a file is damaged")
+
+    def _heal(self, nodes: Sequence[SimNode]) -> None:
+        """End the faults of these nodes, and of the links between them."""
+        self.network.heal_except({node.place for node in self.nodes if node not in nodes})
         self.network.weather = Weather()
-        for node in self.nodes:
+        for node in nodes:
             node.resume()
             node.slow_disk(1)
             node.empty_disk()
@@ -390,10 +471,9 @@ class World:
             node.may_fail = 0
             node.start()
         # All syncs of a turn get their duration when it begins. So a slow disk ends only with that turn.
-        if (busy_ms := max(node.busy_ms for node in self.nodes)) > self.short_ms:
+        if (busy_ms := max(node.busy_ms for node in nodes)) > self.short_ms:
             self.trace.note("world", "waits for a slow disk", busy_ms)
             self.run_ms(busy_ms)
-        self.run_until(self._damage, REPAIR_LIMIT_MS + CONVERGE_TIMEOUTS * self.short_ms, "a file is damaged")
 
     def _damage(self) -> str | None:
         damaged = [f"{node.place}: {node.damaged_files}" for node in self.nodes if node.is_alive and node.damaged_files]
