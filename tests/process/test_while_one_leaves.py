@@ -2,9 +2,10 @@
 
 import pytest
 
+from iotdb_cluster import Session
 from iotdb_cluster.errors import StatusCode
 from tests.nodes.rig import LoggedIn, said, stock, stranger
-from tests.process.clusters import address, has_settled, log_of, report_of
+from tests.process.clusters import GROUPS, address, has_settled, log_of, report_of
 from tests.process.conftest import wait_for
 from tests.process.moving import leader_of, moving_groups, random_points, written
 
@@ -57,6 +58,28 @@ def test_who_wants_to_come_in_while_another_leaves_is_told_to_ask_again_and_gets
     assert 0 == leaving.process.wait(90)
     cluster.nodes.remove(leaving)
     wait_for(lambda: has_settled(cluster, 4), "the new one is in, the other is gone")
+
+
+def test_a_dead_node_is_replaced_although_a_removal_waits_for_it(cluster_of, run_command):
+    """Only three nodes stay, so the dead one can go only after the new one has joined, in the middle of the change."""
+    cluster = cluster_of(4)
+    leaving, dead, *others = cluster.nodes
+    old = report_of(dead).node.identifier
+    written(cluster, {group: [1.5] for group in GROUPS})
+    cluster.kill(dead)
+    asked = run_command("remove", address(leaving), "--meta", address(others[0]), "--no-wait")
+    assert 3 == asked.returncode, asked.stdout + asked.stderr
+    wait_for(lambda: is_leaving(leaving), "it knows that it leaves")
+    new = cluster.add_node()
+    wait_for(lambda: report_of(new), "the new node runs")
+
+    done = run_command("replace", str(old), "-c", str(new.folder / "conf"), "--timeout", "150")
+
+    assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
+    assert 0 == leaving.process.wait(90)
+    wait_for(lambda: has_settled(cluster, 3), "both are gone")
+    with Session([(new.ip, new.client_port)]) as session:
+        assert [[(1,)]] * len(GROUPS) == [list(session.query(f"SELECT count(*) FROM {each}.bulk")) for each in GROUPS]
 
 
 def is_leaving(node):

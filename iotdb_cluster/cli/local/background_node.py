@@ -165,6 +165,9 @@ class BackgroundNode:
 
     def add(self, timeout_s: float) -> Report:
         """Start the node, unless it runs. Wait until it is in the cluster; raises `NodeEnded` or `CommandRefused`."""
+        return self._join().wait(timeout_s)
+
+    def _join(self) -> JoinWatch:
         process = None if self.is_running else self._run("-a")
 
         def check_runs() -> None:
@@ -173,7 +176,7 @@ class BackgroundNode:
             if process is None and not self.is_running:
                 raise NodeEnded(self._last_message(), 1)
 
-        return JoinWatch(self.address, check_runs, self._say).wait(timeout_s)
+        return JoinWatch(self.address, check_runs, self._say)
 
     def replace(self, old: NodeId, timeout_s: float) -> RemovalResult:
         """Add this node, then remove `old`; raises `CommandRefused` if there is nothing to replace."""
@@ -185,8 +188,7 @@ class BackgroundNode:
                 "damaged, 'iotdb-cluster rejoin'"
             )
         self._put_other_cluster_aside(report)
-        self.add(timeout_s)
-        return self._remove(gone, report, timeout_s)
+        return self._take_place_of(gone, report, timeout_s)
 
     def _put_other_cluster_aside(self, report: Report) -> None:
         """Empty the folder if this machine has bootstrapped a second cluster at the address of a member."""
@@ -218,13 +220,19 @@ class BackgroundNode:
             old = at_address[0]
         aside = self._put_aside(identifier)
         self._say(f"the old content of the data directory is in {aside}")
-        self.add(timeout_s)
         if old is None:
+            self.add(timeout_s)
             self._say("the cluster knows no earlier node of this directory, so there is none to remove")
             return RemovalResult.GONE
-        return self._remove(old, report, timeout_s)
+        return self._take_place_of(old, report, timeout_s)
 
-    def _remove(self, gone: Node, report: Report, timeout_s: float) -> RemovalResult:
+    def _take_place_of(self, gone: Node, report: Report, timeout_s: float) -> RemovalResult:
+        """Add this node, and remove `gone` from the cluster that `report` describes."""
+        if report.change is None:
+            self.add(timeout_s)
+        else:
+            # The earlier change may wait for the old node. Then it ends only after that node's removal has begun.
+            self._join().wait_until_on_ring(timeout_s)
         others = [node.meta_address for node in report.members if node != gone]
         return Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier).run(timeout_s, wait=True)
 

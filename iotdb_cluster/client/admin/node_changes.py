@@ -273,18 +273,26 @@ class JoinWatch(_Watch):
 
     def wait(self, timeout_s: float) -> Report:
         """Return the report of the node once it and all of its replicas are in; raises `CommandRefused`."""
+        report = self._wait_until(lambda report: describe_join(report) is None, timeout_s)
+        self._tell(f"node {report.node.identifier} is in: {_share(report)}")
+        for advice in filter(None, (each.advice for each in report.databases.values())):
+            self.say(advice)
+        return report
+
+    def wait_until_on_ring(self, timeout_s: float) -> None:
+        """Return once the node counts as a member, although its replicas may be missing; raises `CommandRefused`."""
+        report = self._wait_until(lambda report: report.node.identifier in report.slots, timeout_s)
+        self._tell(f"node {report.node.identifier} is on the ring")
+
+    def _wait_until(self, is_reached: Callable[[Report], bool], timeout_s: float) -> Report:
         ends_at_s = time.monotonic() + timeout_s
         while time.monotonic() < ends_at_s:
             report = ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS)
             if report is None:
                 self.check_runs()
-            left = describe_join(report)
-            if report is not None and left is None:
-                self._tell(f"node {report.node.identifier} is in: {_share(report)}")
-                for advice in filter(None, (each.advice for each in report.databases.values())):
-                    self.say(advice)
+            elif is_reached(report):
                 return report
-            self._tell(left or "")
+            self._tell(describe_join(report) or "")
             time.sleep(POLL_S)
         raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
 
