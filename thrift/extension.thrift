@@ -310,7 +310,7 @@ struct ClaimedTagKeys {
 struct CatalogAnswer {
   1: required binary state  // a snapshot of the meta group
   2: required list<string> nodes  // client ports, as HOST:PORT
-  3: optional map<string, i64> createdAt  // the index in the meta log that created a database, if this node knows it
+  3: optional map<string, i64> createdAt  // before format 5: the index in the meta log that created a database, if known
 }
 
 struct OfferAnswer {

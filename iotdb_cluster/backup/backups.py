@@ -11,7 +11,6 @@ from iotdb_cluster.backup.sources import Source
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.transfer.pull import discard_if_damaged
-from iotdb_cluster.types.plans import DeleteStorageGroupPlan
 
 
 def back_up(
@@ -28,7 +27,7 @@ def back_up(
             found[path] = [Part(part.node, archived(part.content), part.buckets) for part in offered]
     for path in sorted(source.lost_to_drops()):
         progress.say(f"{path} was dropped meanwhile, so it is not in this generation")
-        state = state.after_plan(DeleteStorageGroupPlan(path))
+        state = state.without_database(path)
         del found[path]
     for path, parts in found.items():
         # A bucket has no lock, so another run may have pruned them.

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
@@ -47,8 +48,11 @@ class OfferedPart(Part):
         drive(pull_file(disk, file, path, read), MonotonicClock())
 
 
-def content_in(manifest: Manifest, database: str, buckets: Buckets) -> MoveContent:
-    return of_buckets(move_content_of(manifest, [database]), {database: None if buckets == ALL_BUCKETS else buckets})
+def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buckets) -> MoveContent:
+    """What a store has of some buckets of a database. Another generation than that of `state` does not count."""
+    generation = state.generation_of(database)
+    held = [each.path for each in manifest.storage_groups if (each.path, each.generation) == (database, generation)]
+    return of_buckets(move_content_of(manifest, held), {database: None if buckets == ALL_BUCKETS else buckets})
 
 
 def uncovered(parts: Iterable[Part]) -> Buckets:

@@ -15,6 +15,7 @@ from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, Statu
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.moves import GroupSlots
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot
+from iotdb_cluster.requests import old_drop
 from iotdb_cluster.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
 from iotdb_cluster.types.buckets import Buckets
@@ -132,8 +133,12 @@ class RunningCluster:
     def _dropped(self) -> set[str]:
         """The databases of `state` that were dropped since, even if a write has created them again."""
         catalog = self._calls.call("backupCatalog")
-        newer = {path for path, index in (catalog.createdAt or {}).items() if index > self.state.applied}
-        return set(self.state.storage_groups) - (set(MetaState.from_snapshot(catalog.state).storage_groups) - newer)
+        now, created = (
+            MetaState.from_snapshot(catalog.state),
+            old_drop.created_since(self.state, catalog.createdAt or {}),
+        )
+        living = {path for path in now.storage_groups if now.generation_of(path) == self.state.generation_of(path)}
+        return set(self.state.storage_groups) - (living - created)
 
     def _retried(self, action: Callable[[], T]) -> T:
         for attempt in range(1, ATTEMPTS):
@@ -159,9 +164,9 @@ class RunningCluster:
         if not (buckets := self._served(offer, path) & left):
             self._offers.remove(offer)
             raise SlotMoving(f"{path} moves to other nodes")
-        content = content_in(offer.manifest, path, buckets)
-        # A drop empties the data groups before it enters the meta log.
-        if path in offer.dropped or not content.storage_groups:
+        content = content_in(offer.manifest, self.state, path, buckets)
+        # A purge follows its DROP. So if the database still lived after the offer was made, the offer has all of it.
+        if path in offer.dropped or (old_drop.may_be_emptied(self.state) and not content.storage_groups):
             self._doubtful.add(path)
         return OfferedPart(offer.node, content, buckets, partial(self._read, offer))
 

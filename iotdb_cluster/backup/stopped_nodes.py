@@ -6,13 +6,14 @@ with the highest term and index is taken: Raft would elect it. If it is damaged,
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from pathlib import Path
 
 from iotdb_cluster.backup.parts import OfferedPart, content_in, uncovered
 from iotdb_cluster.backup.sources import Work
+from iotdb_cluster.backup.stopped_databases import with_databases_of_groups
 from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
 from iotdb_cluster.controllers.group_maker import FOUNDING_ID, log_of, store_folder, stored_image
 from iotdb_cluster.datagroup.entries import apply_change, decode_entry
@@ -83,10 +84,9 @@ class StoppedNodes:
         self._replayed: dict[_Replica, _Group | None] = {}
         self._newest = {group: each for group in sorted(self._replicas) for each in islice(self._readable(group), 1)}
         self._names = [self.state.names, *(each.slots.states.names for each in self._newest.values())]
-        # This copy of the meta log may lack databases that a data group has.
-        held = {each.path for group in self._newest.values() for each in group.manifest.storage_groups}
-        unknown = [path for path in held if self.state.storage_group_error(path) is None]
-        self.state = replace(self.state, storage_groups=tuple(sorted({*self.state.storage_groups, *unknown})))
+        held = [each for group in self._newest.values() for each in group.manifest.storage_groups]
+        logs = [replica.log for replicas in self._replicas.values() for replica in replicas]
+        self.state = with_databases_of_groups(self.state, held, logs, say)
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         """During a move, two groups hold a bucket. The one that has come further has its newest points."""
@@ -102,7 +102,7 @@ class StoppedNodes:
                 self._say(f"{path} was moving, or had moved, to other nodes. It lacks what was written there")
             for each in self._readable(group):
                 buckets = uncovered(parts).intersection(region, self._ranks(each, path))
-                content = content_in(each.manifest, path, buckets)
+                content = content_in(each.manifest, self.state, path, buckets)
                 # An older replica that lacks the database must not make it look empty.
                 if buckets and (each is self._newest[group] or content.storage_groups):
                     try:

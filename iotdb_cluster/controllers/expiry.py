@@ -16,6 +16,7 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.raft.events import Propose
@@ -104,6 +105,8 @@ class ExpiryController:
             and (dict(plan.devices) != store.marks_of(plan.path).expired or store.expires(plan.path, plan.until))
         ]
         if due:
-            bodies = [in_slots(slots.served(plan.path), encode_plan(plan)) for plan in due]
+            # The times belong to the generations that the meta log has here, which may be older than the store's.
+            meant = {plan.path: of_generations(state.named_generation(plan.path), encode_plan(plan)) for plan in due}
+            bodies = [in_slots(slots.served(path), plan) for path, plan in meant.items()]
             payloads = tuple(Payload(member.plan_kind, body) for body in bodies)
             member.step(Propose(ProposalBatch([Proposal(payloads, (None,) * len(due))]), payloads))

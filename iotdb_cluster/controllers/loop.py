@@ -9,6 +9,7 @@ from iotdb_cluster.controllers.leadership import LeadershipController, can_lead
 from iotdb_cluster.controllers.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.controllers.move_files import MoveSettings
 from iotdb_cluster.controllers.moves import MoveController
+from iotdb_cluster.controllers.purges import PurgeController
 from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.controllers.reports import MetaReports, RemovalNotices
@@ -69,6 +70,7 @@ class ControlLoop:
         self._leadership = LeadershipController(2 * settings.election_timeout_max_ms, settings.election_timeout_min_ms)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
         self._moves = MoveController(context, copies, self._reports, moves)
+        self._purges = PurgeController(context, cluster, groups)
         self.notices = RemovalNotices(context, cluster, settings.election_timeout_max_ms)
         self.reachability = Reachability(context)
         self._check_at_ms = 0
@@ -80,6 +82,7 @@ class ControlLoop:
         if now_ms >= self._check_at_ms and not self.stop.has_begun:
             self._check_at_ms = now_ms + (MOVING_CHECK_MS if self._cluster.state.moves.records else CHECK_MS)
             self._check_groups(now_ms)
+        self._purges.after_turn(now_ms)
         if now_ms >= self._idle_check_at_ms:
             self._idle_check_at_ms = now_ms + IDLE_CHECK_MS
             self._readers.expire()

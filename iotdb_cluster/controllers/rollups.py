@@ -19,6 +19,7 @@ from iotdb_cluster.errors import Fault, RequestError
 from iotdb_cluster.metagroup.member import rollup_plan
 from iotdb_cluster.metagroup.rollups import PointsChanged, Rollup, RollupAdvanced
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending, pause
@@ -109,8 +110,8 @@ class RollupController:
                 return
             if taken:
                 await self._reach.one(META_GROUP, rollup_plan(PointsChanged(path, taken)), deadline())
-            take = in_slots(member.slots.states.served(path), encode_plan(TakeChangesPlan(path, number)))
-            if await member.execute([take], deadline()) != [None]:
+            take = of_generations(state.named_generation(path), encode_plan(TakeChangesPlan(path, number)))
+            if await member.execute([in_slots(member.slots.states.served(path), take)], deadline()) != [None]:
                 return  # The storage group moves, or was dropped.
 
     async def _advance(self, rollup: Rollup, compute: Compute) -> bool:

@@ -4,28 +4,36 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import NamedTuple
 
+from iotdb_cluster.datagroup.generations import check_generations
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.errors import MalformedInput, UnreadableEntry
 from iotdb_cluster.partition.moves import DROPPED_AFTER, Adoption, GroupSlots, MoveStep
 from iotdb_cluster.payloads.entries import decode_close_file
+from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.moves import GroupStep, named_slots, read_adoption, read_step
 from iotdb_cluster.payloads.plans import decode_plan, with_stored_names
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import CloseFile, Entry, EntryKind
 from iotdb_cluster.types.format_1_names import respelled
+from iotdb_cluster.types.generations import OLD_GENERATION, Named
 from iotdb_cluster.types.identity import EntryId, Slot
 from iotdb_cluster.types.plans import Plan
 
 
-class SlotsPlan(NamedTuple):
-    """A plan for some slots of spread databases, which are sorted."""
+class RoutedPlan(NamedTuple):
+    """A plan with the slots of spread databases that it names, which are sorted, and with its generations."""
 
     slots: tuple[Slot, ...]
+    generations: Named
     plan: Plan
 
 
-Change = Plan | SlotsPlan | GroupStep | Adoption | CloseFile | None
+Change = Plan | RoutedPlan | GroupStep | Adoption | CloseFile | None
+
+
+def routed(slots: tuple[Slot, ...], generations: Named, plan: Plan) -> Plan | RoutedPlan:
+    return RoutedPlan(slots, generations, plan) if slots or generations else plan
 
 
 def decode_entry(entry: Entry) -> Change:
@@ -37,7 +45,8 @@ def decode_entry(entry: Entry) -> Change:
         match entry.kind:
             case EntryKind.PLAN_3 | EntryKind.PLAN_4 | EntryKind.PLAN_5:
                 slots, body = named_slots(entry.body)
-                return SlotsPlan(slots, decode_plan(body)) if slots else decode_plan(body)
+                generations, offset = named_generations(body)
+                return routed(slots, generations, decode_plan(body, offset))
             case EntryKind.PHYSICAL_PLAN:
                 return with_stored_names(decode_plan(entry.body), respelled)
             case EntryKind.MOVE_STEP:
@@ -68,11 +77,14 @@ def apply_change(store: GroupStore, slots: HeldSlots, entry_id: EntryId, change:
         _release(store, slots, entry_id, [slot for slot in new if not slots.states.state_of(slot).is_held])
     elif isinstance(change, CloseFile):
         store.close_file(entry_id, change.storage_group)
-    elif isinstance(change, SlotsPlan):
-        slots.check(change.plan, change.slots)
-        store.apply(entry_id, change.plan, slots.deleted_buckets(change.plan, change.slots))
+    elif isinstance(change, RoutedPlan):
+        named, generations, plan = change
+        slots.check(plan, named)
+        check_generations(store, slots, plan, generations)
+        store.apply(entry_id, plan, slots.deleted_buckets(plan, named), max(generations, default=OLD_GENERATION))
     elif change is not None:
         slots.check(change)
+        check_generations(store, slots, change, ())
         store.apply(entry_id, change)
 
 

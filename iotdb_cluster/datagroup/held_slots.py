@@ -90,13 +90,17 @@ class HeldSlots:
             case CreateTimeseriesPlan() | ChangePropertiesPlan():
                 self._check_owner(plan.path, named)
             case DeletePlan() | DeleteTimeseriesPlan():
-                pattern = Pattern.parse(plan.path)
-                matching = [path for path in self._storage_groups() if pattern.may_match_below(nodes_of(path))]
+                matching = self.storage_groups_met(plan.path)
                 for path in matching:
                     self.check_storage_group(path, named)
                 if not matching and not self.is_untouched:
                     # The leader found a match before it proposed this. The storage group has moved away since.
                     raise SlotMoving(f"no storage group of this data group holds {plan.path} any more")
+
+    def storage_groups_met(self, pattern: str) -> list[str]:
+        """The storage groups here that can have matches."""
+        parsed = Pattern.parse(pattern)
+        return [path for path in self._storage_groups() if parsed.may_match_below(nodes_of(path))]
 
     def deleted_buckets(self, plan: Plan, named: Sequence[Slot]) -> Buckets | None:
         """The buckets that a delete is limited to. None if the group has no others."""

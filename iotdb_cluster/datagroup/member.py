@@ -1,6 +1,6 @@
 """A member of a data group, which applies the group's log to a store of time series."""
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from threading import Lock
@@ -29,6 +29,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.partition.moves import GroupSlots, MoveRecord, MoveStep, Role
 from iotdb_cluster.partition.slots import SLOT_COUNT, SlotMap
+from iotdb_cluster.payloads.generations import named_generations, of_generations
 from iotdb_cluster.payloads.moves import GroupStep, in_slots, named_slots
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.payloads.snapshots import encode_file_snapshot
@@ -47,6 +48,7 @@ from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
 from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import BlockPlan
@@ -66,6 +68,8 @@ CALL_MAX_BYTES = 4_096
 class NodeHooks:
     storage_group_of: Callable[[str], str | None]
     """Returns the storage group of a path, according to the applied meta log."""
+    generation_of: Callable[[str], Generation | None]
+    """Returns the generation of a storage group there, or None if it does not exist."""
     slot_map: Callable[[], SlotMap]
     cuts: Callable[[GroupId], Mapping[str, Cut]]
     """How a group must divide its files for the planned moves."""
@@ -108,6 +112,7 @@ class DataGroupMember(RaftMember):
             known_series=store.known_series,
             has_series=store.has_series,
             entry_max_bytes=context.settings.frame_max_mb * MIB - CALL_MAX_BYTES,
+            generation_of=hooks.generation_of,
         )
         self._hooks = hooks
         self._offering = Lock()
@@ -166,11 +171,12 @@ class DataGroupMember(RaftMember):
             return outcome
         assert isinstance(outcome, RowsNotWritten)
         slots, data = named_slots(data)
-        plan = cast(BlockPlan, decode_plan(data))
-        again = BlockPlan(plan.storage_group, chosen_rows(plan.block, np.array(rows)))
+        generations, offset = named_generations(data)
+        plan = cast(BlockPlan, decode_plan(data, offset))
+        again = encode_plan(BlockPlan(plan.storage_group, chosen_rows(plan.block, np.array(rows))))
         found: Outcome
         try:
-            (found,) = await self.execute([in_slots(slots, encode_plan(again))], deadline)
+            (found,) = await self.execute([in_slots(slots, of_generations(generations, again))], deadline)
         except RequestError as failure:
             # It concerns only these rows. Raised, it would say that the other rows and plans had no effect, either.
             found = failure
@@ -187,7 +193,7 @@ class DataGroupMember(RaftMember):
         """Propose payloads. They create and delete storage groups in the order of the meta log.
 
         The meta group deletes a storage group first. This node applies that before it proposes the deletion here, and
-        it proposes a creation only while the storage group exists. So a creation never follows the deletion. A leader
+        it proposes a creation only while its generation lives. So a creation never follows the deletion. A leader
         of an earlier term cannot append any more, and a leader of a later term asks the meta group again.
         """
         term, created = self.raft.term, prepared.storage_groups
@@ -199,8 +205,8 @@ class DataGroupMember(RaftMember):
         self.context.runtime.call_soon(lambda: self._propose_creation(created, term, proposal))
         return await self.outcomes_of(proposal, deadline)
 
-    def _propose_creation(self, storage_groups: Collection[str], term: Term, proposal: Proposal) -> None:
-        gone = sorted(path for path in storage_groups if self._hooks.storage_group_of(path) != path)
+    def _propose_creation(self, storage_groups: Mapping[str, Generation], term: Term, proposal: Proposal) -> None:
+        gone = sorted(path for path, created in storage_groups.items() if self._hooks.generation_of(path) != created)
         spread, adopted = self._hooks.slot_map().is_spread, self.slots.states.names.is_spread
         if any(spread(path) and not adopted(path) for path in storage_groups):
             # The plan may come from a node that took the slot of the name for the place of all devices.
@@ -237,6 +243,8 @@ class DataGroupMember(RaftMember):
         try:
             if isinstance(change, GroupStep):
                 self.moves.apply(entry.id, change)
+                # The kind of an install entry does not show that it brings generations.
+                self._hooks.require_format(self._format())
             else:
                 apply_change(self.store, self.slots, entry.id, change)
         except RequestError as outcome:
@@ -251,8 +259,10 @@ class DataGroupMember(RaftMember):
         return PLAN_KINDS[self._format()]
 
     def _format(self) -> int:
-        """The format of the cluster. An adoption proves that it spreads databases, even if the meta log lags here."""
+        """The format of the cluster. An adoption or a generation proves a format, even if the meta log lags here."""
         proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.names.spread else 0
+        if self.store.has_generations:
+            proven = Feature.DATABASE_GENERATIONS.first_format
         return max(self._hooks.cluster_format(), proven)
 
     def end_move(self, move: int) -> None:

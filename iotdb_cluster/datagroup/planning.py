@@ -11,7 +11,8 @@ from typing import cast
 from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
-from iotdb_cluster.datagroup.entries import SlotsPlan
+from iotdb_cluster.datagroup.entries import routed
+from iotdb_cluster.datagroup.generations import other_generation
 from iotdb_cluster.errors import (
     PathNotFound,
     RequestError,
@@ -21,6 +22,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.payloads.entries import decode_close_file
+from iotdb_cluster.payloads.generations import named_generations, of_generations
 from iotdb_cluster.payloads.moves import in_slots, named_slots
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.waiting import Outcome
@@ -29,6 +31,7 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
 from iotdb_cluster.types.entries import PLAN_FORMATS, EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.plans import (
     BlockPlan,
@@ -87,7 +90,7 @@ class Prepared:
     """The payloads for a batch of plans. None is larger than `entry_max_bytes`.
 
     `results[i]` is the position of the payload for plan i, or the error that refused it. `storage_groups` are those
-    that this batch creates. Later plans of the batch may use them.
+    that this batch creates, with their generations. Later plans of the batch may use them.
     """
 
     entry_max_bytes: int
@@ -95,22 +98,37 @@ class Prepared:
     payloads: list[Payload] = field(default_factory=list)
     plans: list[object | None] = field(default_factory=list)
     results: list[int | RequestError | PlannedBlock] = field(default_factory=list)
-    storage_groups: set[str] = field(default_factory=set)
+    storage_groups: dict[str, Generation] = field(default_factory=dict)
     deletes_storage_group: bool = False
     slots: tuple[Slot, ...] = ()
     """The slots that the current plan names. The entries that it needs name them, too."""
+    generations: Named = ()
+    """Like `slots`, the generations that the current plan names."""
+
+    def encode(self, plan: Plan) -> bytes:
+        return of_generations(self.generations, encode_plan(plan))
+
+    def in_own_bytes(self, plan: BlockPlan) -> tuple[BlockPlan, bytes]:
+        """Encode a block. The plan that comes with it refers to these bytes, so memory holds its values only once."""
+        data = self.encode(plan)
+        return cast(BlockPlan, decode_plan(data, named_generations(data)[1])), data
 
     def add(self, plan: Plan, data: bytes | None = None) -> int:
-        """Add a payload and return its position. Raise `RequestError` if it is too large."""
-        body = in_slots(self.slots, encode_plan(plan) if data is None else data)
+        """Add a payload and return its position. Raise `RequestError` if it is too large.
+
+        `data` is what `encode` would return, if the caller has that already.
+        """
+        body = in_slots(self.slots, self.encode(plan) if data is None else data)
         if len(body) > self.entry_max_bytes:
             # No follower could receive it, so the group would stand still until another member leads it.
             raise RequestError(
                 f"{len(body)} bytes are too many for one entry of the log, which frame_max_mb limits to "
                 f"{self.entry_max_bytes}: send fewer rows at once"
             )
-        self.payloads.append(Payload(self.plan_kind, body))
-        self.plans.append(SlotsPlan(self.slots, plan) if self.slots else plan)
+        # A generation proves that the cluster has format 5, even if the meta log lags here.
+        kind = max(self.plan_kind, EntryKind.PLAN_5) if self.generations else self.plan_kind
+        self.payloads.append(Payload(kind, body))
+        self.plans.append(routed(self.slots, self.generations, plan))
         return len(self.payloads) - 1
 
     def outcomes(self, of_payloads: Sequence[Outcome]) -> list[Outcome]:
@@ -150,6 +168,8 @@ class Planner:
     has_series: Callable[[InsertPlan | BlockPlan], bool] = lambda _: False
     """True if each value of an insert has its series. Then there is nothing to plan."""
     entry_max_bytes: int = 1 << 31
+    generation_of: Callable[[str], Generation | None] = lambda _: OLD_GENERATION
+    """The generation of a result of `storage_group_of`. Both follow the meta log."""
 
     def prepare(
         self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = EntryKind.PHYSICAL_PLAN
@@ -165,7 +185,8 @@ class Planner:
                 if data[:1] == CLOSE_FILE:
                     prepared.results.append(self._close_file(data[1:], prepared))
                     continue
-                plan = decode_plan(data)
+                prepared.generations, offset = named_generations(data)
+                plan = decode_plan(data, offset)
                 if full is not None and not isinstance(plan, _DELETES):
                     raise full
                 if isinstance(plan, BlockPlan):
@@ -201,8 +222,7 @@ class Planner:
                 found = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
         if found.is_changed and found.plan is not None:
             # `found.plan` would keep the whole request in memory until the next seal.
-            data = encode_plan(found.plan)
-            plan = cast(BlockPlan, decode_plan(data))
+            plan, data = prepared.in_own_bytes(found.plan)
         has_format = supports(PLAN_FORMATS[prepared.plan_kind], Feature.MULTI_DATABASE_BLOCKS)
         may_span = has_format and len(data) <= self.entry_max_bytes
         if is_spanning and (found.creations or found.refusals or not may_span):
@@ -221,8 +241,7 @@ class Planner:
         storage_group = self._open_storage_group(block.devices[0], prepared)
         if not block.rows:  # A block has rows. This plan changes nothing.
             return prepared.add(CreateSeriesPlan(storage_group, block.devices, ()))
-        data = encode_plan(BlockPlan(storage_group, block))
-        plan = cast(BlockPlan, decode_plan(data))
+        plan, data = prepared.in_own_bytes(BlockPlan(storage_group, block))
         if not self.has_series(plan):
             self._add_missing_series(plan, prepared)
         return prepared.add(plan, data)
@@ -245,6 +264,9 @@ class Planner:
             case DeletePlan() | DeleteTimeseriesPlan():
                 paths.check_pattern(plan.path)
                 if not self.matches(plan.path):
+                    database = self.storage_group_of(plan.path)
+                    if database is not None and not self._is_named(database, prepared):
+                        raise other_generation()  # The matches may be in another group now.
                     raise PathNotFound(f"{plan.path} matches no series here")
             case DeleteStorageGroupPlan():
                 # Checked when it is applied, because an entry that creates the storage group may not be applied yet.
@@ -278,9 +300,15 @@ class Planner:
         if storage_group is None:
             raise StorageGroupUnknown(f"no storage group is a prefix of {path}: create it first")
         if storage_group not in prepared.storage_groups and not self.holds_storage_group(storage_group):
-            prepared.storage_groups.add(storage_group)
+            if not self._is_named(storage_group, prepared):
+                raise StorageGroupUnknown(f"the database of {path} was dropped and created again: repeat the request")
+            prepared.storage_groups[storage_group] = max(prepared.generations, default=OLD_GENERATION)
             prepared.add(SetStorageGroupPlan(storage_group))
         return storage_group
+
+    def _is_named(self, database: str, prepared: Prepared) -> bool:
+        """True if the current plan names the generation that a database has in the meta log."""
+        return named([self.generation_of(database)]) == prepared.generations
 
 
 def check_first(data: bytes) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Collection
 import structlog
 
 from iotdb_cluster.errors import DiskNearlyFull, MalformedInput
+from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.moves import named_slots
 from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.messages import AppendRequest
@@ -31,10 +32,14 @@ _INSERTS = frozenset(bytes((kind,)) for kind in (PlanKind.INSERT, PlanKind.BATCH
 
 
 def _is_insert(entry: Entry) -> bool:
+    if entry.kind not in PLAN_FORMATS:
+        return False
     try:
-        return entry.kind in PLAN_FORMATS and named_slots(entry.body)[1][:1] in _INSERTS
+        _, data = named_slots(entry.body)
+        _, offset = named_generations(data)
     except MalformedInput:
         return False  # It may never be committed. Applying it reports the error.
+    return data[offset : offset + 1] in _INSERTS
 
 
 class DiskRoom:

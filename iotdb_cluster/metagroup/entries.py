@@ -7,9 +7,11 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.metagroup.backups import BackupStep, decode_step
 from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.metagroup.generations import Purged
 from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
 from iotdb_cluster.metagroup.rollups import RollupStep, read_rollup_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
+from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step
 from iotdb_cluster.payloads.nodes import decode_node
 from iotdb_cluster.payloads.plans import decode_plan
@@ -17,6 +19,7 @@ from iotdb_cluster.payloads.reader import PayloadReader, i32, read_all, text
 from iotdb_cluster.payloads.roster import encode_nodes, read_nodes, read_removal, read_replicas, read_report, read_start
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload, format_of
 from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.generations import Named
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import Plan
@@ -57,6 +60,18 @@ class NewTagKeys(NamedTuple):
     keys: PathKeys
 
 
+class DatabasePlan(NamedTuple):
+    """A plan, and the generation of its database if it names one."""
+
+    plan: Plan
+    generations: Named
+
+    @classmethod
+    def decode(cls, data: bytes) -> "DatabasePlan":
+        generations, offset = named_generations(data)
+        return cls(decode_plan(data, offset), generations)
+
+
 @dataclass(frozen=True, slots=True)
 class FormatChange:
     """The body of a FORMAT entry: `i32 format | str release | nodes`.
@@ -91,7 +106,8 @@ MetaChange = (
     | AccountChange
     | Intent
     | Progress
-    | Plan
+    | Purged
+    | DatabasePlan
 )
 
 
@@ -112,7 +128,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             reader = PayloadReader(body, "founding entry", offset)
             return NewMembership(membership, Founding.read_entry(reader) if reader.left else None)
         case EntryKind.PHYSICAL_PLAN:
-            return decode_plan(body)
+            return DatabasePlan.decode(body)
         case EntryKind.NODE_STARTED:
             return NodeStart(*read_all(read_start, "NODE_STARTED", body))
         case EntryKind.ADD_NODE:
@@ -137,5 +153,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(read_rollup_step, "ROLLUP", body)
         case EntryKind.SPREAD:
             return read_all(read_placement_step, "SPREAD", body)
+        case EntryKind.PURGE:
+            return read_all(Purged.read, "PURGE", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

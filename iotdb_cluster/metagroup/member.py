@@ -10,12 +10,11 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutcomeUnknown, RequestError, Unsupported
-from iotdb_cluster.metagroup.entries import decode_change, format_needed
+from iotdb_cluster.metagroup.entries import DatabasePlan, decode_change, format_needed
 from iotdb_cluster.metagroup.founding import nodes_named_by
 from iotdb_cluster.metagroup.majorities import checked_change
 from iotdb_cluster.metagroup.rollups import RollupStep
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft import effects as fx
@@ -93,8 +92,6 @@ class MetaGroupMember(RaftMember):
     ) -> None:
         super().__init__(context, META_GROUP, None, raft)
         self.state = state
-        self.created_at: dict[str, LogIndex] = {}
-        """The entry that created each storage group; 0 or absent if it is in a snapshot. It is never behind `state`."""
         self._file = file
         self._listener = listener
         self._old_index = raft.log.last_index
@@ -139,11 +136,7 @@ class MetaGroupMember(RaftMember):
 
     def apply_entry(self, entry: Entry) -> Outcome:
         before = self.state
-        after, outcome = before.apply(entry)
-        if after.storage_groups is not before.storage_groups:
-            known = {path: self.created_at.get(path, 0) for path in before.storage_groups}
-            self.created_at = {path: known.get(path, entry.index) for path in after.storage_groups}
-        self.state = after
+        self.state, outcome = before.apply(entry)
         self._listener.meta_changed(before, self.state, is_news=entry.index > self._old_index)
         return outcome
 
@@ -230,6 +223,7 @@ _OWN_KINDS = frozenset(
         EntryKind.BACKUP,
         EntryKind.ROLLUP,
         EntryKind.SPREAD,
+        EntryKind.PURGE,
     }
 )
 
@@ -248,7 +242,7 @@ def _payload(data: bytes) -> Payload:
         return Payload(EntryKind.NODE_STARTED, data[1:])
     if data[:1] == bytes((PlanKind.META_ENTRY,)) and data[1:2] and data[1] in _OWN_KINDS:
         return Payload(EntryKind(data[1]), data[2:])
-    plan = decode_plan(data)
+    plan = DatabasePlan.decode(data).plan
     if isinstance(plan, SetStorageGroupPlan | DeleteStorageGroupPlan | SetTtlPlan):
         (check_rule if isinstance(plan, SetTtlPlan) else paths.check_storage_group)(plan.path)
         return Payload(EntryKind.PHYSICAL_PLAN, data)

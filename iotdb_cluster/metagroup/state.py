@@ -11,11 +11,13 @@ from functools import cached_property, partial, reduce
 from typing import TypeVar
 
 from iotdb_cluster.errors import (
+    ChangeRunning,
     MalformedInput,
     MetadataRefused,
     PathExists,
     PathIllegal,
     RequestError,
+    SlotMoving,
     UnknownVersion,
     UnreadableEntry,
     Unsupported,
@@ -23,6 +25,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.metagroup.accounts import AccountChange, Accounts
 from iotdb_cluster.metagroup.backups import AccountsRestored, BackupMade, Backups, Restore, RestoreBegun, RestoreDone
 from iotdb_cluster.metagroup.entries import (
+    DatabasePlan,
     FormatChange,
     GroupMembers,
     MetaChange,
@@ -35,6 +38,7 @@ from iotdb_cluster.metagroup.entries import (
     decode_change,
 )
 from iotdb_cluster.metagroup.founding import Founding, read_precision
+from iotdb_cluster.metagroup.generations import Dropped, Generations, Purged
 from iotdb_cluster.metagroup.moves import after_intent, after_progress
 from iotdb_cluster.metagroup.placement import (
     Measured,
@@ -58,7 +62,7 @@ from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import SlotMap
 from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.moves import Intent, Progress, encode_book, read_book
+from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, encode_book, read_book
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
@@ -72,6 +76,7 @@ from iotdb_cluster.types.formats import (
     release_too_old,
     supports,
 )
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.node_patterns import BELOW
@@ -91,6 +96,7 @@ FORMAT_SECTION = "format"
 BACKUPS_SECTION = "backups"
 ROLLUPS_SECTION = "continuous queries"
 PLACEMENT_SECTION = "placement"
+GENERATIONS_SECTION = "generations"
 
 Outcome = RequestError | None
 """None if the entry was applied, else the error that every replica reports."""
@@ -116,6 +122,7 @@ class MetaState:
     rollups: Rollups = field(default_factory=Rollups)
     tag_keys: TagKeys = field(default_factory=TagKeys)
     backups: Backups = field(default_factory=Backups)
+    generations: Generations = field(default_factory=Generations)
     format: int = FORMAT_2
     """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
     applied: LogIndex = 0
@@ -191,6 +198,17 @@ class MetaState:
         restore = self.backups.unfinished_near(path) if self.backups.restores else None
         return restore.path if restore is not None and is_prefix(restore.path, path) else self.storage_group_of(path)
 
+    def generation_of(self, database: str) -> Generation | None:
+        """The generation of a database, also while it is being restored. None if there is none at this very path."""
+        generation = self.generations.living.get(database)
+        if generation is None and self.claimed_group_of(database) == database:
+            return OLD_GENERATION
+        return generation
+
+    def named_generation(self, path: str) -> Named:
+        """What a plan names to be meant for the database that contains a path."""
+        return named([self.generations.living.get(self.claimed_group_of(path) or "")])
+
     def storage_groups_below(self, path: str) -> tuple[str, ...]:
         prefix = path + "."
         first = bisect_left(self.storage_groups, prefix)
@@ -250,6 +268,7 @@ class MetaState:
             case Intent():
                 return replace(self, moves=after_intent(change, roster, self.moves, self.placement))
             case Progress():
+                self._check_progress(change)
                 roster, moves, placement = after_progress(change, roster, self.moves, self.placement, index)
                 return replace(self, roster=roster, moves=moves, placement=placement)
             case FormatChange():
@@ -257,7 +276,7 @@ class MetaState:
             case BackupMade(time_ms):
                 return replace(self, backups=replace(self.backups, last_made_ms=time_ms))
             case RestoreBegun():
-                return self._after_restore_begun(change)
+                return self._after_restore_begun(change, index)
             case RestoreDone():
                 return self._after_restore_done(change)
             case AccountsRestored(accounts):
@@ -276,11 +295,22 @@ class MetaState:
                 if not all(0 <= slot < len(roster.table.owners) and wanted[slot] in roster.staying for slot in wanted):
                     raise MetadataRefused("the plan names a slot that does not exist, or a node that does not stay")
                 return replace(self, placement=self.placement.after_plan(number, wanted))
-            case _:
-                return self.after_plan(change)
+            case Purged():
+                return replace(self, generations=self.generations.after_report(change, roster.table))
+            case DatabasePlan(plan, generations):
+                return self._after_plan(plan, generations, index)
+
+    def _check_progress(self, progress: Progress) -> None:
+        """Raise `ChangeRunning` if a move must wait for a purge. Its target repeats the report."""
+        record = self.moves.record(progress.move)
+        if progress.step is MetaStep.COPIED and record and self.generations.holds_up(record.move, self.names):
+            raise ChangeRunning(f"move {progress.move} waits until a dropped database is deleted")
 
     def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
         exists = self.claimed_group_of(step.database) == step.database
+        if step.is_for_new and (refusal := self.purge_error(step.database)):
+            # The creation is repeated after the purge, and then this step must be, too.
+            raise refusal
         if step.is_for_new and (exists or self.storage_group_error(step.database)):
             return self
         if not (step.is_for_new or exists):
@@ -288,7 +318,7 @@ class MetaState:
         table, placement = after_spread(step, roster, self.placement, self.moves)
         return replace(self, roster=replace(roster, table=table.at(index)), placement=placement)
 
-    def _after_restore_begun(self, step: RestoreBegun) -> "MetaState":
+    def _after_restore_begun(self, step: RestoreBegun, index: LogIndex) -> "MetaState":
         restore = Restore(*step, is_done=False)
         if step.path in self.storage_groups:
             raise PathExists(f"the database {step.path} exists")
@@ -296,7 +326,7 @@ class MetaState:
         refusal = None if known and known.origin == restore.origin else self.storage_group_error(step.path)
         if refusal is not None:
             raise refusal
-        return replace(self, backups=self.backups.with_restore(step.path, restore))
+        return replace(self._with_generation(step.path, index), backups=self.backups.with_restore(step.path, restore))
 
     def _after_restore_done(self, step: RestoreDone) -> "MetaState":
         """The database becomes visible, with its time to live and its tag keys."""
@@ -341,25 +371,52 @@ class MetaState:
         founding = replace(founding, table=table)
         return replace(self, founding=founding, roster=Roster.founded(table))
 
-    def after_plan(self, plan: Plan) -> "MetaState":
+    def _after_plan(self, plan: Plan, generations: Named, index: LogIndex) -> "MetaState":
         match plan:
             case SetStorageGroupPlan(path):
                 refusal = self.storage_group_error(path)
                 if refusal is not None:
                     raise refusal
-                return replace(self, storage_groups=tuple(sorted({*self.storage_groups, path})))
+                paths = tuple(sorted({*self.storage_groups, path}))
+                return replace(self._with_generation(path, index), storage_groups=paths)
             case DeleteStorageGroupPlan(path):
-                if self.claimed_group_of(path) != path:
-                    raise MetadataRefused(f"{path} is not a storage group")
-                kept = tuple(each for each in self.storage_groups if each != path)
-                ttls = tuple(entry for entry in self.ttls if not is_prefix(path, entry[0]))
-                state = replace(self, storage_groups=kept, ttls=ttls, backups=self.backups.with_restore(path, None))
-                state = replace(state, rollups=self.rollups.without(path), placement=self.placement.without(path))
-                return replace(state, tag_keys=self.tag_keys.without(path))
+                return self._after_drop(Dropped(path, max(generations, default=OLD_GENERATION)))
             case SetTtlPlan(path, ttl_ms):
+                if generations != self.named_generation(path):
+                    raise SlotMoving(f"the database of {path} was dropped or created meanwhile: set the TTL again")
                 return self.with_ttl(path, ttl_ms)
             case _:
                 raise Unsupported(f"the meta group has no use for a plan of type {type(plan).__name__}")
+
+    def _with_generation(self, database: str, index: LogIndex) -> "MetaState":
+        """Give a database that this entry creates its generation. One that exists keeps its own."""
+        if not supports(self.format, Feature.DATABASE_GENERATIONS) or self.generation_of(database) is not None:
+            return self
+        return replace(self, generations=self.generations.after_creation(database, index))
+
+    def _after_drop(self, dropped: Dropped) -> "MetaState":
+        """The DROP of format 4 names no generation. So it cannot end a database of format 5, however late it comes."""
+        if dropped in self.generations.purges:
+            return self
+        if self.generation_of(dropped.database) != dropped.generation:
+            raise MetadataRefused(f"{dropped.database} is not a storage group")
+        state = self.without_database(dropped.database)
+        if not supports(self.format, Feature.DATABASE_GENERATIONS):
+            return state
+        return replace(state, generations=state.generations.with_purge(dropped))
+
+    def without_database(self, path: str) -> "MetaState":
+        """Remove a database or an unfinished restore, with all that belongs to it."""
+        return replace(
+            self,
+            storage_groups=tuple(each for each in self.storage_groups if each != path),
+            generations=self.generations.without(path),
+            ttls=tuple(entry for entry in self.ttls if not is_prefix(path, entry[0])),
+            backups=self.backups.with_restore(path, None),
+            rollups=self.rollups.without(path),
+            placement=self.placement.without(path),
+            tag_keys=self.tag_keys.without(path),
+        )
 
     def with_ttl(self, path: str, ttl_ms: int | None) -> "MetaState":
         """Set or remove the time to live of a storage group, of a device in one, or of a pattern that ends in `**`."""
@@ -411,7 +468,21 @@ class MetaState:
         below = self.storage_groups_below(path)
         if below:
             return PathExists(f"{path} lies above the storage group {below[0]}")
-        return None
+        return self.purge_error(path)
+
+    def purge_error(self, path: str) -> SlotMoving | None:
+        """The error if a new database at `path` must wait for a purge. Like a move, that ends by itself."""
+        dropped = self.generations.purge_near(path)
+        return None if dropped is None else SlotMoving(self.unfinished_purge(dropped))
+
+    def unfinished_purge(self, dropped: Dropped) -> str:
+        """What a recorded purge waits for, in words."""
+        assert self.table is not None, "only a founded cluster has databases"
+        groups = ", ".join(f"data group {group}" for group in self.generations.awaited_groups(dropped, self.table))
+        return (
+            f"{dropped.database} is dropped, but not yet deleted in {groups}. That continues by itself, and the name "
+            "is free afterwards. If it takes long, run 'iotdb-cluster status'"
+        )
 
     def _after_start(self, identifier: NodeId, start: Start) -> "MetaState":
         starts = dict(self.starts)
@@ -441,6 +512,7 @@ class MetaState:
             TTLS_SECTION: bool(self.ttls) and encode_path_times(self.ttls),
             ROLLUPS_SECTION: self.rollups != Rollups() and RulesAdded(*self.rollups).encode(),
             PLACEMENT_SECTION: self.placement != Placement() and encode_placement(self.names, self.placement),
+            GENERATIONS_SECTION: self.generations != Generations() and self.generations.encode(),
             TAG_KEYS_SECTION: bool(self.tag_keys.entries) and self.tag_keys.encode(),
             PRECISION_SECTION: self.precision is not Precision.MS and text(self.precision),
         }
@@ -493,6 +565,8 @@ class MetaState:
             return replace(self, founding=replace(self.founding, precision=read_all(read_precision, name, data)))
         if name == BACKUPS_SECTION:
             return replace(self, backups=read_all(Backups.read, name, data))
+        if name == GENERATIONS_SECTION:
+            return replace(self, generations=read_all(Generations.read, name, data))
         if name == FORMAT_SECTION:
             number = read_all(PayloadReader.i32, name, data)
             if not FORMAT_2 < number <= NEWEST_FORMAT:

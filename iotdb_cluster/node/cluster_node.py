@@ -49,6 +49,7 @@ from iotdb_cluster.replication.context import Context, Submit
 from iotdb_cluster.replication.reach import LocalMember, Reach
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import Proposal
+from iotdb_cluster.requests.old_drop import CreationIndexes
 from iotdb_cluster.requests.statements.rollup_run import RollupRun
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.rpc.transport import Transport
@@ -109,6 +110,7 @@ class ClusterNode:
             nobody, settings, clock, runtime, self.peers, disk, self, draw, submit, metrics or Metrics()
         )
         self.cluster = ClusterView()
+        self._creations = CreationIndexes()
         self.groups = DataGroups(runtime, store_settings.memtable_limit_bytes)
         self.reach = Reach(self.context, self.cluster.members_of, self._local_member, self.cluster.is_leaving)
         self.offered_files = OfferedFiles(disk, clock, settings.snapshot_timeout_ms, self.groups.note_damage)
@@ -143,6 +145,7 @@ class ClusterNode:
     def _group_maker(self, store_settings: StoreSettings) -> GroupMaker:
         hooks = NodeHooks(
             storage_group_of=lambda path: self.cluster.state.claimed_group_of(path),
+            generation_of=lambda database: self.cluster.state.generation_of(database),
             slot_map=lambda: self.cluster.state.names,
             cuts=lambda group: self.cluster.state.cuts.get(group, {}),
             meta_catch_up=self.cluster.catch_up,
@@ -161,7 +164,9 @@ class ClusterNode:
         node = NodeParts(self.context, self.cluster, self.groups, self.reach, self.readers, remote)
         writes = Writes(self.context, self.cluster, self.reach)
         reachability = self._control.reachability
-        return ClusterPorts(node, self, self.introductions, self.offered_files, writes, self.peers, reachability)
+        return ClusterPorts(
+            node, self, self.introductions, self.offered_files, writes, self.peers, reachability, self._creations
+        )
 
     @property
     def identity(self) -> Identity:
@@ -414,6 +419,7 @@ class ClusterNode:
     # -- following the meta log --------------------------------------------------------------------------------------
 
     def meta_changed(self, before: MetaState, after: MetaState, *, is_news: bool) -> None:
+        self._creations.follow(before, after)
         if not before.is_founded and after.is_founded:
             self._identity.found(after.cluster_id)
             log.info("cluster_known", cluster_id=after.cluster_id.hex(), nodes=len(after.nodes))

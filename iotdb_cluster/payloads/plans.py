@@ -7,7 +7,8 @@ from dataclasses import replace
 from iotdb_cluster.columns.tablets import split_columns
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.blocks import encode_block, read_block
-from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, nullable_text, read_all, text
+from iotdb_cluster.payloads.generations import named_generations
+from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, nullable_text, text
 from iotdb_cluster.types.paths import stored_node, stored_path
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
@@ -70,12 +71,15 @@ def encode_plan(plan: Plan) -> bytes:
             return _kind(PlanKind.TAKE_CHANGES) + text(plan.path) + i64(plan.round)
 
 
-def decode_plan(data: bytes) -> Plan:
-    """Decode a plan that takes up all of `data`; raises `MalformedInput`.
+def decode_plan(data: bytes, offset: int = 0) -> Plan:
+    """Decode a plan that takes up all of `data` from an offset on; raises `MalformedInput`.
 
     Times and columns are views of `data`.
     """
-    return read_all(read_plan, _WHAT, data)
+    reader = PayloadReader(data, _WHAT, offset)
+    plan = read_plan(reader)
+    reader.expect_end()
+    return plan
 
 
 def read_plan(reader: PayloadReader) -> Plan:
@@ -88,7 +92,7 @@ def target_of(data: bytes) -> tuple[PlanKind, str]:
 
     Raises `MalformedInput`, also for an insert without a device.
     """
-    reader = PayloadReader(data, _WHAT)
+    reader = PayloadReader(data, _WHAT, named_generations(data)[1])
     kind = _read_kind(reader)
     if kind in (PlanKind.INSERT, PlanKind.DELETE):
         reader.i64()

@@ -1,26 +1,39 @@
 """Brings plans that concern a whole database to all data groups that have a part of it."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError, SlotMoving
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.types.generations import Generation, named
 from iotdb_cluster.types.identity import GroupId, Slot
 
 _PLANS_AT_ONCE = 1_000
 
 
 class Errand(NamedTuple):
-    """A plan for a database. If that is spread, it is only for the bucket of `device` or for `slots`, if given."""
+    """A plan for a database. If that is spread, it is only for the bucket of `device` or for `slots`, if given.
+
+    `generation` is None for a path that the meta log does not know as a database.
+    """
 
     database: str
+    generation: Generation | None
     plan: bytes
     device: str | None = None
     slots: tuple[Slot, ...] = ()
+
+    def encode(self) -> bytes:
+        return in_slots(self.slots, of_generations(named([self.generation]), self.plan))
+
+    def is_for_dropped(self, state: MetaState) -> bool:
+        return self.generation not in (None, state.generation_of(self.database))
 
     def by_group(self, table: PartitionTable) -> list[tuple[GroupId, "Errand"]]:
         regions = table.regions_of(self.database)
@@ -38,18 +51,29 @@ async def to_regions(
     errands: Sequence[Errand],
     deadline: Deadline,
     no_match: type[RequestError] | tuple[()] = (),
+    *,
+    if_dropped: Callable[[Errand, MetaState], Iterable[Errand]] = lambda errand, state: (),
 ) -> list[RequestError | None]:
-    """Carry out each plan once for each slot, group by group. Returns None or a `no_match` error for each part."""
+    """Carry out each plan once for each slot, group by group. Returns None or a `no_match` error for each part.
+
+    If a database turns out to be dropped, the result of `if_dropped` takes the place of what is left of its errand.
+    """
     left, done = list(errands), list[RequestError | None]()
 
     async def attempt() -> None:
         """Send what is left. Raises `SlotMoving` if nothing of a group was taken."""
         nonlocal left
         while left:
+            state = cluster.ready_state()
+            dropped = dict.fromkeys(each._replace(slots=()) for each in left if each.is_for_dropped(state))
+            left = [each for each in left if not each.is_for_dropped(state)]
+            left += [new for each in dropped for new in if_dropped(each, state)]
+            if not left:
+                return
             table = cluster.ready_table()
             parts = sorted([part for each in left for part in each.by_group(table)], key=lambda part: part[0])
             asked = [each for group, each in parts[:_PLANS_AT_ONCE] if group == parts[0][0]]
-            outcomes = await reach.leader(parts[0][0], [in_slots(each.slots, each.plan) for each in asked], deadline)
+            outcomes = await reach.leader(parts[0][0], [each.encode() for each in asked], deadline)
             moving = [each for each, outcome in zip(asked, outcomes, strict=True) if isinstance(outcome, SlotMoving)]
             left = moving + [each for _, each in parts[len(asked) :]]
             for outcome in outcomes:

@@ -24,6 +24,7 @@ from iotdb_cluster.metagroup.backups import BackupMade, BackupStep, Restore, Res
 from iotdb_cluster.metagroup.member import plan_of, rollup_plan
 from iotdb_cluster.metagroup.rollups import RULES_ADDED, RulesAdded, read_rollup_step
 from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan, target_of
 from iotdb_cluster.payloads.reader import read_all
@@ -36,6 +37,7 @@ from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.generations import Named
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, PlanKind
 from iotdb_cluster.wire import structs
@@ -54,11 +56,13 @@ class BackupService:
 
     async def catalog(self, session_id: int, session: Session) -> structs.CatalogAnswer:
         """The state of the meta group, with everything that was acknowledged before this call."""
-        await self._node.cluster.catch_up(self._admitted(session))
-        state = self._node.cluster.ready_state()
+        cluster, deadline = self._node.cluster, self._admitted(session)
+        await cluster.catch_up(deadline)
+        # Between two turns, the indexes belong to the state.
+        both = self._context.runtime.run_in_turn(lambda: (cluster.ready_state(), dict(self._parts.creations.by_path)))
+        state, created_at = await both.within(deadline)
         ports = [(node.ip, self._context.directory.client_port_of(node.identifier)) for node in state.nodes]
         nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
-        created_at = member.created_at if (member := self._node.cluster.member) else None
         return structs.CatalogAnswer(state=state.to_snapshot(), nodes=nodes, createdAt=created_at)
 
     async def offer(
@@ -143,10 +147,8 @@ class BackupService:
             step = BackupMade(self._context.clock.wall_ns() // 1_000_000)
         if isinstance(step, RestoreBegun):
             paths.check_storage_group(step.path)
-            # Only buckets keep a series and a device of the same path apart.
-            has_buckets = limit is not None
-            for plan in await self._parts.writes.spread_of_new(step.path, limit, deadline, needs_buckets=has_buckets):
-                await self._node.reach.one(META_GROUP, plan, deadline)
+            await self._parts.writes.databases.begin_restore(step, limit, deadline)
+            return
         await self._node.reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
 
     async def restore(self, session_id: int, source: str, plans: Sequence[bytes], session: Session) -> None:
@@ -157,11 +159,14 @@ class BackupService:
         if len(set(databases)) != 1 or not set(kinds) <= {PlanKind.CREATE_SERIES, PlanKind.BLOCK}:
             raise MalformedInput("a restore writes series and blocks of one database")
         database = databases[0]
-        if self._node.cluster.state.backups.restore_of(database) != Restore(database, source, is_done=False):
-            raise MetadataRefused(f"{database} was dropped while it was restored, or another restore has taken over")
 
         async def attempt() -> None:
-            parts = _by_region(self._node.cluster.ready_table(), database, plans)
+            state = self._node.cluster.ready_state()
+            if state.backups.restore_of(database) != Restore(database, source, is_done=False):
+                raise MetadataRefused(
+                    f"{database} was dropped while it was restored, or another restore has taken over"
+                )
+            parts = _by_region(self._node.cluster.ready_table(), database, state.named_generation(database), plans)
             outcomes = await gather([self._node.reach.leader(group, own, deadline) for group, own in parts.items()])
             for outcome in chain.from_iterable(outcomes):
                 error = outcome.refusals[0][0] if isinstance(outcome, RowsNotWritten) else outcome
@@ -172,7 +177,9 @@ class BackupService:
         await self._node.reach.until_open(attempt, deadline)
 
 
-def _by_region(table: PartitionTable, database: str, plans: Sequence[bytes]) -> dict[GroupId, list[bytes]]:
+def _by_region(
+    table: PartitionTable, database: str, generation: Named, plans: Sequence[bytes]
+) -> dict[GroupId, list[bytes]]:
     """Divide series and blocks among the groups of their devices."""
     found, is_spread = dict[GroupId, list[bytes]](), table.names.is_spread(database)
     for plan in (cast(BlockPlan | CreateSeriesPlan, decode_plan(data)) for data in plans):
@@ -184,5 +191,5 @@ def _by_region(table: PartitionTable, database: str, plans: Sequence[bytes]) -> 
                 part = replace(plan, block=PlacedBlock(plan.block, np.arange(plan.block.rows)).of_devices(own).block)
             else:
                 part = replace(plan, devices=tuple(devices[place] for place in own), is_copy=is_spread)
-            found.setdefault(group, []).append(in_slots(slots, encode_plan(part)))
+            found.setdefault(group, []).append(in_slots(slots, of_generations(generation, encode_plan(part))))
     return found

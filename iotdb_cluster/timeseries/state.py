@@ -45,6 +45,7 @@ from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurem
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block, must_be_divided, storage_group_runs
 from iotdb_cluster.types.buckets import Buckets, bucket_of
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.node_patterns import BELOW, expired_for
 from iotdb_cluster.types.paths import (
     ROOT,
@@ -91,6 +92,10 @@ class Content:
         """Deletes since the last seal began. Expiry does not count: its last deletion replaces those before it."""
         self.removable_bytes = 0
         """The size of files that lost all their points since the last seal began. They go after the next one."""
+        self.has_dropped_files = False
+        """True if a storage group with files was dropped since the last seal began."""
+        self.has_generations = False
+        """True once a storage group with a generation of format 5 was here."""
         self.active_bytes = 0
         self.frozen_bytes = 0
         self.applied_points = 0
@@ -102,10 +107,8 @@ class Content:
 
     def restore(self, manifest: Manifest, schema: SchemaTree, indexed: Mapping[str, Indexed]) -> None:
         """Replace the whole state by that of a manifest. `indexed` maps the paths of its files to their indexes."""
-        groups: dict[str, StorageGroup] = {}
-        for entry in manifest.storage_groups:
-            files = tuple(indexed[file.folder_path] for file in entry.files)
-            groups[entry.path] = StorageGroup(entry.path, files, expired=entry.expired, marks=entry.marks)
+        groups = {entry.path: StorageGroup.of(entry, indexed) for entry in manifest.storage_groups}
+        self.has_generations |= any(group.generation != OLD_GENERATION for group in groups.values())
         schema.next_created = manifest.next_created
         with self.lock:
             self.schema, self.groups = schema, groups
@@ -114,10 +117,10 @@ class Content:
             self.next_deletion = manifest.next_deletion
             self.active_bytes = self.frozen_bytes = self.deletes = self.removable_bytes = 0
 
-    def apply(self, plan: Plan, buckets: Buckets | None = None) -> None:
+    def apply(self, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION) -> None:
         """Apply a plan. After `RowsNotWritten` the other rows are written; after other errors nothing has changed.
 
-        A delete affects only the devices of `buckets`.
+        A delete affects only the devices of `buckets`. A new storage group gets `generation`.
         """
         match plan:
             case InsertPlan():
@@ -142,7 +145,7 @@ class Content:
             case SetStorageGroupPlan():
                 if self.schema.check_new_storage_group(plan.path):
                     with self.lock:
-                        self._add_storage_group(StorageGroup(plan.path))
+                        self._add_storage_group(StorageGroup(plan.path, generation=generation))
             case ChangePropertiesPlan():
                 self.schema.check_change(plan)
                 with self.lock:
@@ -168,12 +171,12 @@ class Content:
         """Add the storage groups of a move, or more buckets of them. `indexed` has their files by path."""
         with self.lock:
             for group in move.storage_groups:
-                files = tuple(indexed[file.folder_path] for file in group.files)
+                moved = StorageGroup.of(group, indexed)
                 if (here := self.groups.get(group.path)) is None:
-                    self._add_storage_group(StorageGroup(group.path, files, expired=group.expired, marks=group.marks))
+                    self._add_storage_group(moved)
                 else:
                     self.active_bytes += here.active.settle()  # the moved deletions must not affect later rows
-                    here.replace_files((), files)
+                    here.replace_files((), moved.files)
                     # The next expiry makes both parts equal. Until then, none loses a point by the other's time.
                     here.expired, here.marks = min(here.expired, group.expired), here.marks.with_moved(group.marks)
                 for run in group.runs:
@@ -188,7 +191,14 @@ class Content:
         with self.lock:
             self.schema.remove_storage_group(path)
             self.journal.group_dropped(path)
-            self.removable_bytes += self.groups.pop(path).file_bytes_within(LEAST_TIME, GREATEST_TIME)
+            group = self.groups.pop(path)
+            # A seal that is running still writes the frozen points to files.
+            self.has_dropped_files |= bool(group.files or group.frozen)
+
+    def generations_near(self, path: str) -> dict[str, Generation]:
+        """The storage groups at, above and below a path, with their generations."""
+        near = (group for other, group in self.groups.items() if is_prefix(other, path) or is_prefix(path, other))
+        return {group.path: group.generation for group in near}
 
     def view(self, path: str) -> SeriesView | None:
         """The current state of a series, or None if it does not exist. For any thread.
@@ -447,6 +457,7 @@ class Content:
         self.schema.add_storage_group(group.path)
         self.journal.group_created(group.path)
         self.groups[group.path] = group
+        self.has_generations |= group.generation != OLD_GENERATION
 
     def _add_series(self, group: str, device: str, new: tuple[Measurement, ...]) -> None:
         self.journal.series_added(group, self.schema.next_created, new, device)

@@ -36,6 +36,7 @@ from iotdb_cluster.timeseries.store_reads import StoreReads
 from iotdb_cluster.types.buckets import Buckets, Cut
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import Plan
 
@@ -125,7 +126,7 @@ class GroupStore(StoreReads):
         """True if no job runs, and memory is full, a seal was requested, or it would free more than `worth_bytes`.
 
         Requests and free disk space count only with `has_time`. With 0 for `worth_bytes`, any delete is worth a seal,
-        because the next compaction may free something.
+        because the next compaction may free something. The files of a dropped storage group are always worth one.
         """
         content = self._content
         # Each delete ends a block in memory, and is compared with all blocks before it.
@@ -133,14 +134,19 @@ class GroupStore(StoreReads):
         if not supports(self._place.settings.format, Feature.SPARSE_FILES):
             # Without sparse files, a seal pays for each empty cell.
             full |= 8 * sum([group.active.empty_cells for group in content.groups.values()]) > self.memtable_limit_bytes
-        is_worth = worth_bytes is not None and content.removable_bytes > worth_bytes
+        is_worth = worth_bytes is not None and (content.removable_bytes > worth_bytes or content.has_dropped_files)
         is_worth = is_worth or (worth_bytes == 0 and content.deletes > 0)
         return self._job is None and (full or (has_time and (is_worth or self._is_seal_requested)))
 
-    def apply(self, entry_id: EntryId, plan: Plan, buckets: Buckets | None = None) -> None:
-        """Apply a plan of the group's log. A `RequestError` is its outcome. A delete affects only `buckets`."""
+    def apply(
+        self, entry_id: EntryId, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION
+    ) -> None:
+        """Apply a plan of the group's log. A `RequestError` is its outcome.
+
+        A delete affects only `buckets`. A new storage group gets `generation`.
+        """
         self._applied = entry_id
-        self._content.apply(plan, buckets)
+        self._content.apply(plan, buckets, generation)
 
     def close_file(self, entry_id: EntryId, storage_group: str) -> None:
         """Apply a CLOSE_FILE entry, which requests a seal. Raise `StorageGroupUnknown` if the group is not here."""
@@ -212,10 +218,13 @@ class GroupStore(StoreReads):
                 group.frozen, group.active = group.active, MemoryTable()
             content.frozen_bytes, content.active_bytes = content.active_bytes, 0
             content.deletes = content.removable_bytes = 0
+            content.has_dropped_files = False
         self._is_seal_requested = False
         self._chooser.note_seal()
         owners = {path: content.groups[path] for path in sorted(content.groups)}
-        groups = tuple(GroupToSeal(it.path, it.files, it.frozen, it.expired, it.marks) for it in owners.values())
+        groups = tuple(
+            GroupToSeal(it.path, it.files, it.frozen, it.expired, it.marks, it.generation) for it in owners.values()
+        )
         task = SealTask(
             base=replace(
                 base,

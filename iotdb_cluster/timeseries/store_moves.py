@@ -23,7 +23,7 @@ from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_mov
 from iotdb_cluster.timeseries.jobs.seal import StoreFolder
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.parquet.format import FileIndex
-from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent
 from iotdb_cluster.timeseries.parquet.reader import load_index, verify_file
 from iotdb_cluster.timeseries.read.storage_group import Indexed
 from iotdb_cluster.timeseries.schema.file import runs_in
@@ -72,6 +72,22 @@ def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None], roo
     return found
 
 
+def _without_leftovers(moved: Iterable[StorageGroupContent], here: Content) -> list[StorageGroupContent]:
+    """The moved storage groups that are to be installed. Drop those of the store that they replace.
+
+    Of two generations with overlapping paths, the older one is a leftover of a DROP of format 4. If the two were mixed,
+    the purge of the leftover would delete points of the newer one.
+    """
+    living = []
+    for group in moved:
+        near = here.generations_near(group.path)
+        if all(generation <= group.generation for generation in near.values()):
+            living.append(group)
+            for path in (path for path, generation in near.items() if generation < group.generation):
+                here.drop(path)
+    return living
+
+
 class StoreMoves:
     """The moves of one store. Only `staging` and `prepare` may run outside of the runtime's thread."""
 
@@ -118,7 +134,8 @@ class StoreMoves:
 
         Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry.
         """
-        new = tuple(group for group in content.storage_groups if group.path in spread or group.path not in here.groups)
+        living = _without_leftovers(content.storage_groups, here)
+        new = tuple(group for group in living if group.path in spread or group.path not in here.groups)
         deletions = tuple(d for d in content.deletions if any(is_prefix(group.path, d.path) for group in new))
         content = self._current(move, replace(content, storage_groups=new, deletions=deletions))
         result = translated(content, move, here.next_deletion, here.schema.next_created)

@@ -19,6 +19,7 @@ from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.timeseries.state import Content
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.paths import Pattern
 from iotdb_cluster.types.plans import BlockPlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
@@ -68,6 +69,16 @@ class StoreReads:
 
     def has_storage_group(self, path: str) -> bool:
         return path in self._content.groups
+
+    def generation_of(self, storage_group: str) -> Generation | None:
+        """None if the storage group is not here."""
+        group = self._content.groups.get(storage_group)
+        return None if group is None else group.generation
+
+    @property
+    def has_generations(self) -> bool:
+        """True if a storage group of format 5 is here, or was here since the start."""
+        return self._content.has_generations
 
     def series(
         self, pattern: str, *, in_creation_order: bool = False, by_alias: bool = False

@@ -38,6 +38,8 @@ class EntryKind(IntEnum):
     """Meta log: a step of continuous queries."""
     SPREAD = 31
     """Meta log: a database is spread, sizes, or a plan for moves. Data group's log: it adopts spread databases."""
+    PURGE = 32
+    """Meta log: a data group has deleted what it had of dropped databases."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -61,6 +63,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.BACKUP: FORMAT_3,
     EntryKind.ROLLUP: FORMAT_4,
     EntryKind.SPREAD: FORMAT_4,
+    EntryKind.PURGE: FORMAT_5,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""
 

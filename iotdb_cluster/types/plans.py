@@ -53,6 +53,8 @@ class PlanKind(IntEnum):
     """Data group, format 4. `slots | plan`: a plan for some buckets of spread databases."""
     COPY_SERIES = 83
     """Data group, format 4. Like CREATE_SERIES, for the restore of a spread database."""
+    OF_GENERATIONS = 84
+    """Format 5. `3 bytes | i32 n | i64[n] generations | plan`: a plan for these generations of its databases."""
 
 
 @value

@@ -130,7 +130,10 @@ def test_a_restore_under_another_name_outlives_an_interruption_and_moves(trio, d
     def with_moves(*arguments):
         if limits:
             count, node = limits.pop(), trio.node._process._node
-            drive(node.parts().writes.spread("root.again", count, node.context.write_deadline()), node.context.clock)
+            drive(
+                node.parts().writes.databases.spread("root.again", count, node.context.write_deadline()),
+                node.context.clock,
+            )
         if not limits:
             wait_for(lambda: 1 == len(regions(trio, "root.again")), "the moves")
         return blocks(*arguments)

@@ -10,7 +10,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.gateway.names import path_of
 from iotdb_cluster.lines.writer import LineWriter
-from iotdb_cluster.requests import writes
+from iotdb_cluster.requests import databases
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.wire.codec import ApplicationError
 from tests.gateway.rig import Http
@@ -170,7 +170,7 @@ def test_each_retention_policy_is_a_database(http, session, database, is_created
 
 def test_a_database_of_an_earlier_release_keeps_its_policies_together_and_warns(session, database, monkeypatch):
     with monkeypatch.context() as patched:
-        patched.setattr(writes, "_has_database", lambda state, path: True)
+        patched.setattr(databases, "_has_database", lambda state, path: True)
         session.set_storage_group(path_of(database))
     writer = LineWriter()
     with capture_logs() as logged:

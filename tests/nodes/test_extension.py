@@ -4,6 +4,7 @@ import pytest
 from thriftpy2.thrift import TApplicationException
 
 from iotdb_cluster.errors import ErrorKind
+from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.payloads.snapshots import encode_data_snapshot
 from iotdb_cluster.requests.ingest.layout import blocks_of_plans
@@ -48,6 +49,12 @@ def propose(client, header, *plans, deadline_ms=SOON_MS):
     return client.propose(IDL.ProposeRequest(header=head, plans=data, deadline_ms=deadline_ms))
 
 
+def meant_for(node, database, *plans):
+    """The plans as a node sends them: with the generation of their database."""
+    generation = node._process._node.cluster.state.named_generation(database)
+    return [of_generations(generation, plan if isinstance(plan, bytes) else encode_plan(plan)) for plan in plans]
+
+
 def test_plans_of_a_data_group_are_carried_out_by_its_leader(node, session, sg):
     plans = [
         InsertPlan(1, f"{sg}.d", ("s",), ("1",)),
@@ -60,7 +67,7 @@ def test_plans_of_a_data_group_are_carried_out_by_its_leader(node, session, sg):
     ]
     for service, address in (("MetaExtension", node.meta_address), ("DataExtension", node.data_address)):
         with stock(service, address) as client:
-            answer = propose(client, node.node, *plans)
+            answer = propose(client, node.node, *meant_for(node, sg, *plans))
             assert (False, None) == (answer.not_leader, answer.leader)
             plans[2] = CreateTimeseriesPlan(f"{sg}.d.u", DataType.TEXT, Encoding.PLAIN, Compression.SNAPPY)
         assert [200, 400, 200, 200] == [code(status) for status in answer.statuses[:4]]
@@ -90,7 +97,7 @@ def test_a_follower_names_its_leader(trio, new_name):
     for node in members_of(trio, header)[:2]:
         leader = node.group(header).leader
         with stock("DataExtension", node.data_address) as client:
-            answer = propose(client, header, InsertPlan(2, f"{sg}.d", ("s",), ("2",)))
+            answer = propose(client, header, *meant_for(trio[0], sg, InsertPlan(2, f"{sg}.d", ("s",), ("2",))))
             index = client.readIndex(struct_of(header), SOON_MS)
         if leader == node.node.identifier:
             assert [200] == [code(status) for status in answer.statuses]
@@ -103,7 +110,8 @@ def test_a_follower_names_its_leader(trio, new_name):
 def test_without_time_the_outcome_is_unknown_or_nothing_was_done(node, sg):
     with stock("DataExtension", node.data_address) as client:
         for deadline_ms in (0, -5):
-            answer = propose(client, node.node, InsertPlan(1, f"{sg}.d", ("s",), ("1",)), deadline_ms=deadline_ms)
+            row = InsertPlan(1, f"{sg}.d", ("s",), ("1",))
+            answer = propose(client, node.node, *meant_for(node, sg, row), deadline_ms=deadline_ms)
             assert code(answer.statuses[0]) in (200, 701, 702), "702: refused before it was proposed"
 
 
@@ -171,7 +179,7 @@ def test_a_snapshot_without_all_that_a_group_knows_is_refused(node, data, sessio
 
 def test_a_refused_plan_says_what_and_why(node, sg):
     with stock("DataExtension", node.data_address) as client:
-        answer = propose(client, node.node, InsertPlan(1, f"{sg}.d", ("s",), ("odd",)))
+        answer = propose(client, node.node, *meant_for(node, sg, InsertPlan(1, f"{sg}.d", ("s",), ("odd",))))
     assert "'odd'" in said(answer.statuses[0])[1]
 
 
@@ -180,7 +188,7 @@ def test_a_block_that_must_be_split_is_refused_with_its_kind(node, session, sg):
     row = InsertPlan(2, f"{sg}.d", ("new",), ("2",))
     (placed,) = blocks_of_plans([row]).blocks
     with stock("DataExtension", node.data_address) as client:
-        answer = propose(client, node.node, row, BlockPlan("root", placed.block))
+        answer = propose(client, node.node, *meant_for(node, sg, row, BlockPlan("root", placed.block)))
     assert [200, 312] == [code(status) for status in answer.statuses]
     assert {1: ErrorKind.BLOCK_MUST_BE_SPLIT} == answer.error_kinds
 

@@ -297,7 +297,7 @@ def test_a_time_to_live_counts_from_the_moment_it_is_set() -> None:
     node.apply("root.a")
     node.context.clock = SimpleNamespace(now_ms=clock.now_ms, wall_ns=lambda: 10**12)
     for ttl_ms in (1_000, None):
-        drive(node.writes.set_ttl("root.a", ttl_ms, Deadline.after(clock, 1_000)), clock)
+        drive(node.writes.databases.set_ttl("root.a", ttl_ms, Deadline.after(clock, 1_000)), clock)
     found = [decode_plan(plan) for plan in node.plans]
     assert [
         SetTtlPlan("root.a", 1_000),

@@ -79,7 +79,7 @@ def test_a_leader_that_has_not_heard_of_the_deletion_does_not_open_the_group_aga
         group = group_led_by(scene, writer)
         assert (
             finish(
-                scene, begin(meta_leader, meta_leader.node.parts().writes.set_storage_group(group, soon(meta_leader)))
+                scene, begin(meta_leader, meta_leader.node.parts().writes.databases.create(group, soon(meta_leader)))
             )
             is None
         )

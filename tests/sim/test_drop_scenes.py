@@ -1,112 +1,341 @@
-"""A DROP DATABASE that is slow or cut short, and a new database of the same name."""
+"""DROP DATABASE with late calls, old meta logs, moves and backups (docs/internals/design.md, "Generations").
+
+Each story raises `AssertionError` if a rule is broken. The last test plants a bug for each rule.
+"""
 
 from contextlib import contextmanager
+from functools import partial
 from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.errors import OutcomeUnknown, Unreachable
+from iotdb_cluster.backup.sources import RunningCluster
+from iotdb_cluster.controllers.moves import MoveController
+from iotdb_cluster.controllers.purges import PurgeController
+from iotdb_cluster.datagroup import entries
+from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.errors import OutcomeUnknown, SlotMoving
+from iotdb_cluster.metagroup.generations import Dropped, Generations
+from iotdb_cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.partition.moves import MoveStep
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.pending import Pending
-from iotdb_cluster.replication.reach import Reach
-from iotdb_cluster.requests.writes import Writes
-from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.plans import DeleteStorageGroupPlan
-from tests.sim.cluster.spread_scene import SpreadScene
-from tests.sim.test_deleted_groups import begin, delete, finish, group_led_by, insert, orphans
-from tests.sim.test_spread_scenes import points
+from iotdb_cluster.requests.databases import Databases
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.plans import InsertPlan, PlanKind
+from tests.sim.cluster.drop_scene import DEVICES, DURING, NEW, DropScene
+from tests.sim.cluster.world import Violated
+from tests.sim.test_deleted_groups import begin, delete, finish
 
 pytestmark = pytest.mark.slow
 
-OLD, DURING, NEW = 1, 2, 3
-GROUP_COUNTS = [(1, 1), (1, 3), pytest.param(3, 3, marks=pytest.mark.long)]
+
+def rows_in(backup, database):
+    return sum(file.rows for part in backup.databases.get(database, ()) for file in part.content.files)
 
 
-class Drop(SpreadScene):
-    """The meta leader drops a database. Another node leads the group of its name."""
+@contextmanager
+def held(owner, method, is_held):
+    """A controller does nothing for the data groups that `is_held` chooses. It gets their member."""
+    original = getattr(owner, method)
 
-    def begin(self, groups):
-        self.boot()
-        self.run_ms(5 * self.short_ms)
-        self.dropping = self.leader()
-        self.home = next(node for node in self.nodes if node is not self.dropping)
-        self.database = group_led_by(self, self.home)
-        self.devices = [f"{self.database}.d{number}" for number in range(9)]
-        self.create(groups)
-        self.write_all(OLD)
-        return self
+    def unless_held(controller, *arguments):
+        if not is_held(next(each for each in arguments if isinstance(each, DataGroupMember))):
+            original(controller, *arguments)
 
-    def create(self, groups):
-        assert None is self.attempt(
-            f"CREATE DATABASE {self.database} WITH DATA_REGION_GROUP_NUM={groups}", self.dropping
-        )
-
-    def write_all(self, time, node=None):
-        for device in self.devices:
-            assert None is finish(self, begin(node or self.dropping, insert(node or self.dropping, device, time)))
-
-    def times(self):
-        found = {tuple(points(self, f"{device}.d")) for device in self.devices}
-        assert 1 == len(found), f"the devices differ: {found}"
-        return found.pop()
-
-    @contextmanager
-    def before_the_meta_entry(self):
-        """The groups have deleted their data when the block begins, and the DROP goes on when it ends."""
-        delete_content, held, go_on = Writes._delete_content, [], Pending()
-
-        async def hold(*arguments, **options):
-            await delete_content(*arguments, **options)
-            held.append(True)
-            await go_on
-
-        with patch.object(Writes, "_delete_content", hold):
-            self.over = begin(self.dropping, delete(self.dropping, self.database))
-            self.until(lambda: bool(held))
-            yield
-        self.dropping.now(lambda: go_on.resolve(None))
-
-    @contextmanager
-    def without_data_groups(self):
-        """The DROP reaches only the meta group meanwhile, and the database is gone there."""
-        propose = Reach._propose
-
-        async def unreachable(reach, target, group, plans, *arguments, **options):
-            if group != META_GROUP and plans[0].endswith(encode_plan(DeleteStorageGroupPlan(self.database))):
-                raise Unreachable("no route")
-            return await propose(reach, target, group, plans, *arguments, **options)
-
-        with patch.object(Reach, "_propose", unreachable):
-            self.until(lambda: self.database not in self.dropping.node.cluster.state.storage_groups)
-            self.run_ms(100)
-            yield
+    with patch.object(owner, method, unless_held):
+        yield
 
 
-@pytest.mark.parametrize(("before", "after"), GROUP_COUNTS)
-def test_a_slow_drop_deletes_nothing_of_a_new_database(before, after):
-    scene = Drop().begin(before)
-    with scene.before_the_meta_entry():
-        pass
-    with scene.without_data_groups():
-        assert not scene.over
-        scene.create(after)
+def held_purges(group):
+    return held(PurgeController, "_enter", lambda member: member.group == group)
+
+
+# -- late calls --------------------------------------------------------------------------------------------------------
+
+
+def test_a_late_drop_leaves_the_next_database_alone():
+    scene = DropScene().begin()
+    with scene.held_call(MetaGroupMember, scene.is_drop):
+        assert isinstance(scene.attempt(f"DROP DATABASE {scene.database}", scene.home), OutcomeUnknown)
+        assert None is scene.drop()
         scene.write_all(NEW)
-    assert None is finish(scene, scene.over)
     assert (NEW,) == scene.times()
 
 
-@pytest.mark.parametrize(("before", "after"), GROUP_COUNTS)
-def test_a_node_that_has_missed_a_drop_and_a_creation_loses_no_write(before, after):
-    """Of the dropped database, only what was written during the unfinished DROP may stay."""
-    scene = Drop().begin(before)
-    with scene.before_the_meta_entry():
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "INSERT INTO {}.line.d0(time, v) VALUES (2, 1.5)",
+        "DELETE FROM {}.line.d0.v",
+        "DELETE TIMESERIES {}.line.d0.v",
+    ],
+)
+def test_a_late_change_has_no_effect_on_the_next_database(statement):
+    scene = DropScene().begin()
+    with scene.held_call(DataGroupMember, lambda plan: True):
+        assert isinstance(scene.attempt(statement.format(scene.database), scene.dropping), OutcomeUnknown)
+        assert None is scene.drop()
+        scene.write_all(NEW)
+    assert (NEW,) == scene.times()
+
+
+def test_a_late_ttl_has_no_effect_on_the_next_database():
+    scene = DropScene().begin()
+    with scene.held_call(MetaGroupMember, lambda plan: scene.database.encode() in plan):
+        assert isinstance(scene.attempt(f"SET TTL TO {scene.database} 1000", scene.home), OutcomeUnknown)
+        assert None is scene.drop()
+        scene.write_all(NEW)
+    assert () == scene.dropping.node.cluster.state.ttls
+
+
+def test_a_late_write_does_not_bring_a_dropped_database_back():
+    scene = DropScene().begin()
+    with scene.held_call(DataGroupMember, lambda plan: True):
+        assert isinstance(scene.attempt(scene.insert(DURING), scene.dropping), OutcomeUnknown)
+        assert None is scene.drop()
+    assert [] == scene.holders()
+
+
+# -- old meta logs -----------------------------------------------------------------------------------------------------
+
+
+def test_no_node_reads_a_database_once_its_drop_has_succeeded():
+    scene = DropScene().begin()
+    late = next(node for node in scene.nodes if node not in (scene.home, scene.dropping))
+    scene.settle()
+    with scene.old_meta_log(late):
+        with held_purges(scene.owner(scene.database)):
+            over = begin(scene.dropping, delete(scene.dropping, scene.database))
+            scene.run_ms(scene.short_ms)
+            assert not over or not len(scene.attempt(f"SELECT v FROM {scene.database}.line.d0", late))
+        assert None is finish(scene, over)
+        assert not scene.member(scene.home, scene.owner(scene.database)).store.has_storage_group(scene.database)
+    assert () == scene.times(late)
+
+
+@pytest.mark.parametrize("below", ["", ".line"])
+def test_a_node_that_has_missed_a_drop_writes_and_deletes_in_the_next_database(below):
+    scene = DropScene().begin()
+    leaders = [scene.leader(scene.owner(scene.database + each)) for each in ("", below)]
+    late = next(node for node in scene.nodes if node not in (scene.dropping, *leaders))
+    writes, device = late.node.parts().writes, f"{scene.database}.line.d0"
+    scene.settle()
+    with scene.old_meta_log(late):
+        assert None is scene.drop()
+        scene.create(1, scene.database + below)
         scene.write_all(DURING)
-    with scene.old_meta_log(scene.home):
-        with scene.without_data_groups():
-            assert isinstance(finish(scene, scene.over), OutcomeUnknown)
-        assert {scene.database} == orphans(scene)
-        scene.create(after)
-        scene.write_all(NEW, scene.home)
+        for number in range(1, DEVICES):
+            assert None is scene.attempt(scene.insert(NEW, number), scene.dropping)
+        row, deadline = encode_plan(InsertPlan(NEW, device, ("v",), ("1.5",))), late.node.context.write_deadline()
+        written = begin(late, writes.execute(PlanKind.INSERT, device, row, deadline))
+        deleted = begin(late, writes.delete_points([f"{scene.database}.line"], DURING, deadline))
+        scene.run_ms(200)
+    assert (None, None) == (finish(scene, written), finish(scene, deleted))
+    assert (NEW,) == scene.times()
+
+
+def test_a_drop_waits_for_a_group_that_is_down_and_keeps_the_name_until_then():
+    scene = DropScene().begin(3)
+    slow = scene.owner(scene.database)
+    with held_purges(slow):
+        outcome = scene.drop()
+        assert isinstance(outcome, OutcomeUnknown)
+        assert f"{scene.database} is dropped, but not yet deleted in data group {slow}." in outcome.message
+        assert 0 == len(scene.attempt("SELECT v FROM root.**", scene.dropping))
+        for path in (scene.database, f"{scene.database}.line"):
+            assert isinstance(scene.attempt(f"CREATE DATABASE {path}", scene.dropping), SlotMoving)
+        scene.create(3, "root.other")
+        scene.restart_all()
+        scene.settle()
+        again = begin(scene.dropping, delete(scene.dropping, scene.database))
+        scene.run_ms(100)
+    assert None is finish(scene, again)
+    scene.write_all(NEW)
+    assert (NEW,) == scene.times()
+
+
+def test_a_database_can_come_back_with_a_longer_and_a_shorter_path():
+    scene = DropScene().begin(3)
+    for time, (old, new) in enumerate([("", ".line"), (".line", "")], NEW):
+        assert None is scene.drop(scene.database + old)
+        scene.create(3, scene.database + new)
+        scene.write_all(time)
+        assert (time,) == scene.times()
+
+
+def test_a_drop_frees_the_disk_and_leaves_no_state():
+    scene = DropScene().begin(3)
+    scene.sql("FLUSH")
+    scene.settle()
+
+    def files():
+        folders = [(node, f"data/{each.group}/{scene.database}") for node in scene.nodes for each in node.node.groups]
+        return [name for node, folder in folders for name in node.disk.list_folder(folder)]
+
+    assert files()
+    began_us = scene.scheduler.now_us
+    assert None is scene.drop()
+    assert scene.scheduler.now_us - began_us < scene.knobs.heartbeat_interval_ms * 1_000, "a step waited for a timer"
+    scene.run_ms(scene.short_ms)
+    assert [] == files()
+    assert Generations() == scene.dropping.node.cluster.state.generations
+
+
+# -- moves -------------------------------------------------------------------------------------------------------------
+
+
+def spreading(scene):
+    """The database begins to move to all groups."""
+    scene.sql(f"ALTER DATABASE {scene.database} WITH DATA_REGION_GROUP_NUM=3")
+
+
+def is_empty_after_the_moves(scene, over):
+    assert None is finish(scene, over)
     scene.balanced()
-    assert after == len(scene.table.regions_of(scene.database))
-    assert scene.times() in {(NEW,), (DURING, NEW)}
+    assert [] == scene.holders(), "dropped points have stayed"
+    scene.write_all(NEW)
+    assert (NEW,) == scene.times()
+    scene.rest()
+
+
+@pytest.mark.parametrize("step", [MoveStep.FENCE, MoveStep.INSTALL, MoveStep.OPEN])
+def test_a_drop_during_a_step_of_a_move(step):
+    scene = DropScene().begin()
+    spreading(scene)
+    scene.until(lambda: any(scene.has_step(node, step) for node in scene.nodes))
+    is_empty_after_the_moves(scene, begin(scene.dropping, delete(scene.dropping, scene.database)))
+
+
+def test_a_purge_waits_for_a_move_that_is_copied():
+    """Otherwise the target would report its purge first, and install the points afterwards."""
+    scene = DropScene().begin(2)
+    source, target = (region.group for region in scene.table.regions_of(scene.database))
+    with held(MoveController, "check_data_group", lambda member: is_copied(scene)):
+        scene.sql(f"ALTER DATABASE {scene.database} WITH DATA_REGION_GROUP_NUM=1")
+        scene.until(lambda: is_copied(scene))
+        (record,) = scene.dropping.node.cluster.state.moves.records
+        assert {source, target} == {record.move.source, record.move.target}
+    with held_purges(record.move.source):
+        with held(MoveController, "check_data_group", lambda member: member.group == record.move.target):
+            over = begin(scene.dropping, delete(scene.dropping, scene.database))
+            scene.run_ms(scene.short_ms)
+        scene.until(lambda: not scene.dropping.node.cluster.state.moves.records)
+    is_empty_after_the_moves(scene, over)
+
+
+def test_a_move_waits_for_a_purge():
+    scene = DropScene().begin(2)
+    with held(MoveController, "check_data_group", lambda member: True):
+        scene.sql(f"ALTER DATABASE {scene.database} WITH DATA_REGION_GROUP_NUM=1")
+        scene.until(lambda: bool(scene.dropping.node.cluster.state.moves.records))
+    (record,) = scene.dropping.node.cluster.state.moves.records
+    with held_purges(record.move.source):
+        with held(MoveController, "check_data_group", lambda member: True):
+            over = begin(scene.dropping, delete(scene.dropping, scene.database))
+            scene.run_ms(scene.short_ms)
+        scene.run_ms(3 * scene.short_ms)
+    is_empty_after_the_moves(scene, over)
+
+
+def is_copied(scene):
+    return any(record.copied for record in scene.dropping.node.cluster.state.moves.records)
+
+
+def test_a_group_does_not_end_before_it_has_purged():
+    scene = DropScene(4).begin()
+    group = scene.owner(scene.database)
+    with held_purges(group):
+        assert isinstance(scene.drop(), OutcomeUnknown)
+        scene.remove(scene.home)
+        scene.run_ms(5 * scene.short_ms)
+        assert NodeId(group) in scene.table.identifiers
+    scene.until(lambda: NodeId(group) not in scene.table.identifiers)
+    scene.balanced()
+    assert ([], {}) == (scene.holders(), scene.dropping.node.cluster.state.generations.purges)
+
+
+# -- backups -----------------------------------------------------------------------------------------------------------
+
+
+def test_a_backup_has_no_half_of_a_database_whose_drop_was_cut_short(tmp_path):
+    scene = DropScene().begin(3)
+    scene.settle()
+    holders = len(scene.holders())
+    begin(scene.dropping, delete(scene.dropping, scene.database))
+    scene.until(lambda: len(scene.holders()) < holders)
+    scene.crash(scene.dropping)
+    scene.dropping.start()
+    scene.settle()
+    assert rows_in(scene.back_up(tmp_path), scene.database) in (0, DEVICES)
+
+
+def test_a_backup_leaves_out_a_database_that_was_dropped_and_created_between_its_parts(tmp_path):
+    scene = DropScene().begin(3)
+    source, offers = RunningCluster(scene, {}), []
+    new_offer = source._new_offer
+
+    def after_a_drop(*arguments):
+        if len(offers) == 1:
+            assert None is scene.drop()
+            scene.write_all(NEW)
+        offers.append(new_offer(*arguments))
+        return offers[-1]
+
+    with patch.object(source, "_new_offer", after_a_drop):
+        backup = scene.back_up(tmp_path, source)
+    assert scene.database not in {*backup.databases, *backup.state.storage_groups}
+
+
+# -- planted bugs ------------------------------------------------------------------------------------------------------
+
+_after_drop = MetaState._after_drop
+
+
+def drops_whatever_lives(state, dropped):
+    return _after_drop(state, Dropped(dropped.database, state.generation_of(dropped.database) or dropped.generation))
+
+
+async def answers_at_once(databases, dropped, deadline):
+    """A DROP does not wait for its purge."""
+
+
+late_write = partial(
+    test_a_late_change_has_no_effect_on_the_next_database, "INSERT INTO {}.line.d0(time, v) VALUES (2, 1.5)"
+)
+
+BUGS = {
+    "plans_name_no_generation": (entries, "check_generations", lambda *_: None, late_write),
+    "drops_whatever_lives": (
+        MetaState,
+        "_after_drop",
+        drops_whatever_lives,
+        test_a_late_drop_leaves_the_next_database_alone,
+    ),
+    "answers_at_once": (
+        Databases,
+        "_wait_for_purges",
+        answers_at_once,
+        test_no_node_reads_a_database_once_its_drop_has_succeeded,
+    ),
+    "name_is_free_at_once": (
+        MetaState,
+        "purge_error",
+        lambda *_: None,
+        test_a_drop_waits_for_a_group_that_is_down_and_keeps_the_name_until_then,
+    ),
+    "purges_ignore_moves": (
+        Generations,
+        "due_purges",
+        lambda self, *_: sorted(self.purges),
+        test_a_purge_waits_for_a_move_that_is_copied,
+    ),
+    "moves_ignore_purges": (Generations, "holds_up", lambda *_: False, test_a_move_waits_for_a_purge),
+}
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_a_planted_bug_is_found(name):
+    owner, attribute, replacement, story = BUGS[name]
+    with patch.object(owner, attribute, replacement), pytest.raises((AssertionError, Violated)):
+        story()

@@ -49,7 +49,7 @@ def has_expired(scene: Scene, time: int) -> bool:
 
 
 def set_ttl(scene: Scene, node: SimNode, ttl_ms: int | None) -> None:
-    assert outcome(scene, node, node.node.parts().writes.set_ttl(GROUP, ttl_ms, soon(node))) is None
+    assert outcome(scene, node, node.node.parts().writes.databases.set_ttl(GROUP, ttl_ms, soon(node))) is None
 
 
 def booted(nodes: int = 3, **knobs: Any) -> Scene:
@@ -120,7 +120,7 @@ def test_a_time_to_live_that_is_lifted_while_the_leader_asks_for_the_time_delete
     node = leader.node
     over: list[Exception | None] = []
     leader.run(ExpiryController(node.context, node.cluster, node.groups).run(), lambda _, error: over.append(error))
-    with patch("iotdb_cluster.requests.writes.agreed_time_ns", AsyncMock(return_value=leader.clock.wall_ns())):
+    with patch("iotdb_cluster.requests.databases.agreed_time_ns", AsyncMock(return_value=leader.clock.wall_ns())):
         set_ttl(scene, scene.nodes[0], None)
     assert not over
     assert not has_expired(scene, old_ms)

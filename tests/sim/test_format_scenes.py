@@ -160,4 +160,6 @@ def test_retention_policies_are_separated_only_in_databases_that_no_old_node_has
             upgrade(scene, node)
         assert scene.do(lambda client, database=database: client.make_storage_group(database))
     scene.settle()
-    assert [False, True] == list(map(new.node.parts().writes.separates_policies, ("root.during", "root.after")))
+    assert [False, True] == list(
+        map(new.node.parts().writes.databases.separates_policies, ("root.during", "root.after"))
+    )

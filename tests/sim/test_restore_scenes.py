@@ -112,10 +112,10 @@ def test_an_offer_without_the_newest_points_is_found(monkeypatch, tmp_path):
 def test_a_database_that_appears_before_its_points_is_found(monkeypatch, tmp_path):
     begun = MetaState._after_restore_begun
 
-    def at_once(state, step):
+    def at_once(state, step, index):
         if step.path in state.storage_groups:
             return state
-        return replace(begun(state, step), storage_groups=tuple(sorted({*state.storage_groups, step.path})))
+        return replace(begun(state, step, index), storage_groups=tuple(sorted({*state.storage_groups, step.path})))
 
     monkeypatch.setattr(MetaState, "_after_restore_begun", at_once)
     monkeypatch.setattr(restores, "CALL_BYTES", 1)

@@ -12,15 +12,12 @@ from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.controllers.moves import MoveController
 from iotdb_cluster.controllers.rollups import RollupController
-from iotdb_cluster.metagroup.member import plan_of
-from iotdb_cluster.metagroup.placement import Spread, placement_payload
 from iotdb_cluster.partition import placement
 from iotdb_cluster.partition.moves import Decision, MoveStep
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import MetaStep
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
-from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.entries import PLAN_FORMATS
 from iotdb_cluster.types.formats import FORMAT_2
@@ -149,11 +146,8 @@ def test_a_drop_at_a_node_that_has_not_heard_of_the_database_leaves_nothing():
         work = node.node.parts().writes.execute(kind, path, encode_plan(plan), node.node.context.write_deadline())
         node.run(work, lambda _, error: over.append(error))
 
-    # The node falls behind after the creation has asked the group of the name.
-    plans = [plan_of(placement_payload(Spread(database, 3, is_for_new=True)))]
     with scene.old_meta_log(late):
-        with patch.object(Writes, "spread_of_new", AsyncMock(return_value=plans)):
-            assert None is scene.attempt(f"CREATE DATABASE {database} WITH DATA_REGION_GROUP_NUM=3", scene.leader())
+        assert None is scene.attempt(f"CREATE DATABASE {database} WITH DATA_REGION_GROUP_NUM=3", scene.leader())
         devices = (f"{database}.d{number}" for number in count())
         device = next(each for each in devices if scene.table.region_of(database, each).group != scene.owner(database))
         start(scene.leader(), PlanKind.INSERT, device, InsertPlan(1, device, ("s",), ("1",)))

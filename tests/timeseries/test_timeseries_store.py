@@ -153,7 +153,7 @@ def test_a_series_below_a_deleted_one_may_be_created(bench: Any) -> None:
 
 @pytest.mark.parametrize(
     "plan",
-    [DeletePlan(99, "root.sg"), DeletePlan(99, "root"), ExpirePlan("root.sg", 99), DeleteStorageGroupPlan("root.sg")],
+    [DeletePlan(99, "root.sg"), DeletePlan(99, "root"), ExpirePlan("root.sg", 99)],
 )
 def test_files_without_any_point_that_is_left_want_a_seal(bench_over: Any, plan: Any) -> None:
     """Files go only after a seal, and nobody may write any more."""
@@ -164,6 +164,17 @@ def test_files_without_any_point_that_is_left_want_a_seal(bench_over: Any, plan:
     assert not bench.store.wants_seal(worth_bytes=0)
     bench.write(plan)
     assert [False, True, False] == [bench.store.wants_seal(worth_bytes=each) for each in (None, 900, 1_000)]
+    bench.seal()
+    assert not bench.store.wants_seal(worth_bytes=0)
+
+
+def test_the_files_of_a_dropped_storage_group_want_a_seal_however_small_they_are(bench_over: Any) -> None:
+    bench = bench_over()
+    bench.device("root.sg.d", s=I)
+    bench.write(tablet("root.sg.d", {"s": (I, [1])}, [1]))
+    bench.seal()
+    bench.write(DeleteStorageGroupPlan("root.sg"))
+    assert [False, True] == [bench.store.wants_seal(worth_bytes=each) for each in (None, 1 << 20)]
     bench.seal()
     assert not bench.store.wants_seal(worth_bytes=0)
 

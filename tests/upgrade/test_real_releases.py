@@ -182,6 +182,31 @@ def test_the_release_of_format_3_refuses_later_backups_and_changes_nothing(machi
         assert [] == list(session.query("SHOW DATABASES"))
 
 
+def test_the_release_of_format_4_refuses_a_backup_with_generations_and_this_one_restores_it(machines, tmp_path):
+    old, (newer, older, empty) = Release.unpacked(4, tmp_path), machines
+    for machine, release in ((newer, THIS), (older, old), (empty, THIS)):
+        machine.start(release, [machine])
+        wait_until_settled([machine])
+    wait_for(lambda: upgrade_of(newer)[1] and upgrade_of(empty)[1], "the clusters have the newest format", 120)
+    for turn in (1, 2, 3):
+        write(THIS, newer, turn, "log")
+    assert 0 == command("backup", tmp_path / "backup", "--node", newer.address).returncode
+
+    arguments = ("-m", "iotdb_cluster.cli.main", "restore", tmp_path / "backup", "--node", older.address)
+    process = old.python(*arguments, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    said = process.communicate(timeout=120)[0]
+    assert (1, True) == (
+        process.returncode,
+        f"has a meta snapshot of format {NEWEST_FORMAT}, which release 0.3" in said,
+    )
+    assert f"Nothing is damaged: install release {VERSION} or later" in said
+
+    assert 0 == command("restore", tmp_path / "backup", "--with-ttl", "--node", empty.address).returncode
+    points = content_at(empty, NEWEST_FORMAT)["points"]
+    assert content_at(newer, NEWEST_FORMAT)["points"] == points
+    assert ("300=1 301=1", False) == (points["root.nested.line.d.v"], "root.reborn.m2.v" in points)
+
+
 def without_writers(found):
     return {path: points for path, points in found["points"].items() if not path.startswith("root.s0")} | {
         key: value for key, value in found.items() if not key.isupper() and key != "points"

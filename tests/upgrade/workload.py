@@ -109,6 +109,19 @@ def from_format_4(session, turn):
         )
 
 
+def from_format_5(session, turn):
+    """Databases that are dropped and created again: spread under the same path, and under a longer or shorter one."""
+    if turn > 1:
+        session.execute("DROP DATABASE root.reborn")
+        session.execute("DROP DATABASE root.nested" + ("" if turn % 2 else ".line"))
+    session.execute("CREATE DATABASE root.reborn WITH DATA_REGION_GROUP_NUM=4")
+    session.execute("CREATE DATABASE root.nested" + (".line" if turn % 2 else ""))
+    devices = ["root.nested.line.d", *(f"root.reborn.m{number}" for number in range(turn, 12))]
+    # The second request is one block for several databases, because their series exist by then.
+    for time in (100 * turn, 100 * turn + 1):
+        session.insert_rows([(device, time, ["v"], [[1, "text", 0.5][turn % 3]]) for device in devices])
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     with Session(address) as session:
@@ -120,3 +133,5 @@ if __name__ == "__main__":
             from_format_2(session, turn)
             if number >= 4:
                 from_format_4(session, turn)
+            if number >= 5:
+                from_format_5(session, turn)

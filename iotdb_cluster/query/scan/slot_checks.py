@@ -80,9 +80,9 @@ def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchem
     """Leave out series whose slot the partition table assigns to another group.
 
     During a move, two groups store the same series. Only the owner may return them, or they would appear twice. A
-    database that is being restored has no owner yet.
+    database that is being restored has no owner yet, and one that is being purged has none any more.
     """
-    if not (state.moves.newest or state.backups.restores or state.names.spread):
+    if not (state.moves.newest or state.backups.restores or state.names.spread or state.generations.purges):
         return found
     devices = [split_series(schema.path)[0] for schema in found]
     owned = {device for device in set(devices) if owner_of(state, device) == group}

@@ -18,8 +18,10 @@ from iotdb_cluster.errors import (
     SlotMoving,
     StorageGroupUnknown,
 )
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import gather
@@ -32,6 +34,7 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, storage_group_runs
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.generations import named
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.precision import Precision
@@ -47,21 +50,17 @@ _ROUNDS_MAX = 3
 
 
 class _Part(NamedTuple):
-    """The rows of a block for one data group. They may be of more storage groups than the one that is named."""
+    """The rows of a block for one data group, with all storage groups that they belong to."""
 
     group: GroupId
-    storage_group: str
+    storage_groups: Sequence[str]
     slots: Sequence[Slot]
     rows: PlacedBlock
 
-    @property
-    def is_spanning(self) -> bool:
-        return not are_inside(self.rows.block.devices, self.storage_group)
-
-    @property
-    def plan(self) -> bytes:
-        path = paths.ROOT if self.is_spanning else self.storage_group
-        return in_slots(self.slots, encode_plan(BlockPlan(path, self.rows.block)))
+    def plan(self, state: MetaState) -> bytes:
+        path = self.storage_groups[0] if len(self.storage_groups) == 1 else paths.ROOT
+        generations = named(map(state.generations.living.get, self.storage_groups))
+        return in_slots(self.slots, of_generations(generations, encode_plan(BlockPlan(path, self.rows.block))))
 
 
 def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
@@ -114,7 +113,9 @@ class Router:
         async def attempt() -> None:
             storage_group = await self.storage_group_of(device, deadline, made_for=plan if may_create else None)
             group, slots = self._cluster.ready_table().region_of(storage_group, device)
-            await self._reach.one(group, in_slots(slots, plan), deadline)
+            generation = self._cluster.state.generations.living.get(storage_group)
+            meant = of_generations((generation,), plan) if generation else plan
+            await self._reach.one(group, in_slots(slots, meant), deadline)
 
         await self._reach.until_open(attempt, deadline)
 
@@ -157,7 +158,7 @@ class Router:
         return refused
 
     def _refused(self, part: _Part, found: RequestError) -> Iterator[tuple[int, RequestError]]:
-        outcome = with_ttl(found, part.storage_group, self._cluster.ready_state()) or found
+        outcome = with_ttl(found, part.storage_groups[0], self._cluster.ready_state()) or found
         if not isinstance(outcome, RowsNotWritten):
             return ((row, outcome) for row in part.rows.rows.tolist())
         return ((row, error) for error, positions in outcome.refusals for row in part.rows.rows[positions].tolist())
@@ -189,6 +190,8 @@ class Router:
         check_first(plan)
         storage_group = ".".join(nodes[:2])
         await self._set_storage_group(storage_group, deadline)
+        if self._cluster.state.generation_of(storage_group) is None:
+            await self._cluster.catch_up(deadline)  # Its plans must name its generation.
         return storage_group
 
     async def _parts(
@@ -239,12 +242,12 @@ class Router:
 
     async def _send(self, parts: Sequence[_Part], deadline: Deadline) -> list[tuple[_Part, Outcome]]:
         """Write to all groups at once. The parts of a group travel together, so that its log is synced once."""
+        state = self._cluster.ready_state()
 
         async def send(group: GroupId, own: Sequence[_Part]) -> list[tuple[_Part, Outcome]]:
             try:
-                return list(
-                    zip(own, await self._reach.leader(group, [each.plan for each in own], deadline), strict=True)
-                )
+                outcomes = await self._reach.leader(group, [each.plan(state) for each in own], deadline)
+                return list(zip(own, outcomes, strict=True))
             except RequestError as failure:
                 return [(each, failure) for each in own]
 
@@ -260,8 +263,8 @@ def _divided(given: PlacedBlock, places: Places, table: PartitionTable, *, may_s
     A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
     """
     if len(places) == 1 and len(regions := table.regions_of(only := next(iter(places)))) == 1:
-        return [_Part(regions[0].group, only, regions[0].slots, given.of_devices(places[only]))]
-    found: dict[tuple[GroupId, str], tuple[str, list[Slot], list[int]]] = {}
+        return [_Part(regions[0].group, (only,), regions[0].slots, given.of_devices(places[only]))]
+    found: dict[tuple[GroupId, str], tuple[list[str], list[Slot], list[int]]] = {}
     for storage_group, own in places.items():
         regions = table.regions_of(storage_group)
         by_group: dict[int, list[int]] = {region.group: [] for region in regions}
@@ -273,10 +276,11 @@ def _divided(given: PlacedBlock, places: Places, table: PartitionTable, *, may_s
             for place in own:
                 by_group[owners[bucket_of(devices[place])]].append(place)
         for group, owned in (region for region in regions if by_group[region.group]):
-            _, named, members = found.setdefault((group, "" if may_span else storage_group), (storage_group, [], []))
-            named += owned
+            databases, needed, members = found.setdefault((group, "" if may_span else storage_group), ([], [], []))
+            databases.append(storage_group)
+            needed += owned
             members += by_group[group]
     return [
-        _Part(group, storage_group, named, given.of_devices(sorted(members)))
-        for (group, _), (storage_group, named, members) in found.items()
+        _Part(group, databases, needed, given.of_devices(sorted(members)))
+        for (group, _), (databases, needed, members) in found.items()
     ]

@@ -50,7 +50,6 @@ from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern, che
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
     CreateTimeseriesPlan,
-    DeleteStorageGroupPlan,
     InsertPlan,
     PlanKind,
 )
@@ -262,7 +261,9 @@ class Change:
     async def _delete_databases(self, patterns: Sequence[str]) -> None:
         """Delete databases with everything in them. If the rules need a match, each must be named, and must exist."""
         state = await self._finder.level_with_meta()
-        known = (*state.storage_groups, *(each.path for each in state.backups.restores if not each.is_done))
+        restoring = [each.path for each in state.backups.restores if not each.is_done]
+        # A DROP that is repeated after a timeout waits for the purge of the first one.
+        known = (*state.storage_groups, *restoring, *sorted(each.database for each in state.generations.purges))
         if self._rules.needs_match:
             found = list(dict.fromkeys(patterns))
             for path in found:
@@ -273,9 +274,7 @@ class Change:
             found = [path for path in known if any(each.matches(path) for each in wanted)]
             if not found:
                 raise PathNotFound(f"Path [{', '.join(patterns)}] does not exist")
-        for path in found:
-            plan = encode_plan(DeleteStorageGroupPlan(path))
-            await self._writes.execute(PlanKind.DELETE_STORAGE_GROUP, path, plan, self._deadline)
+        await self._writes.databases.drop(found, self._deadline)
 
     # ---- databases
 
@@ -290,13 +289,13 @@ class Change:
             elif not supports(state.format, Feature.SPREAD_DATABASES) and groups > 1:
                 self._warn(f"{path} is not spread, because the upgrade is not finished: run ALTER DATABASE afterwards")
                 groups = None
-        await self._writes.set_storage_group(path, self._deadline, groups)
+        await self._writes.databases.create(path, self._deadline, groups)
 
     async def _spread(self, path: str, groups: int) -> None:
         state = await self._finder.level_with_meta()
         if path not in state.storage_groups:
             raise PathNotFound(f"{path} is not a database: SHOW DATABASES lists them")
-        await self._writes.spread(path, groups, self._deadline)
+        await self._writes.databases.spread(path, groups, self._deadline)
         if groups > 1 and state.placement.limits.get(path, 1) == 1:
             self._warn(
                 f"clients of 2020 that compute the slot of {path} from its name can still read and write it, but "
@@ -335,7 +334,7 @@ class Change:
             devices = {paths.split_series(each.path)[0] for each in (await self._finder.find([path]))[path]}
             if devices and path not in devices:
                 raise MetadataRefused(f"{path} is not a device. A TTL needs one, or a pattern such as {path}{BELOW}")
-        await self._writes.set_ttl(path, ttl_ms, self._deadline)
+        await self._writes.databases.set_ttl(path, ttl_ms, self._deadline)
 
     async def _flush(self, storage_groups: Sequence[str]) -> None:
         """Write the points in memory to files, for these storage groups or for all.

@@ -31,6 +31,7 @@ from iotdb_cluster.raft.messages import HeartbeatAnswer, Verdict
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.requests.audit import audited
+from iotdb_cluster.requests.old_drop import CreationIndexes
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.rpc import nodes
 from iotdb_cluster.rpc.handshake import OTHER_SECRET, Handshake, Side, new_nonce
@@ -76,6 +77,7 @@ class ClusterPorts:
     writes: Writes
     peers: PeerCalls
     reachability: Reachability
+    creations: CreationIndexes
 
 
 class RaftService:

@@ -120,7 +120,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         """Create a storage group; 200 also when it exists already."""
         path = self._permitted(session, SET_STORAGE_GROUP, path)
         paths.check_storage_group(path)
-        await self._writes.of(session).set_storage_group(path, self._deadline())
+        await self._writes.of(session).databases.create(path, self._deadline())
         return self._done
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
@@ -139,7 +139,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
     ) -> structs.TagKeysAnswer:
         """Extension: the tag keys of the levels of device paths. `keys` are added if the path has none of this size."""
         path = paths.stored_path(path)
-        await self._writes.claim_tag_keys([self._claim(path, keys, session)] if keys else [], self._deadline())
+        await self._writes.databases.claim_tag_keys(
+            [self._claim(path, keys, session)] if keys else [], self._deadline()
+        )
         sees, known = Permissions(self._node, session).visible(), self._node.cluster.ready_state().tag_keys
         found = [each for each in known.below(path) if sees is None or sees(each[0])]
         return structs.TagKeysAnswer(status=self._done, found=_path_keys(found))
@@ -154,7 +156,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
             with suppress(RequestError):
                 allowed += [self._claim(paths.stored_path(each.path), each.keys, session)] if each.keys else []
         if allowed:
-            await self._writes.claim_tag_keys(allowed, self._deadline())
+            await self._writes.databases.claim_tag_keys(allowed, self._deadline())
         known = self._node.cluster.ready_state().tag_keys
         # Gateways share the answer among their users. So it has all owners in the database, or says nothing.
         writes_to = Permissions(self._node, session).visible([INSERT_TIMESERIES])
@@ -163,7 +165,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
             status=self._done,
             version=known.version,
             found=_path_keys(known.below(database)) if is_told else None,
-            separatesPolicies=self._writes.separates_policies(database),
+            separatesPolicies=self._writes.databases.separates_policies(database),
         )
 
     def _claim(self, path: str, keys: Sequence[str], session: Session) -> PathKeys:

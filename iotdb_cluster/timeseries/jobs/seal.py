@@ -41,6 +41,7 @@ from iotdb_cluster.timeseries.schema.file import (
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.generations import Generation
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +118,7 @@ class GroupToSeal:
     memory: MemoryTable
     expired: int
     marks: Marks
+    generation: Generation
 
 
 @dataclass(slots=True)
@@ -161,9 +163,8 @@ class SealJob(Job):
             deletions = [each for each in task.base.deletions if concerns(each, group.path)]
             old = [found for each in group.files if (found := checked(each, deletions, clean)) is not None]
             files = task.files[group.path] = (*old, *(self._write(group) if group.memory else ()))
-            contents.append(
-                StorageGroupContent(group.path, (), tuple(file for file, _ in files), group.expired, group.marks)
-            )
+            sealed = tuple(file for file, _ in files)
+            contents.append(StorageGroupContent(group.path, (), sealed, group.expired, group.marks, group.generation))
         schema, self._next_file = save_changes(self._place, task.base.schema, task.schema_changes, self._next_file)
         manifest = replace(
             task.base,

@@ -22,6 +22,7 @@ from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1_names import old_split, respelled
 from iotdb_cluster.types.formats import FORMAT_2, Feature, release_too_old, supports
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.paths import check_pattern, check_storage_group
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
@@ -73,6 +74,7 @@ class StorageGroupContent:
     files: tuple[SealedFile, ...] = ()
     expired: int = NOTHING_DELETED
     marks: Marks = field(default_factory=Marks)
+    generation: Generation = OLD_GENERATION
 
     @property
     def series(self) -> tuple[Series, ...]:
@@ -201,6 +203,8 @@ def _group_json(group: StorageGroupContent, version: int) -> dict[str, Any]:
         found["expired"] = group.expired
     if group.marks != Marks():
         found["marks"] = [*group.marks.changes, sorted(group.marks.expired.items())]
+    if group.generation != OLD_GENERATION:
+        found["generation"] = group.generation
     return found
 
 
@@ -232,7 +236,8 @@ def _group(found: dict[str, Any], version: int) -> StorageGroupContent:
     runs = _runs_of_devices(found["devices"]) if version == 1 else decoded_runs(path, found.get("series", ()))
     files = tuple(_file(path, entry) for entry in found["files"])
     marks = _marks(*found["marks"]) if "marks" in found else Marks()
-    return StorageGroupContent(path, runs, files, _number(found.get("expired", NOTHING_DELETED)), marks)
+    expired = _number(found.get("expired", NOTHING_DELETED))
+    return StorageGroupContent(path, runs, files, expired, marks, _number(found.get("generation", OLD_GENERATION)))
 
 
 def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> Marks:

@@ -1,6 +1,6 @@
 """One storage group: its files and points in memory, and consistent views of them for readers."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -10,8 +10,9 @@ from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable, Row, SeriesMemory
 from iotdb_cluster.timeseries.parquet.format import FileIndex
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import SealedFile, StorageGroupContent
 from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 Indexed = tuple[SealedFile, FileIndex]
@@ -31,7 +32,14 @@ class StorageGroup:
     expired: int = NOTHING_DELETED
     """Points up to this time have expired: existing ones are deleted, and new ones are refused."""
     marks: Marks = field(default_factory=Marks)
+    generation: Generation = OLD_GENERATION
     _sizes: tuple[tuple[Indexed, ...], list[int]] | None = None
+
+    @classmethod
+    def of(cls, content: StorageGroupContent, indexed: Mapping[str, Indexed]) -> "StorageGroup":
+        """A storage group of a manifest or a move. `indexed` has its files by path."""
+        files = tuple(indexed[file.folder_path] for file in content.files)
+        return cls(content.path, files, expired=content.expired, marks=content.marks, generation=content.generation)
 
     def replace_files(self, before: Iterable[Indexed], after: Iterable[Indexed]) -> None:
         """The result of a job. Files that a move has added since it began stay."""

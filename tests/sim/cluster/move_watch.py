@@ -1,6 +1,6 @@
 """Slots on their way between groups, judged at every step that a member applies (invariants 21 to 23, and 34)."""
 
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from iotdb_cluster.datagroup.installs import digest_of
 from iotdb_cluster.datagroup.member import DataGroupMember
@@ -177,11 +177,10 @@ def _fault_of_offer(member: DataGroupMember, step: GroupStep) -> str | None:
     return next((f"lacks {path}" for path in paths if not member.context.disk.exists(path)), None)
 
 
-def orphans(disk: Disk, members: Iterable[DataGroupMember], dropped: Container[str] = ()) -> list[str]:
+def orphans(disk: Disk, members: Iterable[DataGroupMember]) -> list[str]:
     """Files in the folders of data groups that belong to no group here, or to a slot that it does not hold.
 
     To be asked when nothing has been under way for a while: what a move leaves is removed behind the next seal.
-    A DROP asks for no seal if it frees little, so the manifest may still name files of `dropped` databases.
     """
     by_name = {str(member.group): member for member in members}
     found: list[str] = []
@@ -198,7 +197,7 @@ def orphans(disk: Disk, members: Iterable[DataGroupMember], dropped: Container[s
                 found += [f"{folder}/moves/{number}" for number in disk.list_folder(f"{folder}/moves")]
             if not inside.startswith("root."):
                 continue
-            is_held = bool(member.slots.states.held(inside)) or inside in dropped
+            is_held = bool(member.slots.states.held(inside)) and member.store.has_storage_group(inside)
             files = [f"{inside}/{file}" for file in disk.list_folder(f"{folder}/{inside}")]
             found += [f"{folder}/{file}" for file in files if not is_held or file not in named]
         found += [f"{folder}/{path}" for path in _of_other_buckets(member)]

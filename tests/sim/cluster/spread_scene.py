@@ -36,7 +36,8 @@ class SpreadScene(MovingScene):
     def start_alter(self, node: SimNode, groups: int) -> None:
         """Like `alter`, without waiting for the answer."""
         node.run(
-            node.node.parts().writes.spread(self.database, groups, node.node.context.write_deadline()), lambda *_: None
+            node.node.parts().writes.databases.spread(self.database, groups, node.node.context.write_deadline()),
+            lambda *_: None,
         )
 
     def bucket_owners(self) -> list[NodeId]:

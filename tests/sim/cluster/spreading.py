@@ -36,11 +36,13 @@ _InsertRows = STRUCTS["TSInsertInBatchReq"].make
 class Dropper:
     """A client that fills a database of its own, reads it, and drops it, again and again.
 
-    A DROP is no register: it deletes in several steps. So each point is written only once, and is judged here.
+    Each point is written only once, and is judged here. With generations, a DROP that has succeeded also ends all
+    writes and DROPs that a node had answered with a timeout before.
     """
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, has_generations: Callable[[], bool]) -> None:
         self.client = client
+        self._has_generations = has_generations
         self._time = 0
         self._begin()
 
@@ -48,14 +50,18 @@ class Dropper:
         self.database = f"root.dropped{self._time}"
         self._tried: set[Key] = set()
         """The points that may be there."""
+        self._answered: set[Key] = set()
+        """Of those, the ones for which a node has given any answer."""
         self._acked: set[Key] = set()
         self._gone: set[Key] = set()
+        self._may_be_dropping = False
+        """True once a DROP was answered with a timeout. It may still take effect."""
         self._is_haunted = False
-        """True once a DROP had no clear answer. It may still delete anything."""
+        """True once a DROP had no answer. Its node may only begin it later, and then it drops whatever is there."""
 
     async def step(self) -> None:
         client = self.client
-        if self._is_haunted and client.random.random() < 0.1:
+        if (self._is_haunted or self._may_be_dropping) and client.random.random() < 0.1:
             self._time += 1
             self._begin()
         client.configuration = client.random.choice([OWN_CLIENT, OWN_CLIENT, None])
@@ -70,16 +76,22 @@ class Dropper:
         rows = devices, [["kept"]] * count, [["1.5"]] * count, [self._time] * count
         answer = await self.client.call_with_session("insertRowInBatch", lambda session: (_InsertRows(session, *rows),))
         for key, status in zip(keys, [] if isinstance(answer, Exception) else answer.statusList, strict=False):
+            self._answered.add(key)
             if status.statusType.code == StatusCode.SUCCESS_STATUS:
                 self._acked.add(key)
 
     async def _drop(self) -> None:
+        has_generations = self._has_generations()
         answer = await self.client.call_in_session("deleteStorageGroups", [self.database])
         code = None if isinstance(answer, Exception) else answer.statusType.code
         self.client.around.trace.note(self.client.place, "drops", code, answer)
         if code == StatusCode.SUCCESS_STATUS:
-            self._gone, self._acked = self._gone | self._acked, set()
-        elif code in (None, StatusCode.TIME_OUT) and not isinstance(answer, Unreachable):
+            self._gone |= self._answered if has_generations else self._acked
+            self._acked = set()
+            self._may_be_dropping &= not has_generations
+        elif code == StatusCode.TIME_OUT:
+            self._may_be_dropping = True
+        elif code is None and not isinstance(answer, Unreachable):
             self._is_haunted = True
 
     async def read(self) -> None:
@@ -89,7 +101,7 @@ class Dropper:
         keys = {(series, time) for series, points in found.items() for time in points}
         if back := keys & self._gone | keys - self._tried:
             self.client.around.fault(f"26: {sorted(back)} are read, but were dropped or never written")
-        if (lost := self._acked - keys) and not self._is_haunted:
+        if (lost := self._acked - keys) and not (self._is_haunted or self._may_be_dropping):
             self.client.around.fault(f"25: {sorted(lost)} are not read, but were written after the last DROP")
 
 
@@ -115,7 +127,9 @@ class BucketWorld(MovingWorld):
                 raise error
 
         if node.is_alive:
-            node.run(node.node.parts().writes.spread(database, limit, node.node.context.write_deadline()), done)
+            node.run(
+                node.node.parts().writes.databases.spread(database, limit, node.node.context.write_deadline()), done
+            )
 
     def _begin_change(self, random: Random) -> None:
         """Spread a database or gather it again, or change the nodes."""
@@ -169,7 +183,11 @@ class SpreadWorld(BucketWorld):
         self.nemesis.add_faults(((self._hold_meta_log, 4),))
         for client in self.clients:
             client.configuration = self._orders.choice([OWN_CLIENT, None, None])
-        self.dropper = Dropper(self.connect_client("dropper", Random(f"{seed}/dropper")))
+        self.dropper = Dropper(self.connect_client("dropper", Random(f"{seed}/dropper")), self._has_generations)
+
+    def _has_generations(self) -> bool:
+        formats = [node.node.cluster.state.format for node in self.nodes if node.is_alive]
+        return supports(max(formats, default=0), Feature.DATABASE_GENERATIONS)
 
     def _operations_of(self, client: Client) -> list[tuple[Callable[[], Awaitable[object]], int]]:
         more = [(partial(client.insert_rows, repeats=True), 4), (partial(client.select, all_devices=True), 3)]
@@ -192,7 +210,6 @@ class SpreadWorld(BucketWorld):
     async def _drop_and_create(self) -> None:
         while self._is_fighting:
             await self.dropper.step()
-            self.dropped.add(self.dropper.database)
             await self.dropper.client.sleep(self._orders.randint(0, self.short_ms // 2))
 
     def _alter_soon(self) -> None:
@@ -254,6 +271,12 @@ class SpreadWorld(BucketWorld):
         for node in self.nodes:
             for member in node.node.groups if node.is_alive else ():
                 contents.setdefault(member.group, set()).add(content_hash(member.store))
+        for node in (node for node in self.nodes if node.is_alive and self._has_generations()):
+            state = node.node.cluster.state
+            stores = [member.store for member in node.node.groups]
+            held = {(path, store.generation_of(path)) for store in stores for path in store.storage_groups()}
+            if dead := [*state.generations.purges, *(one for one in held if state.generation_of(one[0]) != one[1])]:
+                self.violated(f"23: {node.place} still has the dropped databases {sorted(dead)}")
         for group in (group for group, found in contents.items() if len(found) > 1):
             self.violated(f"4: the replicas of group {group} differ")
         super().judge()

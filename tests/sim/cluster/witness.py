@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.moves import SERVING_AFTER, GroupSlots, MoveStep
 from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.moves import GroupStep, named_slots, read_adoption, read_step
 from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
@@ -47,6 +48,8 @@ class Witness:
     oracle: Oracle
     founding: PartitionTable
     """Which group held which slots at first; where they went from there, the logs say."""
+    generations: Mapping[str, int]
+    """The databases of format 5, according to the meta log. Those of `space` are never dropped."""
     slots: dict[GroupId, GroupSlots] = field(default_factory=dict)
     content: dict[Key, object] = field(default_factory=dict)
     """What is there to read behind the last committed entry."""
@@ -116,6 +119,11 @@ class Witness:
         is_limited = any(slot in names.slots_of(database) for slot in named)
         return not is_limited or names.slot_of(database, series.rpartition(".")[0]) in named
 
+    def _names_generations(self, generations: Sequence[int], series: Sequence[str]) -> bool:
+        """True if a plan names just the generations of the databases of these series."""
+        databases = set(map(self.space.storage_group_of, series))
+        return set(generations) == {self.generations[path] for path in databases if path in self.generations}
+
     def _take(self, group: GroupId, entry: Entry) -> None:
         if entry.kind == EntryKind.SPREAD:
             self.slots[group] = self.slots[group].after_adoption(read_adoption(entry.body))
@@ -123,7 +131,8 @@ class Witness:
             return
         try:
             named, body = named_slots(entry.body)
-            plan = decode_plan(body)
+            generations, offset = named_generations(body)
+            plan = decode_plan(body, offset)
         except RequestError as error:
             self.faults.append(f"entry {entry.id} of group {group} is not a plan: {error}")
             return
@@ -131,11 +140,14 @@ class Witness:
             pattern = Pattern.parse(plan.path)
             gone = [key for key in self.content if plan.first <= key[1] <= plan.time and pattern.matches(key[0])]
             for series, time in gone:
-                if self._serves(group, series, named) and self._is_meant(group, series, named):
+                is_named = self._names_generations(generations, [series])
+                if is_named and self._serves(group, series, named) and self._is_meant(group, series, named):
                     del self.content[series, time]
             return
         attempts: set[int] = set()
         cells = list(written_cells(plan, self.space))
+        if not self._names_generations(generations, [series for (series, _), _ in cells]):
+            return  # Its sender had not heard of the creation yet.
         is_spanning = isinstance(plan, BlockPlan) and plan.storage_group == "root"
         if is_spanning and not all(self._serves(group, key[0], named) for key, _ in cells):
             return  # A block for several storage groups is written as a whole or not at all.

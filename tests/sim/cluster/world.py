@@ -125,7 +125,6 @@ class World:
         """The minority whose faults stay in place during the progress check."""
         self.space = self._space(Random(f"{seed}/space"))
         self.oracle = Oracle()
-        self.dropped: set[str] = set()
         self._around = self._surroundings()
         self.clients = [
             self.connect_client(f"c{number}", Random(f"{seed}/client/{number}"))
@@ -509,7 +508,7 @@ class World:
                 self.violated(f"31: {count} readers are open on {node.place}, all are idle for long")
             if node.is_alive and len(node.disk.open_files) > MOST_OPEN_FILES:
                 self.violated(f"30: {node.place} has {sorted(node.disk.open_files.values())} open for writing")
-            if node.is_alive and (left_behind := orphans(node.disk, node.node.groups, self.dropped)):
+            if node.is_alive and (left_behind := orphans(node.disk, node.node.groups)):
                 self.violated(f"23: {node.place} has files of nobody: {left_behind}")
 
     def serve(self) -> None:
@@ -629,7 +628,8 @@ class World:
             for node in self.nodes
             if node.is_alive and node.node.cluster.state.founding
         )
-        witness = Witness(self.space, self.oracle, founding.table)
+        newest = max((node.node.cluster.state for node in self.nodes if node.is_alive), key=lambda each: each.applied)
+        witness = Witness(self.space, self.oracle, founding.table, newest.generations.living)
         witness.hear(self.watch.groups)
         return witness
 

@@ -12,7 +12,8 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.partition.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
-from iotdb_cluster.payloads.moves import GroupStep
+from iotdb_cluster.payloads.moves import GroupStep, named_slots
+from iotdb_cluster.payloads.plans import target_of
 from iotdb_cluster.raft.messages import AppendRequest
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
@@ -136,7 +137,8 @@ def _blocks_pass_the_fence() -> Bug:
     refusals_of, check_slots = GroupMoveState.refusals, HeldSlots.check
 
     def refusals(self: GroupMoveState, plans: Sequence[bytes]) -> dict[int, SlotMoving]:
-        return {at: why for at, why in refusals_of(self, plans).items() if plans[at][0] != PlanKind.BLOCK}
+        kinds = [target_of(named_slots(plan)[1])[0] for plan in plans]
+        return {at: why for at, why in refusals_of(self, plans).items() if kinds[at] != PlanKind.BLOCK}
 
     def check(self: HeldSlots, plan: Plan, named: Sequence[int] = ()) -> None:
         if not isinstance(plan, BlockPlan):

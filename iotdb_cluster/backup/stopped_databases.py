@@ -1,0 +1,61 @@
+"""Decides which databases stopped nodes had. Their meta log may be ahead of their data groups, or behind them."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+
+from iotdb_cluster.datagroup.entries import RoutedPlan, decode_entry
+from iotdb_cluster.metagroup.generations import Dropped
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.raft.log import RaftLog
+from iotdb_cluster.timeseries.parquet.manifest import StorageGroupContent
+from iotdb_cluster.types.entries import EntryKind
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.generations import OLD_GENERATION
+from iotdb_cluster.types.plans import DeleteStorageGroupPlan
+
+
+def with_databases_of_groups(
+    state: MetaState, held: Iterable[StorageGroupContent], logs: Iterable[RaftLog], say: Callable[[str], None]
+) -> MetaState:
+    """The state with the creations and DROPs that only the data groups show. `held` is what their stores have."""
+    purged = {dropped for log in logs for dropped in _purges_in(log)}
+    found = {Dropped(each.path, each.generation) for each in held}
+    left_out = {each for each in purged if state.generation_of(each.database) == each.generation}
+    for path, _ in left_out:
+        state = state.without_database(path)
+    for each in sorted(found, key=lambda one: (one.generation, one.database)):
+        path, generation = each
+        if state.generation_of(path) == generation:
+            continue
+        if each in purged or _has_seen_creation(state, each):
+            left_out.add(each)
+        elif generation != OLD_GENERATION:
+            state = _with_newer(state, each)
+        elif state.storage_group_error(path) is None:
+            state = replace(state, storage_groups=tuple(sorted({*state.storage_groups, path})))
+    for path in sorted({path for path, _ in left_out}.difference(state.storage_groups)):
+        say(f"{path} had been dropped, so what is left of it is not saved")
+    return state
+
+
+def _purges_in(log: RaftLog) -> Iterator[Dropped]:
+    """A leader enters a purge only after the DROP is committed. So even an entry that was never applied proves it."""
+    for entry in log.entries(log.snapshot.index + 1, log.last_index):
+        change = decode_entry(entry) if entry.kind == EntryKind.PLAN_5 else None
+        _, generations, plan = change if isinstance(change, RoutedPlan) else ((), (), change)
+        if isinstance(plan, DeleteStorageGroupPlan):
+            yield Dropped(plan.path, max(generations, default=OLD_GENERATION))
+
+
+def _has_seen_creation(state: MetaState, database: Dropped) -> bool:
+    """True if the state is from after the creation of a generation. If it lacks that one, it has seen the DROP."""
+    return supports(state.format, Feature.DATABASE_GENERATIONS) and database.generation <= state.applied
+
+
+def _with_newer(state: MetaState, database: Dropped) -> MetaState:
+    """Add a database that was created after the state. All that was in its way had been dropped before."""
+    path, generation = database
+    for older in filter(None, (state.claimed_group_of(path), *state.storage_groups_below(path))):
+        state = state.without_database(older)
+    paths = tuple(sorted({*state.storage_groups, path}))
+    return replace(state, storage_groups=paths, generations=state.generations.after_creation(path, generation))

@@ -1,0 +1,63 @@
+"""Keeps a plan from affecting other generations than those that it names (docs/internals/design.md, "Generations")."""
+
+from collections.abc import Iterable
+from typing import assert_never
+
+from iotdb_cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.errors import MetadataRefused, SlotMoving
+from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.types.block import storage_group_runs
+from iotdb_cluster.types.generations import Named, named
+from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.plans import (
+    BlockPlan,
+    ChangePropertiesPlan,
+    CreateSeriesPlan,
+    CreateTimeseriesPlan,
+    DeletePlan,
+    DeleteStorageGroupPlan,
+    DeleteTimeseriesPlan,
+    ExpirePlan,
+    InsertPlan,
+    Plan,
+    SetStorageGroupPlan,
+    SetTtlPlan,
+    TabletPlan,
+    TakeChangesPlan,
+)
+
+
+def check_generations(store: GroupStore, slots: HeldSlots, plan: Plan, generations: Named) -> None:
+    """Raise an error unless the databases that a plan concerns here have just the generations that it names."""
+    if isinstance(plan, SetStorageGroupPlan) or not (generations or store.has_generations):
+        # A creation leaves an existing database as it is. Its leader makes sure that it never follows the purge.
+        return
+    if named(map(store.generation_of, _databases_of(plan, slots))) == generations:
+        return
+    if isinstance(plan, DeleteStorageGroupPlan):
+        # There is nothing to purge. As in a group that never had the database, it must not be sent again.
+        raise MetadataRefused(f"this generation of {plan.path} is not a storage group here")
+    raise other_generation()
+
+
+def other_generation() -> SlotMoving:
+    """The refusal of a plan for another generation. Like one for a moved slot, it makes its sender route it again."""
+    return SlotMoving("the database of this request was dropped, or an earlier one of its name is still being deleted")
+
+
+def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
+    match plan:
+        case InsertPlan() | TabletPlan():
+            return (slots.owner(plan.device or "") or "",)
+        case BlockPlan() if plan.storage_group == ROOT:
+            return [owner for owner, _, _ in storage_group_runs(plan.block.devices, slots.owner) if owner]
+        case BlockPlan() | CreateSeriesPlan():
+            return (plan.storage_group,)
+        case DeletePlan() | DeleteTimeseriesPlan():
+            return slots.storage_groups_met(plan.path)
+        case CreateTimeseriesPlan() | ChangePropertiesPlan():
+            return (slots.owner(plan.path) or "",)
+        case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan() | ExpirePlan() | TakeChangesPlan():
+            return (plan.path,)
+        case _:
+            assert_never(plan)

@@ -1,0 +1,35 @@
+"""The header by which a plan names the generations of its databases.
+
+Its length is a multiple of 8, so the numbers of a block stay aligned, and the plan is decoded without a copy.
+"""
+
+import struct
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.types.generations import Named
+from iotdb_cluster.types.plans import PlanKind
+
+_HEAD = struct.Struct(">B3xI")
+_KIND = PlanKind.OF_GENERATIONS.to_bytes()
+
+
+def of_generations(generations: Named, plan: bytes) -> bytes:
+    """A plan that has an effect only on these generations. Without any, it keeps its bytes of format 4."""
+    if not generations:
+        return plan
+    count = len(generations)
+    return _HEAD.pack(PlanKind.OF_GENERATIONS, count) + struct.pack(f">{count}q", *generations) + plan
+
+
+def named_generations(data: bytes) -> tuple[Named, int]:
+    """The generations of `of_generations`, and the offset of its plan. Raises `MalformedInput`."""
+    if data[:1] != _KIND:
+        return (), 0
+    try:
+        _, count = _HEAD.unpack_from(data)
+        generations = struct.unpack_from(f">{count}q", data, _HEAD.size)
+    except struct.error:
+        raise MalformedInput(f"plan: its {len(data)} bytes end within its generations") from None
+    if not generations or min(generations) <= 0:
+        raise MalformedInput("plan: it must name at least one generation, and each must be above 0")
+    return generations, _HEAD.size + 8 * count

@@ -1,0 +1,17 @@
+"""Generations tell databases of the same path apart (docs/internals/design.md, "Generations")."""
+
+from collections.abc import Iterable
+
+Generation = int
+"""The index of the meta entry that created a database, or began its restore. So no two databases share one."""
+
+OLD_GENERATION: Generation = 0
+"""The generation of all databases that were created before format 5."""
+
+Named = tuple[Generation, ...]
+"""The generations of the databases that a plan is meant for, ascending, and without `OLD_GENERATION`."""
+
+
+def named(generations: Iterable[Generation | None]) -> Named:
+    """How a plan names these generations. None stands for a database that does not exist."""
+    return tuple(sorted({generation for generation in generations if generation}))

@@ -1,0 +1,150 @@
+"""The DROP DATABASE of format 4: slow or cut short, with a new database of its name, and while the format rises."""
+
+from contextlib import contextmanager
+from unittest.mock import patch
+
+import pytest
+
+from iotdb_cluster.controllers import purges
+from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.errors import OutcomeUnknown, Unreachable
+from iotdb_cluster.metagroup.generations import Generations
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.requests import old_drop
+from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
+from iotdb_cluster.types.identity import META_GROUP
+from tests.sim.cluster.drop_scene import DURING, NEW, DropScene
+from tests.sim.test_deleted_groups import begin, delete, finish, orphans
+
+pytestmark = pytest.mark.slow
+
+GROUP_COUNTS = [(1, 1), (1, 3), pytest.param(3, 3, marks=pytest.mark.long)]
+
+
+class OldDrop(DropScene):
+    def begin(self, groups=1):
+        self.with_format_4()
+        return super().begin(groups)
+
+    def upgrade(self):
+        """The nodes go on running, and so do their calls."""
+        for node in self.nodes:
+            node.old_starts = 0
+            node.node.introductions.newest_format = NEWEST_FORMAT
+        for node in self.nodes:
+            for other in self.nodes:
+                if other is not node:
+                    node.now(
+                        lambda node=node, other=other: node.node.introductions.answer(other.node.introductions.own())
+                    )
+        self.until(lambda: all(node.node.cluster.state.format == NEWEST_FORMAT for node in self.nodes))
+
+    @contextmanager
+    def before_the_meta_entry(self):
+        """The groups have deleted their data when the block begins, and the DROP goes on when it ends."""
+        delete_content, held, go_on = old_drop._delete_content, [], Pending()
+
+        async def hold(*arguments, **options):
+            await delete_content(*arguments, **options)
+            held.append(True)
+            await go_on
+
+        with patch.object(old_drop, "_delete_content", hold):
+            self.over = begin(self.dropping, delete(self.dropping, self.database))
+            self.until(lambda: bool(held))
+            yield
+        self.dropping.now(lambda: go_on.resolve(None))
+
+    @contextmanager
+    def without_data_groups(self):
+        """The DROP reaches only the meta group meanwhile, and the database is gone there."""
+        propose = Reach._propose
+
+        async def unreachable(reach, target, group, plans, *arguments, **options):
+            if group != META_GROUP and self.is_drop(plans[0]):
+                raise Unreachable("no route")
+            return await propose(reach, target, group, plans, *arguments, **options)
+
+        with patch.object(Reach, "_propose", unreachable):
+            self.until(lambda: self.database not in self.dropping.node.cluster.state.storage_groups)
+            self.run_ms(100)
+            yield
+
+
+@pytest.mark.parametrize(("before", "after"), GROUP_COUNTS)
+def test_a_slow_drop_deletes_nothing_of_a_new_database(before, after):
+    scene = OldDrop().begin(before)
+    with scene.before_the_meta_entry():
+        pass
+    with scene.without_data_groups():
+        assert not scene.over
+        scene.create(after)
+        scene.write_all(NEW)
+    assert None is finish(scene, scene.over)
+    assert (NEW,) == scene.times()
+
+
+@pytest.mark.parametrize(("before", "after"), GROUP_COUNTS)
+def test_a_node_that_has_missed_a_drop_and_a_creation_loses_no_write(before, after):
+    """Of the dropped database, only what was written during the unfinished DROP may stay."""
+    scene = OldDrop().begin(before)
+    with scene.before_the_meta_entry():
+        scene.write_all(DURING)
+    with scene.old_meta_log(scene.home):
+        with scene.without_data_groups():
+            assert isinstance(finish(scene, scene.over), OutcomeUnknown)
+        assert {scene.database} == orphans(scene)
+        scene.create(after)
+        scene.write_all(NEW, scene.home)
+    scene.balanced()
+    assert after == len(scene.table.regions_of(scene.database))
+    assert scene.times() in {(NEW,), (DURING, NEW)}
+
+
+def test_a_cluster_of_format_4_stores_no_generation():
+    scene = OldDrop().begin()
+    assert None is scene.drop()
+    scene.write_all(NEW)
+    scene.sql("FLUSH")
+    for node in scene.nodes:
+        assert (FORMAT_4, Generations()) == (node.node.identity.format, node.node.cluster.state.generations)
+        assert not any(member.store.has_generations for member in node.node.groups)
+
+
+def test_a_drop_that_began_before_the_upgrade_ends_with_a_purge():
+    scene = OldDrop().begin()
+    with scene.before_the_meta_entry():
+        scene.write_all(DURING)
+        scene.upgrade()
+    with scene.without_data_groups():
+        scene.create(3)
+        scene.write_all(NEW)
+    assert None is finish(scene, scene.over)
+    assert (NEW,) == scene.times()
+
+
+def test_a_call_from_before_the_upgrade_deletes_nothing_of_a_database_of_format_5():
+    scene = OldDrop().begin()
+    with scene.held_call(DataGroupMember, scene.is_drop):
+        assert isinstance(scene.drop(), OutcomeUnknown)
+        scene.upgrade()
+        assert None is scene.drop()
+        scene.write_all(NEW)
+    assert (NEW,) == scene.times()
+
+
+@pytest.mark.parametrize(("below", "groups"), [("", 1), ("", 3), (".line", 1)])
+def test_what_a_drop_has_missed_is_deleted_after_the_upgrade(below, groups):
+    scene = OldDrop().begin()
+    with scene.before_the_meta_entry():
+        scene.write_all(DURING)
+    with scene.without_data_groups():
+        assert isinstance(finish(scene, scene.over), OutcomeUnknown)
+    with patch.object(purges, "_leftovers", return_value=[]):
+        scene.upgrade()
+        assert {scene.database} == orphans(scene)
+        scene.create(groups, scene.database + below)
+    scene.write_all(NEW)
+    scene.run_ms(2 * purges.LEFTOVER_CHECK_MS)
+    assert ((NEW,), set()) == (scene.times(), orphans(scene))
