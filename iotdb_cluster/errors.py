@@ -375,8 +375,39 @@ class LogDiverged(Fault):
     """A group's log contradicts committed entries: the replica is damaged or an old copy."""
 
 
+class UnfitReplica(LogDiverged):
+    """Some disk of a group has forgotten entries, and this replica must not go on. The Raft core knows no `group`.
+
+    `was_told` is true if another member said so, which proves that the cluster has format 5.
+    """
+
+    def __init__(self, message: str, *, group: int | None = None, was_told: bool = False) -> None:
+        super().__init__(message)
+        self.group = group
+        self.was_told = was_told
+
+
+class EntriesForgotten(UnfitReplica):
+    """This replica lacks entries that it has acknowledged or sent."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, was_told=True)
+
+
+class EntriesContradicted(UnfitReplica):
+    """The group has gone on without entries that it had committed, and this replica still has them."""
+
+    def __init__(self, committed: int, *, group: int | None = None, was_told: bool = False) -> None:
+        message = f"this node has committed the entries up to {committed}, but the other members now have other entries"
+        super().__init__(message, group=group, was_told=was_told)
+
+
 class StartRefused(ClusterError):
     """The user must fix something before the node can start: a bad setting, a port in use, a folder of another node."""
+
+
+class DirectoryUnfit(Fault, StartRefused):
+    """A running node stops because of an `UnfitReplica`. Another start would not help."""
 
 
 class ReleaseTooOld(StartRefused):

@@ -201,6 +201,20 @@ struct HandOverCondition {
   2: required bool only_asks  // the target answers what it would do, and does not campaign
 }
 
+// From format 5 on: a heartbeat whose receiver first compares its log with that of the leader.
+struct CheckLogRequest {
+  1: required cluster.HeartBeatRequest heartbeat
+  2: required i32 follower  // the identifier of the node that is meant
+  3: required binary history  // i64 term, i64 first index and i64 random number of each of the last 256 terms
+  4: required i64 forgotten  // not 0: the follower acknowledged this entry, and stops if its log ends before it
+  5: required bool has_diverged  // a majority has this history, so the follower stops if its log contradicts it
+}
+
+struct CommittedHistory {
+  1: required binary history  // as in CheckLogRequest
+  2: required i64 commit_index
+}
+
 // Served on the meta port.
 service MetaExtension extends cluster.TSMetaService {
   HelloAnswer hello(1: HelloRequest request)
@@ -214,6 +228,9 @@ service MetaExtension extends cluster.TSMetaService {
 
   // The leader of `term` asks a caught-up voter to campaign at once. `condition` may be absent.
   i64 timeoutNow(1: i64 term, 2: cluster.Node leader, 3: cluster.Node header, 4: HandOverCondition condition)
+
+  // Answered like `sendHeartBeat`, or with the term -20 if the follower's log contradicts the history.
+  cluster.HeartBeatResponse checkLog(1: CheckLogRequest request)
 
   ProposeAnswer propose(1: ProposeRequest request)
 
@@ -241,6 +258,7 @@ service DataExtension extends cluster.TSDataService {
   void prove(1: binary proof)
   i64 vote(1: cluster.ElectionRequest request, 2: bool preVote, 3: bool handover)
   i64 timeoutNow(1: i64 term, 2: cluster.Node leader, 3: cluster.Node header, 4: HandOverCondition condition)
+  cluster.HeartBeatResponse checkLog(1: CheckLogRequest request)
   ProposeAnswer propose(1: ProposeRequest request)
   ReadIndexAnswer readIndex(1: cluster.Node header, 2: i64 deadline_ms)
   void exile(1: i32 identifier)
@@ -260,6 +278,9 @@ service DataExtension extends cluster.TSDataService {
   // Everything a member has applied of its group, up to entry `atLeast` or further, for a member whose files are damaged:
   // the bytes of `sendSnapshot`, whose files may be read by `readFile`.
   binary offerStore(1: cluster.Node header, 2: i64 atLeast)
+
+  // From format 5 on: what the node's replica has committed, or had when it was dropped.
+  CommittedHistory committedHistory(1: cluster.Node header)
 
   // The caller, a member of the group `header`, has less room on its disk than it wants to keep.
   void nearlyFull(1: cluster.Node header)

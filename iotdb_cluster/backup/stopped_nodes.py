@@ -2,13 +2,14 @@
 
 Each log is applied to its end, because its tail may have been acknowledged. Of several replicas of a group, the one
 with the highest term and index is taken: Raft would elect it. If it is damaged, the next one is. Logs are never merged.
+So replicas that have committed different entries are refused together: each may have writes that the other lacks.
 """
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
+from itertools import combinations, islice
 from pathlib import Path
 
 from iotdb_cluster.backup.parts import OfferedPart, content_in, uncovered
@@ -34,7 +35,9 @@ from iotdb_cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, NodeId
+from iotdb_cluster.types.history import CommittedHistory, contradict, history_of_snapshot
+from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, LogIndex, NodeId
+from iotdb_cluster.types.report import group_name
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -45,6 +48,16 @@ class _Replica:
     node: NodeId
     log: RaftLog
     covered: EntryId
+    stored_commit_index: LogIndex
+
+    @property
+    def committed(self) -> CommittedHistory:
+        known = max(self.stored_commit_index, self.covered.index, self.log.snapshot.index)
+        # The files are ahead of the log if the node stopped after it had installed a snapshot.
+        is_replaced = self.covered.index > self.log.snapshot.index and not self.log.contains(self.covered)
+        if is_replaced:
+            return CommittedHistory(history_of_snapshot((), self.covered), self.covered.index)
+        return CommittedHistory(self.log.history, known)
 
     @property
     def last(self) -> EntryId:
@@ -191,11 +204,30 @@ def _replicas_in(directories: Sequence[Path], say: Callable[[str], None]) -> dic
             has_format_1(read_manifests(disk), logs)
         for group in (group for group in logs if logs[group].present):
             with _left_out_if_damaged(disk, group, say):
-                replica = _Replica(disk, identity.identifier, log_of(logs[group]), _covered(disk, group))
+                replica = _Replica(
+                    disk, identity.identifier, log_of(logs[group]), _covered(disk, group), logs[group].commit_index
+                )
                 # A new replica is empty until its leader fills it.
                 if replica.last > BEFORE_FIRST:
                     found.setdefault(group, []).append(replica)
-    return {group: sorted(replicas, key=lambda each: each.last, reverse=True) for group, replicas in found.items()}
+    return {group: _newest_first(group, replicas) for group, replicas in found.items()}
+
+
+def _newest_first(group: GroupId, replicas: Sequence[_Replica]) -> list[_Replica]:
+    """Sort the replicas of a group. One that lacks committed entries of another comes last, whatever its term."""
+    for one, other in combinations(replicas, 2):
+        if one.committed.contradicts(other.committed):
+            raise CommandRefused(
+                f"{one.disk.root} and {other.disk.root} have committed different entries in group "
+                f"{group_name(None if group == META_GROUP else group)}, so each may have writes that the other lacks. "
+                "Back them up separately, each into a destination of its own"
+            )
+
+    def is_outdated(replica: _Replica) -> bool:
+        known = [other.committed for other in replicas]
+        return any(contradict(replica.committed.history, each.history, each.commit_index) for each in known)
+
+    return sorted(replicas, key=lambda each: (not is_outdated(each), each.last), reverse=True)
 
 
 def _covered(disk: RealDisk, group: GroupId) -> EntryId:

@@ -23,6 +23,7 @@ from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.history import CommittedHistory, history_up_to
 from iotdb_cluster.types.identity import (
     BEFORE_FIRST,
     META_GROUP,
@@ -30,6 +31,7 @@ from iotdb_cluster.types.identity import (
     GroupId,
     HardState,
     LeftMark,
+    LogIndex,
     Node,
     NodeId,
     Slot,
@@ -84,7 +86,8 @@ class GroupMaker:
         elif log.snapshot != BEFORE_FIRST:
             raise Corruption(META_SNAPSHOT_FILE, 0, f"missing, but the log begins after entry {log.snapshot.index}")
         mark = None if recovered is None else recovered.mark
-        raft = self._raft(log, hard_state, mark, founders=founders, founded=founded)
+        committed = 0 if recovered is None else recovered.commit_index
+        raft = self._raft(log, hard_state, mark, committed, founders=founders, founded=founded)
         return MetaGroupMember(self.context, raft, state, file, self.listener)
 
     def founded_data_group(self, header: Node, membership: Membership) -> DataGroupMember:
@@ -107,7 +110,9 @@ class GroupMaker:
         self, header: Node, recovered: RecoveredGroup, store: GroupStore | None = None
     ) -> DataGroupMember:
         """A data group from the disk; `store` if its folder is open already. Raises `Corruption`."""
-        return self._data_member(header, log_of(recovered), recovered.hard_state, recovered.mark, store)
+        return self._data_member(
+            header, log_of(recovered), recovered.hard_state, recovered.mark, store, recovered.commit_index
+        )
 
     def open_store(self, folder: str) -> GroupStore:
         founding = self.founding()
@@ -123,7 +128,13 @@ class GroupMaker:
         return founding.table.slots_of(header)
 
     def _data_member(
-        self, header: Node, log: RaftLog, hard_state: HardState, mark: LeftMark | None, store: GroupStore | None = None
+        self,
+        header: Node,
+        log: RaftLog,
+        hard_state: HardState,
+        mark: LeftMark | None,
+        store: GroupStore | None = None,
+        committed: LogIndex = 0,
     ) -> DataGroupMember:
         store = store or self.open_store(store_folder(header.identifier))
         if store.covered.index > log.snapshot.index and not log.contains(store.covered):
@@ -147,7 +158,8 @@ class GroupMaker:
             slots = slots_in(store.context) if store.context else GroupSlots.founded(founding_slots)
             first = max(store.covered.index, log.snapshot.index) + 1
             prepare_installs(store, slots, log.entries(first, log.last_index))
-        raft = self._raft(log, hard_state, mark)
+        # The files hold committed entries only, and they do so in every format.
+        raft = self._raft(log, hard_state, mark, max(committed, store.covered.index))
         return DataGroupMember(self.context, header, raft, store, self.hooks, founding_slots)
 
     def _drop_covered_installs(self, group: GroupId, log: RaftLog, covered: EntryId) -> None:
@@ -165,6 +177,7 @@ class GroupMaker:
         log: RaftLog,
         hard_state: HardState,
         mark: LeftMark | None,
+        committed: LogIndex,
         *,
         founders: frozenset[NodeId] = frozenset(),
         founded: bool = True,
@@ -179,6 +192,7 @@ class GroupMaker:
             founded=founded,
             mark=mark,
             now_ms=self.context.clock.now_ms(),
+            stored_commit_index=committed,
         )
 
 
@@ -193,8 +207,17 @@ def stored_image(file: MetaSnapshotFile) -> MetaImage | None:
 
 def log_of(recovered: RecoveredGroup) -> RaftLog:
     return RaftLog(
-        snapshot=recovered.snapshot, snapshot_membership=recovered.snapshot_membership, entries=recovered.entries
+        snapshot=recovered.snapshot,
+        snapshot_membership=recovered.snapshot_membership,
+        entries=recovered.entries,
+        snapshot_history=recovered.history,
     )
+
+
+def committed_in(recovered: RecoveredGroup) -> CommittedHistory:
+    """What a replica that is not open knows to be committed."""
+    index = max(recovered.commit_index, recovered.snapshot.index)
+    return CommittedHistory(history_up_to(log_of(recovered).history, index), index)
 
 
 def sweep_folders(disk: Disk, recovered: Mapping[GroupId, RecoveredGroup]) -> None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.group_maker import GroupMaker, log_of, store_folder
+from iotdb_cluster.controllers.group_maker import GroupMaker, committed_in, log_of, store_folder
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.installs import last_install
 from iotdb_cluster.datagroup.snapshots import discarding_damage, pull_snapshot
@@ -25,6 +25,8 @@ from iotdb_cluster.storage.group_log import RecoveredGroup
 from iotdb_cluster.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.timeseries.parquet.file_health import ASIDE_FOLDER
 from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -189,6 +191,7 @@ class RepairController:
             raise MalformedInput(
                 f"{source} offers the content of entry {manifest.covered}, at least {at_least} is needed"
             )
+        await self._check_source(source, group)
         member = self._groups.get(group)
         if member is not None:
             member.sealing.needed_from = image.last_index
@@ -202,6 +205,21 @@ class RepairController:
             store.install(manifest, staged)
         await context.runtime.run_in_turn(lambda: self._add(group, store))
         log.info("data_group_repaired", group=group, source=str(source), index=image.last_index)
+
+    async def _check_source(self, source: Node, group: GroupId) -> None:
+        """Raise a `RequestError` if the source has lost committed entries. Its files would replace them in this log."""
+        context = self._context
+        if not supports(context.runtime.journal.format, Feature.LOG_CHECKS):
+            return
+        answer: Pending[CommittedHistory | None] = Pending()
+        context.peers.ask_history(source, group, answer.resolve)
+        theirs = await answer
+        if theirs is None:
+            raise Busy(f"{source} has not said which entries it has committed")
+        if committed_in(await context.runtime.run_in_turn(lambda: self._log(group))).contradicts(theirs):
+            raise MalformedInput(
+                f"{source} has committed other entries than this node: save this directory with 'backup --from-dir'"
+            )
 
     def _log(self, group: GroupId) -> RecoveredGroup:
         """The log of a damaged group. Raise `UnknownGroup` if its replica was dropped meanwhile."""

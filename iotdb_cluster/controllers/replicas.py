@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import structlog
 
+from iotdb_cluster.controllers.drop_check import DropCheck
 from iotdb_cluster.controllers.group_maker import GroupMaker
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
@@ -69,6 +70,7 @@ class ReplicaController:
         self._groups = groups
         self._maker = maker
         self._is_damaged = is_damaged
+        self._drop_check = DropCheck(context)
         self._reconciled: Roster | None = None
         self._reconciled_count = 0
         """The number of replicas then. A repaired one comes back later."""
@@ -137,6 +139,9 @@ class ReplicaController:
         is_busy = member.sealing.is_busy or self._maker.hooks.receiver.is_receiving(member.group)
         if is_busy or is_needed or not may_drop(roster, NodeId(member.group), member.raft):
             return False
+        witnesses = [node.identifier for node in roster.nodes] if record is None else record.members
+        if not self._drop_check.allows(member, witnesses, has_ended=record is None):
+            return False
         self._drop(member)
         return True
 
@@ -152,6 +157,10 @@ class ReplicaController:
 
         self._groups.remove(group)
         self._maker.hooks.readers.drop_group(group)
+        # A member that comes back late compares its replica with these, even if the group has ended.
+        committed = member.raft.committed_history
+        runtime.journal.note_commit(group, committed.commit_index)
+        runtime.journal.note_history(group, committed.history)
         runtime.journal.drop_group(group, member.raft.left_mark)
         member.close()
         self._ending.add(group)

@@ -58,7 +58,7 @@ def decode_entry(entry: Entry) -> Change:
                 return read_adoption(entry.body)
             case EntryKind.CLOSE_FILE:
                 return decode_close_file(entry.body)
-            case EntryKind.EMPTY_CONTENT | EntryKind.MEMBERSHIP:
+            case EntryKind.EMPTY_CONTENT | EntryKind.TERM_START | EntryKind.MEMBERSHIP:
                 return None
             case _:
                 raise MalformedInput("a data group has no such entry")

@@ -323,6 +323,7 @@ class DataGroupMember(RaftMember):
         if self.sealing.is_busy:
             installed.fail(Busy("the store is being sealed or compacted: send the snapshot again"))
             return
+        self.check_snapshot(manifest.covered)
         self._hooks.require_format(manifest.format)
         job = self.store.begin_install(manifest, staged)
         self.suspend()

@@ -121,7 +121,7 @@ def format_needed(entry: Entry) -> int:
 def decode_change(kind: int, body: bytes) -> MetaChange | None:
     """What an entry does to the state; None if it only concerns Raft. Raises `MalformedInput`."""
     match kind:
-        case EntryKind.EMPTY_CONTENT:
+        case EntryKind.EMPTY_CONTENT | EntryKind.TERM_START:
             return None
         case EntryKind.MEMBERSHIP:
             membership, offset = Membership.decode(body)

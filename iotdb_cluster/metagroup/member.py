@@ -195,6 +195,7 @@ class MetaGroupMember(RaftMember):
 
     def _install(self, image: MetaImage, data: bytes, installed: Pending[None]) -> None:
         if image.last.index > self.raft.commit_index:
+            self.check_snapshot(image.last)
             self._listener.require_format(image.state.format)
             self._file.save(image.last, data)
             before, self.state = self.state, image.state

@@ -28,7 +28,7 @@ from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import NodeHooks
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
-from iotdb_cluster.errors import Corruption, OutcomeUnknown, RequestError, StartRefused
+from iotdb_cluster.errors import Corruption, DirectoryUnfit, OutcomeUnknown, RequestError, StartRefused, UnfitReplica
 from iotdb_cluster.metagroup.founding import Founding
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
@@ -38,6 +38,7 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.node.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.node.reporting import node_report
+from iotdb_cluster.node.unfit import cause_and_remedy
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.partition.table import PartitionTable
@@ -277,7 +278,14 @@ class ClusterNode:
 
     def turn(self) -> int:
         """Take one turn of the runtime; returns the milliseconds until the next one is due."""
-        return self.context.runtime.turn()
+        runtime = self.context.runtime
+        try:
+            return runtime.turn()
+        except UnfitReplica as error:
+            why = cause_and_remedy(error, self._settings.data_dir)
+            if error.was_told or supports(runtime.journal.format, Feature.LOG_CHECKS):
+                self._identity.record_unfit(why)
+            raise DirectoryUnfit(why) from error
 
     async def live(self) -> None:
         """Found or join the cluster, enter this start into the meta log, then watch over the membership.
@@ -371,6 +379,7 @@ class ClusterNode:
         self.context.runtime.add(member)
         if member.state.is_founded:
             self._compare_precision(member.state)
+            self._use_format(member.state.format)
 
     # -- the first boot ----------------------------------------------------------------------------------------------
 
@@ -457,8 +466,13 @@ class ClusterNode:
             )
 
     def meta_applied(self) -> None:
+        self._use_format(self.cluster.state.format)
         self._replicas.post_context()
         self.cluster.news.notify()
+
+    def _use_format(self, number: int) -> None:
+        self.require_format(number)
+        self.context.runtime.journal.use_format(number)
 
     def _note_removals(self, before: Roster, after: MetaState, *, is_news: bool) -> None:
         """Tell the removed nodes, and the Raft core, which ignores their votes from now on."""

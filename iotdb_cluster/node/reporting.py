@@ -234,6 +234,7 @@ def _group_report(member: RaftMember, move_targets: MoveTargets) -> GroupReport:
         members=voters,
         learners=tuple(sorted(membership.learners)) if membership else (),
         regressed=tuple(sorted(peer for peer, seen in list(raft.progress.items()) if seen.has_regressed)),
+        diverged=tuple(sorted(peer for peer, seen in list(raft.progress.items()) if seen.has_diverged)),
         may_lag_by_move=move_targets.may_lag(member.group),
     )
 

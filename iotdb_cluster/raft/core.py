@@ -42,7 +42,7 @@ from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.raft.state import Draw, GroupState
 from iotdb_cluster.raft.succession import Offer
 from iotdb_cluster.raft.view import RaftView
-from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, NodeId, Term
+from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
 
 
@@ -65,7 +65,9 @@ class Raft(RaftView):
         founded: bool = True,
         mark: LeftMark | None = None,
         now_ms: int = 0,
+        stored_commit_index: LogIndex = 0,
     ) -> None:
+        """Entries up to `stored_commit_index` are never dropped. They are applied once a leader commits them again."""
         self._state = GroupState(
             me=me,
             settings=settings,
@@ -76,6 +78,7 @@ class Raft(RaftView):
             founded=founded,
             mark=mark,
             now_ms=now_ms,
+            stored_commit_index=stored_commit_index,
         )
         self._watch = LeaderWatch(now_ms)
         self._follower = Follower(self._state)
@@ -86,6 +89,12 @@ class Raft(RaftView):
         self._announced: tuple[Role, Term, NodeId | None] = (Role.FOLLOWER, self.term, None)
         self._election_deadline_ms = 0
         self._reset_election_timer()
+
+    def begin_log_checks(self) -> None:
+        """The cluster's format now allows `LogCheck`. A leader checks its present followers, too."""
+        self._state.checks_logs = True
+        for progress in self.progress.values():
+            progress.require_check()
 
     def step(self, event: Event, now_ms: int) -> list[Effect]:
         """Process one event and return its effects, in order."""
@@ -359,6 +368,11 @@ class Raft(RaftView):
         self._reply(token, AppendAnswer(verdict, self.term), durable=verdict is Verdict.AGREE)
 
     def _heartbeat_received(self, message: Heartbeat, token: Token) -> None:
+        # A member does not follow a leader that contradicts it, so that the majority soon elects another one.
+        verdict = Verdict.AGREE if message.check is None else self._follower.check_log(message.check)
+        if verdict is not Verdict.AGREE:
+            self._reply(token, HeartbeatAnswer(verdict, self.term))
+            return
         if not self._follow(message.leader):
             self._reply(token, HeartbeatAnswer(Verdict.NOT_IN_GROUP, self.term))
             return

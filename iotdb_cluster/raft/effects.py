@@ -121,11 +121,22 @@ class SendSnapshot:
 
 @value
 class PeerRegressed:
-    """`peer` lost entries that it had acknowledged, so its disk is an old copy. This leader sends it nothing more."""
+    """`peer` lost entries that it had acknowledged, so its disk is an old copy.
+
+    This leader sends it no more entries, unless the group has no majority without it: then it `is_refilled`.
+    """
 
     peer: NodeId
     acknowledged: LogIndex
     found: LogIndex
+    is_refilled: bool = False
+
+
+@value
+class PeerDiverged:
+    """`peer` has committed entries that the majority has lost. This leader tells it to stop."""
+
+    peer: NodeId
 
 
 Effect = (
@@ -141,4 +152,5 @@ Effect = (
     | RoleChanged
     | SendSnapshot
     | PeerRegressed
+    | PeerDiverged
 )

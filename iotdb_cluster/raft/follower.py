@@ -1,9 +1,10 @@
 """How a follower appends entries and how far it commits."""
 
-from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.raft.messages import AppendRequest, Verdict
+from iotdb_cluster.errors import EntriesContradicted, EntriesForgotten, MalformedInput
+from iotdb_cluster.raft.messages import AppendRequest, LogCheck, Verdict
 from iotdb_cluster.raft.state import GroupState
 from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.history import contradict
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.membership import Membership
 
@@ -17,6 +18,27 @@ class Follower:
         self._state = state
         self.heard_commit: LogIndex = 0
         self.acknowledged: LogIndex = 0
+        self._has_diverged = False
+
+    def check_log(self, check: LogCheck) -> Verdict:
+        """Compare this log with the leader's history. Raise an `UnfitReplica` if the log confirms the leader's notice.
+
+        A contradiction alone stops nobody. The leader may be the one whose entries the majority has lost.
+        """
+        state, log = self._state, self._state.log
+        if check.follower != state.me:
+            return Verdict.NOT_IN_GROUP
+        if self._has_diverged or contradict(log.history, check.history, state.kept_index):
+            if check.has_diverged:
+                raise EntriesContradicted(state.kept_index, was_told=True)
+            return Verdict.DIVERGED
+        # A replica that was dropped and made again has not forgotten anything: its mark remembers how far it was.
+        if check.forgotten > max(log.last_index, state.voting_position.index):
+            raise EntriesForgotten(
+                f"this node has acknowledged the entries up to {check.forgotten}, but its log ends at {log.last_index}"
+            )
+        state.leader_history = check.history
+        return Verdict.AGREE
 
     def append(self, request: AppendRequest) -> Verdict:
         """Append missing entries if this log contains `request.prev` (Raft paper, "Log replication").
@@ -32,6 +54,8 @@ class Follower:
             entries = entries[log.snapshot.index - prev.index :]
         elif not log.contains(prev):
             return Verdict.LOG_MISMATCH
+        if state.checks_logs and (refusal := self._refusal_of(entries)) is not None:
+            return refusal
         new = self._new_entries(entries)
         if new:
             if new[0].index <= log.last_index:
@@ -43,6 +67,22 @@ class Follower:
     def forget_acknowledged(self) -> None:
         """A snapshot replaced the log, so acknowledged entries may be gone."""
         self.acknowledged = 0
+
+    def _refusal_of(self, entries: tuple[Entry, ...]) -> Verdict | None:
+        """Refuse entries that would replace committed ones, or that differ from those with the same ids."""
+        state, log = self._state, self._state.log
+        if not entries or entries[0].index > log.last_index:
+            return None
+        for own, entry in zip(log.entries(entries[0].index, entries[-1].index), entries, strict=False):
+            if own == entry:
+                continue
+            if own.term == entry.term == state.term:
+                return Verdict.WRITTEN_TWICE
+            if own.term == entry.term or own.index <= state.kept_index:
+                self._has_diverged = True
+                return Verdict.DIVERGED
+            break
+        return None
 
     def _new_entries(self, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
         log = self._state.log

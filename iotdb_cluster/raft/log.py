@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from iotdb_cluster.errors import LogDiverged
 from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.history import HISTORY_MAX_TERMS, History, history_of_snapshot, history_up_to, start_of
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, Term
 from iotdb_cluster.types.membership import Membership
 
@@ -21,7 +22,7 @@ class RaftLog:
     id, or the snapshot point if there is none. Entry objects are shared with the journal.
     """
 
-    __slots__ = ("_entries", "_memberships", "_total_bytes", "last_id", "last_index", "snapshot")
+    __slots__ = ("_entries", "_memberships", "_total_bytes", "history", "last_id", "last_index", "snapshot")
 
     def __init__(
         self,
@@ -29,7 +30,10 @@ class RaftLog:
         snapshot: EntryId = BEFORE_FIRST,
         snapshot_membership: Membership | None = None,
         entries: Sequence[Entry] = (),
+        snapshot_history: History = (),
     ) -> None:
+        self.history = history_of_snapshot(snapshot_history, snapshot)
+        """Where each term begins, up to the last entry. It reaches back at least to the snapshot point."""
         self.snapshot = snapshot
         self.last_id = snapshot
         self.last_index: LogIndex = snapshot.index
@@ -140,9 +144,16 @@ class RaftLog:
             totals.append(total)
             if entry.kind == _MEMBERSHIP:
                 self._memberships.append((entry.index, Membership.decode(entry.body)[0]))
+        if not self.history or self.history[-1].term != entries[-1].term:
+            self._note_terms(entries)
         self._entries.extend(entries)
         self.last_id = entries[-1].id
         self.last_index = self.last_id.index
+
+    def _note_terms(self, entries: Sequence[Entry]) -> None:
+        for entry in entries:
+            if not self.history or self.history[-1].term != entry.term:
+                self.history += (start_of(entry),)
 
     def truncate_from(self, index: LogIndex) -> None:
         """Drop the entries from `index` on, and their memberships."""
@@ -150,6 +161,7 @@ class RaftLog:
         if offset < 0:
             raise LogDiverged(f"entry {index} would be replaced, the log is compacted up to {self.snapshot.index}")
         del self._entries[offset:]
+        self.history = history_up_to(self.history, index - 1)
         del self._total_bytes[offset + 1 :]
         while (
             self._memberships and self._memberships[-1][0] >= index and self._memberships[-1][0] > self.snapshot.index
@@ -167,9 +179,14 @@ class RaftLog:
         older = [pair for pair in self._memberships if pair[0] <= upto]
         self._memberships = [*older[-1:], *self._memberships[len(older) :]]
         self.snapshot = point
+        compacted_terms = len(history_up_to(self.history, upto))
+        self.history = self.history[max(0, compacted_terms - HISTORY_MAX_TERMS) :]
 
-    def install(self, point: EntryId, membership: Membership) -> bool:
-        """Begin after a snapshot from another member. If the log lacks its last entry, drop all entries: True."""
+    def install(self, point: EntryId, membership: Membership, history: History = ()) -> bool:
+        """Begin after a snapshot from another member. If the log lacks its last entry, drop all entries: True.
+
+        `history` is that of the other member, as far as it is known.
+        """
         if self.contains(point):
             self.compact(point.index)
             self._memberships = [
@@ -178,6 +195,7 @@ class RaftLog:
             ]
             return False
         self._entries, self._total_bytes = [], [0]
+        self.history = history_of_snapshot(history, point)
         self._memberships = [(point.index, membership)]
         self.snapshot = self.last_id = point
         self.last_index = point.index
@@ -191,6 +209,10 @@ class RaftLog:
             assert entry.term >= previous.term, f"{entry.id} follows {previous}"
             previous = entry.id
         assert previous == self.last_id
+        starts = [start.index for start in self.history if start.index > self.snapshot.index]
+        assert starts == [
+            entry.index for entry in self._entries if entry.index == 1 or self.term_at(entry.index - 1) != entry.term
+        ]
         assert self.last_index == self.last_id.index
         assert len(self._total_bytes) == len(self._entries) + 1
         positions = [at for at, _ in self._memberships]

@@ -6,6 +6,7 @@ The core knows nothing of Thrift. `services` converts these to calls of the inte
 from enum import IntEnum
 
 from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.history import History
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId, Term
 from iotdb_cluster.types.values import value
 
@@ -19,6 +20,10 @@ class Verdict(IntEnum):
     META_LOG_STALE = -7
     LEADER_STILL_ONLINE = -8
     NOT_IN_GROUP = -11
+    DIVERGED = -20
+    """Ours, from format 5 on: the leader's log contradicts entries that the follower must keep."""
+    WRITTEN_TWICE = -21
+    """Ours, from format 5 on: the follower has another entry of the leader's own term at the same index."""
     STALE_TERM = 0
     """The sender's term is behind. On the wire the answer is then the receiver's term (>= 0)."""
 
@@ -66,6 +71,21 @@ class AppendAnswer:
 
 
 @value
+class LogCheck:
+    """Asks `follower` to compare its log with the leader's `history`, before it gets entries or a snapshot.
+
+    The other fields are notices. The follower stops only if its own log confirms them, so a late one is harmless.
+    `forgotten`: it has acknowledged the entries up to here, and then lacked some of them; else 0.
+    `has_diverged`: it has answered DIVERGED, and a majority has the leader's history.
+    """
+
+    follower: NodeId
+    history: History
+    forgotten: LogIndex = 0
+    has_diverged: bool = False
+
+
+@value
 class Heartbeat:
     """The leader is alive and has committed up to `commit_index`. `round` is the leader's own counter, never sent."""
 
@@ -73,6 +93,7 @@ class Heartbeat:
     leader: NodeId
     commit_index: LogIndex
     round: int = 0
+    check: LogCheck | None = None
 
 
 @value

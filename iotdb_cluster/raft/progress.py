@@ -14,6 +14,15 @@ class InflightCall:
     match_index: LogIndex
 
 
+@value
+class PeerRecord:
+    """What a leader remembers of a peer for its later terms. `acknowledged` counts only committed entries."""
+
+    acknowledged: LogIndex
+    has_regressed: bool
+    has_diverged: bool
+
+
 class Progress:
     """A leader's record of one peer. A peer that leaves and comes back gets a new object.
 
@@ -24,11 +33,14 @@ class Progress:
     __slots__ = (
         "_backoff",
         "acked_round",
+        "acknowledged_before",
         "append_sent_ms",
         "appends",
         "catch_up_started_ms",
         "catch_up_target",
         "commit_told",
+        "has_diverged",
+        "has_refused",
         "has_regressed",
         "heartbeat",
         "heartbeat_failed",
@@ -36,6 +48,7 @@ class Progress:
         "installed_index",
         "is_beat_due",
         "is_caught_up",
+        "is_checked",
         "is_paused",
         "is_probing",
         "is_sure",
@@ -70,7 +83,15 @@ class Progress:
         """A snapshot is in flight: send no appends until `SnapshotSent`."""
         self.installed_index: LogIndex = 0
         """Last index of the snapshot that the peer installed. It proves no match, but hints below it are outdated."""
+        self.acknowledged_before: LogIndex = 0
+        """What the peer acknowledged in an earlier term, or before it regressed. It must still have these entries."""
         self.has_regressed = False
+        self.has_refused = False
+        """The peer has answered DIVERGED to its last check."""
+        self.has_diverged = False
+        """It has, and a majority has accepted the same history since then."""
+        self.is_checked = True
+        """While false, each heartbeat carries a `LogCheck`, and the peer gets no entries and no snapshot."""
         self.last_contact_ms = now_ms
         self.is_beat_due = True
         self.heartbeat_failed = False
@@ -85,7 +106,7 @@ class Progress:
     def may_append(self, inflight_max: int) -> bool:
         if self.is_paused or self.needs_snapshot or self.has_regressed or self.spare_until_ms is not None:
             return False
-        return len(self.appends) < (1 if self.is_probing else inflight_max)
+        return self.is_checked and len(self.appends) < (1 if self.is_probing else inflight_max)
 
     def append_sent(self, message: AppendRequest, now_ms: int) -> None:
         """Note a sent append. Unless the leader is probing, the next one need not wait for the answer."""
@@ -169,8 +190,15 @@ class Progress:
         if message is not None:
             self.next_index = max(self.match_index, min(self.next_index - 1, message.prev.index)) + 1
 
-    def note_regressed(self) -> None:
-        """The peer lost acknowledged entries and does not count any more."""
+    def require_check(self) -> None:
+        self.is_checked = False
+        self.is_beat_due = True
+
+    def note_regressed(self, acknowledged: LogIndex, *, is_told: bool) -> None:
+        """The peer lost acknowledged entries and does not count any more. Unless it is told, it gets no more calls."""
+        if is_told:
+            self.require_check()
+        self.acknowledged_before = acknowledged
         self.has_regressed = True
         self.match_index = 0
         self.acked_round = 0
@@ -186,7 +214,7 @@ class Progress:
         Regular heartbeats and waiting reads are due at once. A new commit index is sent at most once in
         `commit_interval_ms`, so that one heartbeat covers many entries.
         """
-        if self.heartbeat is not None or self.has_regressed:
+        if self.heartbeat is not None or (self.has_regressed and self.is_checked):
             return None
         if self.is_beat_due:
             return 0

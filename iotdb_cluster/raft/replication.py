@@ -2,9 +2,11 @@
 
 from collections import deque
 
+from iotdb_cluster.errors import EntriesForgotten
 from iotdb_cluster.raft.changes import first_step, last_step
 from iotdb_cluster.raft.effects import (
     Accepted,
+    PeerDiverged,
     PeerRegressed,
     ReadConfirmed,
     Refusal,
@@ -19,12 +21,13 @@ from iotdb_cluster.raft.messages import (
     TimeoutNow,
     Verdict,
 )
-from iotdb_cluster.raft.progress import InflightCall, Progress
+from iotdb_cluster.raft.progress import PeerRecord, Progress
 from iotdb_cluster.raft.reads import ReadQueue
 from iotdb_cluster.raft.sending import Sender
 from iotdb_cluster.raft.state import GroupState
 from iotdb_cluster.raft.transfer import LeadershipTransfer
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
+from iotdb_cluster.types.history import NONCE_BYTES
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -57,6 +60,18 @@ class Leadership:
         elif state.log.last_index > 0:
             self._uncommitted.append((state.log.last_index, state.now_ms))
         self._sync_progress()
+        self._recall_peers()
+
+    def _recall_peers(self) -> None:
+        """Begin with what this member knew when it last led. Otherwise a peer could forget entries between terms."""
+        for peer, progress in self.progress.items():
+            record = self._state.peer_records.get(peer)
+            if record is None:
+                continue
+            progress.has_diverged = record.has_diverged
+            if self._must_have(peer, progress, record.acknowledged):
+                progress.acknowledged_before = record.acknowledged
+                progress.has_regressed = record.has_regressed
 
     @property
     def is_over(self) -> bool:
@@ -149,7 +164,11 @@ class Leadership:
 
     def _append_empty(self) -> None:
         """Begin the term with an empty entry, because a leader counts replicas only for entries of its own term."""
-        self._append((Payload(EntryKind.EMPTY_CONTENT, b""),))
+        if self._state.checks_logs:
+            nonce = self._state.draw(1, 256**NONCE_BYTES - 1)
+            self._append((Payload(EntryKind.TERM_START, nonce.to_bytes(NONCE_BYTES)),))
+        else:
+            self._append((Payload(EntryKind.EMPTY_CONTENT, b""),))
         self.first_own_index = self._state.log.last_index
 
     def _sync_progress(self) -> None:
@@ -167,7 +186,10 @@ class Leadership:
     def _new_progress(self, peer: NodeId) -> Progress:
         # Always send the last entry: only the answer to an append proves a match.
         next_index = max(1, self._state.log.last_index)
-        return Progress(next_index=next_index, now_ms=self._state.now_ms, voter_since=self._voter_since(peer))
+        progress = Progress(next_index=next_index, now_ms=self._state.now_ms, voter_since=self._voter_since(peer))
+        if self._state.checks_logs:
+            progress.require_check()
+        return progress
 
     def _voter_since(self, peer: NodeId) -> LogIndex | None:
         """Index of the oldest known membership since which the peer has been a voter; None for a learner."""
@@ -202,10 +224,15 @@ class Leadership:
         elif answer.verdict is Verdict.LOG_MISMATCH and message.prev.index > 0:
             progress.note_contact(state.now_ms)
             if message.prev.index <= call.match_index:
-                self._regressed(peer, progress, call, message.prev.index - 1)
+                self._regressed(peer, progress, call.match_index, message.prev.index - 1)
             else:
                 progress.note_mismatch(call, state.log)
+        elif answer.verdict is Verdict.WRITTEN_TWICE:
+            # This machine has resumed from a snapshot of its memory, and has gone on leading.
+            raise EntriesForgotten(f"this node has forgotten entries of term {state.term} that it sent to node {peer}")
         else:
+            if answer.verdict is Verdict.DIVERGED:
+                progress.require_check()
             progress.note_append_failed(message, state.now_ms, state.settings.heartbeat_interval_ms)
 
     def _is_spare(self, peer: NodeId, progress: Progress, index: LogIndex) -> bool:
@@ -224,14 +251,25 @@ class Leadership:
             return
         if answer.verdict is not Verdict.AGREE:
             progress.heartbeat_failed = True
+            if answer.verdict is Verdict.DIVERGED:
+                self._diverged(peer, progress)
+            return
+        if progress.has_regressed:
+            if message.check is not None and message.check.forgotten:
+                # It was told and has not stopped. So it has its right disk again, or has left the group in between.
+                self.progress[peer] = self._new_progress(peer)
             return
         state = self._state
         progress.note_contact(state.now_ms)
         progress.heartbeat_failed = False
         progress.acked_round = max(progress.acked_round, message.round)
-        if answer.last is not None and answer.last.index < call.match_index:
-            self._regressed(peer, progress, call, answer.last.index)
+        acknowledged = max(call.match_index, progress.acknowledged_before)
+        if answer.last is not None and answer.last.index < acknowledged:
+            self._regressed(peer, progress, acknowledged, answer.last.index)
             return
+        if message.check is not None:
+            progress.is_checked = True
+            progress.has_refused = progress.has_diverged = False
         if answer.last is not None:
             progress.note_hint(answer.last, state.log, self._sender.sendable(peer))
         if progress.is_paused and state.now_ms >= progress.retry_at_ms:
@@ -239,19 +277,46 @@ class Leadership:
         self._note_catching_up(progress)
         self._confirm_reads()
 
-    def _regressed(self, peer: NodeId, progress: Progress, call: InflightCall, found: LogIndex) -> None:
+    def _regressed(self, peer: NodeId, progress: Progress, acknowledged: LogIndex, found: LogIndex) -> None:
         """The peer lacks entries that it had acknowledged.
 
-        A voter that lost entries has an old copy of its disk, so the leader stops counting it. A learner starts over,
-        because it may have dropped an earlier replica. So does a new voter that has not acknowledged the membership
-        which made it one: as a learner it received committed entries only.
+        A voter that lost entries has an old copy of its disk, so the leader stops counting it, and tells it to stop.
+        But a group that has no majority without this voter could never replace it. There it gets its entries again.
         """
-        voter_since = progress.voter_since
-        if self._is_voter(peer) and voter_since is not None and call.match_index >= voter_since:
-            progress.note_regressed()
-            self._state.emit(PeerRegressed(peer, call.match_index, found))
-        else:
+        state = self._state
+        if not self._must_have(peer, progress, acknowledged):
             self.progress[peer] = self._new_progress(peer)
+        elif state.checks_logs and not state.has_quorum(set(self._voters - {peer})):
+            self.progress[peer] = self._new_progress(peer)
+            state.emit(PeerRegressed(peer, acknowledged, found, is_refilled=True))
+        elif not progress.has_regressed:
+            progress.note_regressed(acknowledged, is_told=state.checks_logs)
+            state.emit(PeerRegressed(peer, acknowledged, found))
+
+    def _must_have(self, peer: NodeId, progress: Progress, acknowledged: LogIndex) -> bool:
+        """False if the peer may have dropped the replica that acknowledged these entries.
+
+        That holds for a learner, and for a new voter that has not acknowledged the membership which made it one: as a
+        learner it received committed entries only.
+        """
+        return self._is_voter(peer) and progress.voter_since is not None and acknowledged >= progress.voter_since
+
+    def _diverged(self, peer: NodeId, progress: Progress) -> None:
+        """The peer refuses this leader's history. It must stop only if a majority has that history.
+
+        So all peers are checked again. The majority may have gone another way while this leader stood still.
+        """
+        if not progress.has_refused:
+            progress.has_refused = True
+            for each in self.progress.values():
+                each.require_check()
+            return
+        agreeing = {other for other, each in self.progress.items() if each.is_checked and not each.has_regressed}
+        has_majority = self.has_committed_own_term and self._state.has_quorum(agreeing | {self._state.me})
+        if has_majority and not progress.has_diverged:
+            progress.has_diverged = True
+            progress.require_check()
+            self._state.emit(PeerDiverged(peer))
 
     def call_failed(self, peer: NodeId, message: AppendRequest | Heartbeat | TimeoutNow) -> None:
         """Repeat an append or heartbeat later, and end a failed transfer. The peer may have processed the call."""
@@ -409,7 +474,18 @@ class Leadership:
         return peer in self._voters
 
     def end(self) -> None:
-        """This member no longer leads. Refuse all pending reads."""
+        """This member no longer leads. Refuse all pending reads, and remember the peers."""
+        state = self._state
+        if state.checks_logs:
+            # Another leader may replace acknowledged entries, but not committed ones.
+            state.peer_records = {
+                peer: PeerRecord(
+                    min(max(progress.match_index, progress.acknowledged_before), state.commit_index),
+                    progress.has_regressed,
+                    progress.has_diverged,
+                )
+                for peer, progress in self.progress.items()
+            }
         for read in self.reads.take_all():
             self._state.emit(Refused(read.token, Refusal.NOT_LEADER, None))
 

@@ -1,9 +1,10 @@
 """Which appends, heartbeats and snapshots a leader sends, and when."""
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 
 from iotdb_cluster.raft.effects import Send, SendSnapshot
-from iotdb_cluster.raft.messages import AppendRequest, Heartbeat
+from iotdb_cluster.raft.messages import AppendRequest, Heartbeat, LogCheck
 from iotdb_cluster.raft.progress import Progress
 from iotdb_cluster.raft.reads import ReadQueue
 from iotdb_cluster.raft.state import GroupState
@@ -78,8 +79,15 @@ class Sender:
                 if heartbeat is None:
                     heartbeat = Heartbeat(state.term, state.me, state.commit_index, self._reads.round)
                     self._reads.heartbeat_sent()
-                progress.heartbeat_sent(heartbeat, state.now_ms)
-                state.emit(Send(peer, heartbeat))
+                message = heartbeat if progress.is_checked else replace(heartbeat, check=self._check(peer, progress))
+                progress.heartbeat_sent(message, state.now_ms)
+                state.emit(Send(peer, message))
+
+    def _check(self, peer: NodeId, progress: Progress) -> LogCheck:
+        state = self._state
+        has_majority = state.log.term_at(state.commit_index) == state.term
+        forgotten = progress.acknowledged_before if progress.has_regressed else 0
+        return LogCheck(peer, state.log.history, forgotten, has_diverged=progress.has_diverged and has_majority)
 
     def _delay_appends(self, progress: Progress, until_ms: int) -> None:
         """Collect entries for a spare voter, so that one call and one sync carry many of them.

@@ -2,12 +2,14 @@
 
 from collections.abc import Callable
 
-from iotdb_cluster.errors import LogDiverged
+from iotdb_cluster.errors import EntriesContradicted, LogDiverged
 from iotdb_cluster.raft.effects import Committed, Effect, Role, SaveEntries, SaveHardState, SaveSnapshotPoint
 from iotdb_cluster.raft.events import ContextChanged
 from iotdb_cluster.raft.log import RaftLog
+from iotdb_cluster.raft.progress import PeerRecord
 from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.history import History
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, LeftMark, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
 
@@ -34,6 +36,7 @@ class GroupState:
         founded: bool,
         mark: LeftMark | None,
         now_ms: int,
+        stored_commit_index: LogIndex,
     ) -> None:
         self.me = me
         self.settings = settings
@@ -45,7 +48,14 @@ class GroupState:
         self.role = Role.FOLLOWER
         self.leader: NodeId | None = None
         self.commit_index: LogIndex = log.snapshot.index
+        self._stored_commit_index = stored_commit_index
         self.durable_index: LogIndex = log.last_index
+        self.checks_logs = False
+        """True once the cluster's format allows `LogCheck`, DIVERGED and TERM_START."""
+        self.leader_history: History = ()
+        """From the last `LogCheck`. A snapshot does not carry the history of its entries."""
+        self.peer_records: dict[NodeId, PeerRecord] = {}
+        """What this member knew of its peers when it last stepped down."""
         self.context = ContextChanged(BEFORE_FIRST, BEFORE_FIRST)
         self.knows_meta = False
         self._founding = Membership(voters=founders) if founders else None
@@ -57,6 +67,11 @@ class GroupState:
     @property
     def term(self) -> Term:
         return self.hard_state.term
+
+    @property
+    def kept_index(self) -> LogIndex:
+        """The last entry that this member must never drop. After a start, it is ahead of `commit_index`."""
+        return max(self.commit_index, self._stored_commit_index)
 
     @property
     def membership(self) -> Membership | None:
@@ -124,12 +139,9 @@ class GroupState:
         self.note_founding()
 
     def truncate_from(self, index: LogIndex) -> None:
-        """Drop entries that conflict with the leader's. If one of them is committed, a replica is damaged."""
-        if index <= self.commit_index:
-            raise LogDiverged(
-                f"node {self.me}: entry {self.log.id_at(index)} is committed (up to {self.commit_index}), "
-                f"but the leader of term {self.term} holds another one there"
-            )
+        """Drop entries that conflict with the leader's. If one of them is committed, the node must stop."""
+        if index <= self.kept_index:
+            raise EntriesContradicted(self.kept_index)
         self.log.truncate_from(index)
         self.durable_index = min(self.durable_index, index - 1)
         if self._save_from is not None:
@@ -163,13 +175,19 @@ class GroupState:
             raise LogDiverged(f"node {self.me}: the log holds no membership up to its applied entry {upto}")
         self.emit(SaveSnapshotPoint(self.log.snapshot, membership))
 
+    def check_snapshot(self, last: EntryId) -> None:
+        """Raise `EntriesContradicted` if a snapshot up to `last` would replace committed entries by others."""
+        if self.log.snapshot.index < last.index <= self.kept_index and not self.log.contains(last):
+            raise EntriesContradicted(self.kept_index)
+
     def install(self, last: EntryId, membership: Membership) -> bool:
         """Begin at a snapshot: everything up to `last` is committed, durable and applied.
 
         True if all entries were dropped, because the log lacked the snapshot's last entry.
         """
         self._flush_entries()
-        drop_log = self.log.install(last, membership)
+        self.check_snapshot(last)
+        drop_log = self.log.install(last, membership, self.leader_history)
         self.commit_index = last.index
         self.durable_index = last.index if drop_log else max(self.durable_index, last.index)
         self.note_founding()

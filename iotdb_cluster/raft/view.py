@@ -13,6 +13,7 @@ from iotdb_cluster.raft.replication import Leadership
 from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.raft.state import GroupState
 from iotdb_cluster.raft.succession import Offer
+from iotdb_cluster.types.history import CommittedHistory, history_up_to
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
 
@@ -76,6 +77,20 @@ class RaftView:
     def known_commit_index(self) -> LogIndex:
         """The highest commit index that this member knows of, its own or the leader's."""
         return max(self.commit_index, self._follower.heard_commit)
+
+    @property
+    def committed_history(self) -> CommittedHistory:
+        """The entries that this member has known to be committed, also before its start."""
+        index = self._state.kept_index
+        return CommittedHistory(history_up_to(self.log.history, index), index)
+
+    @property
+    def checks_logs(self) -> bool:
+        return self._state.checks_logs
+
+    def check_snapshot(self, last: EntryId) -> None:
+        """Raise `EntriesContradicted` if a snapshot up to `last` must not replace the state machine."""
+        self._state.check_snapshot(last)
 
     @property
     def durable_index(self) -> LogIndex:

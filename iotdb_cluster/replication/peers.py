@@ -5,6 +5,7 @@ from typing import Protocol
 
 from iotdb_cluster.raft.messages import Answer, Message
 from iotdb_cluster.replication.waiting import Outcome
+from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.links import Links
@@ -40,6 +41,9 @@ class Peers(Protocol):
 
     def tell_nearly_full(self, leader: Node, group: GroupId) -> None:
         """Tell the leader of a group that this node's disk is nearly full."""
+
+    def ask_history(self, to: Node, group: GroupId, on_done: Callable[[CommittedHistory | None], object]) -> None:
+        """Ask what a node has committed in a data group. `on_done` gets None if it does not answer."""
 
     def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
         """Call both ports of a node. `on_done` gets its links, or None unless both answer."""

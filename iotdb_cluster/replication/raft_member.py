@@ -7,7 +7,7 @@ from typing import assert_never
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.errors import OutcomeUnknown, RequestError
+from iotdb_cluster.errors import OutcomeUnknown, RequestError, UnfitReplica
 from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.raft import effects as fx
 from iotdb_cluster.raft.core import Raft
@@ -25,6 +25,8 @@ from iotdb_cluster.replication.waiting import (
     refuse,
 )
 from iotdb_cluster.types.entries import Entry, Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.history import history_up_to
 from iotdb_cluster.types.identity import META_GROUP, EntryId, GroupId, LogIndex, Node, NodeId
 
 log = structlog.get_logger()
@@ -56,6 +58,7 @@ class RaftMember(ABC):
         self.should_batch = False
         self._leads_alone = False
         self._log = log.bind(group="meta" if group == META_GROUP else group)
+        self._note_history(raft.log.snapshot.index)  # the start may have shortened the log
 
     # ---- the state machine ----
     @abstractmethod
@@ -98,9 +101,27 @@ class RaftMember(ABC):
         if self._queued_events is not None:
             self._queued_events.extend(events)
             return
-        for effect in self.raft.step_all(events, now_ms):
+        if not self.raft.checks_logs and supports(self.context.runtime.journal.format, Feature.LOG_CHECKS):
+            self.raft.begin_log_checks()
+        try:
+            effects = self.raft.step_all(events, now_ms)
+        except UnfitReplica as error:
+            error.group = self.group
+            raise
+        for effect in effects:
             self._carry_out(effect)
         self._note_step_result()
+
+    def check_snapshot(self, last: EntryId) -> None:
+        """Call this before a snapshot replaces the state machine. Raises `EntriesContradicted`."""
+        try:
+            self.raft.check_snapshot(last)
+        except UnfitReplica as error:
+            error.group = self.group
+            raise
+
+    def _note_history(self, upto: LogIndex) -> None:
+        self.context.runtime.journal.note_history(self.group, history_up_to(self.raft.log.history, upto))
 
     def _note_step_result(self) -> None:
         """Keep what every turn and every read asks of a member. Only a step changes it."""
@@ -151,6 +172,7 @@ class RaftMember(ABC):
                 else:
                     token.resolve(answer)
             case fx.Committed():
+                runtime.journal.note_commit(self.group, effect.entries[-1].index)
                 self._apply(effect.entries)
             case fx.SaveEntries():
                 runtime.journal.save_entries(self.group, effect.entries)
@@ -162,6 +184,7 @@ class RaftMember(ABC):
                 runtime.entries_saved(self.group, self.raft.last_id)
             case fx.SaveSnapshotPoint():
                 runtime.journal.save_snapshot_point(self.group, effect.last, effect.membership, effect.drop_log)
+                self._note_history(effect.last.index)
             case fx.Accepted():
                 assert isinstance(effect.token, ProposalBatch)
                 self._waiting.accepted(effect.token, effect.ids)
@@ -176,10 +199,20 @@ class RaftMember(ABC):
             case fx.SendSnapshot():
                 self._send_snapshot(effect)
             case fx.PeerRegressed():
+                remedy = "it gets the entries again" if effect.is_refilled else "run 'iotdb-cluster rejoin' there"
                 self._log.error(
-                    "peer_regressed", peer=effect.peer, acknowledged=effect.acknowledged, found=effect.found,
-                    way_out="its directory is an old copy: remove the node and add it again with an empty directory",
-                )  # fmt: skip
+                    "peer_regressed",
+                    peer=effect.peer,
+                    acknowledged=effect.acknowledged,
+                    found=effect.found,
+                    way_out=f"its directory is an old copy: {remedy}",
+                )
+            case fx.PeerDiverged():
+                self._log.error(
+                    "peer_diverged",
+                    peer=effect.peer,
+                    way_out="it has committed entries that this group has lost: save them by 'backup --from-dir' there",
+                )
             case _:
                 assert_never(effect)
 

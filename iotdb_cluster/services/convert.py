@@ -1,6 +1,7 @@
 """Converts messages of the Raft core, outcomes and enums to structs, and back. `wire` has checked the fields."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from iotdb_cluster.errors import MalformedInput, RequestError, StatusCode
@@ -12,6 +13,7 @@ from iotdb_cluster.raft.messages import (
     AppendRequest,
     Heartbeat,
     HeartbeatAnswer,
+    LogCheck,
     Message,
     TimeoutNow,
     Verdict,
@@ -21,6 +23,7 @@ from iotdb_cluster.raft.messages import (
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.rpc.transport import Invocation
+from iotdb_cluster.types.history import CommittedHistory, decode_history, encode_history
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.links import Links
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
@@ -76,6 +79,8 @@ def invocation(message: Message, me: Node, head: structs.Node | None) -> Invocat
                 regenerateIdentifier=False,
                 header=head,
             )
+            if message.check is not None:
+                return "checkLog", (_check_struct(request, message.check),)
             return "sendHeartBeat", (request,)
         case VoteRequest():
             election = _election_struct(message, me, head)
@@ -100,6 +105,16 @@ def answer(message: Message, result: Any) -> Answer:
             return VoteAnswer(verdict, term)
         case TimeoutNow():
             return HeartbeatAnswer(verdict, term)
+
+
+def _check_struct(request: structs.HeartBeatRequest, check: LogCheck) -> structs.CheckLogRequest:
+    return structs.CheckLogRequest(
+        heartbeat=request,
+        follower=check.follower,
+        history=encode_history(check.history),
+        forgotten=check.forgotten,
+        has_diverged=check.has_diverged,
+    )
 
 
 def _election_struct(message: VoteRequest, me: Node, head: structs.Node | None) -> structs.ElectionRequest:
@@ -134,8 +149,8 @@ def _verdict(number: int, own_term: int) -> tuple[Verdict, int]:
 def _heartbeat_answer(message: Heartbeat, result: Any) -> HeartbeatAnswer:
     if result.term >= 0:
         return HeartbeatAnswer(Verdict.STALE_TERM, _term(result.term))
-    if result.term == Verdict.NOT_IN_GROUP:
-        return HeartbeatAnswer(Verdict.NOT_IN_GROUP, message.term)
+    if result.term in (Verdict.NOT_IN_GROUP, Verdict.DIVERGED):
+        return HeartbeatAnswer(Verdict(result.term), message.term)
     if result.lastLogIndex is None or result.lastLogTerm is None:
         raise MalformedInput("a heartbeat was agreed to without the follower's last entry")
     return HeartbeatAnswer(Verdict.AGREE, message.term, EntryId(result.lastLogTerm, result.lastLogIndex))
@@ -161,6 +176,11 @@ def heartbeat(request: structs.HeartBeatRequest) -> Heartbeat:
     if request.commitLogIndex < 0:
         raise MalformedInput(f"a heartbeat with commit index {request.commitLogIndex}")
     return Heartbeat(_term(request.term), NodeId(request.leader.nodeIdentifier), request.commitLogIndex)
+
+
+def heartbeat_with_check(request: structs.CheckLogRequest) -> Heartbeat:
+    check = LogCheck(NodeId(request.follower), decode_history(request.history), request.forgotten, request.has_diverged)
+    return replace(heartbeat(request.heartbeat), check=check)
 
 
 def vote_request(request: structs.ElectionRequest, *, pre: bool = False, handover: bool = False) -> VoteRequest:
@@ -210,6 +230,14 @@ def refused_rows(plan: int, refused: Mapping[int, RequestError]) -> list[structs
     for row, error in refused.items():
         rows.setdefault(error, []).append(row)
     return [structs.RefusedRows(plan=plan, status=status_of(each), rows=encode_positions(rows[each])) for each in rows]
+
+
+def history_struct(committed: CommittedHistory) -> structs.CommittedHistory:
+    return structs.CommittedHistory(history=encode_history(committed.history), commit_index=committed.commit_index)
+
+
+def history_of(struct: structs.CommittedHistory) -> CommittedHistory:
+    return CommittedHistory(decode_history(struct.history), struct.commit_index)
 
 
 def links_struct(links: Links) -> structs.Links:

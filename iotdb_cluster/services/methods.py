@@ -46,6 +46,7 @@ def _raft_methods(service: RaftService) -> dict[str, Method]:
         "prove": Method(service.prove, ANYONE),
         "vote": Method(service.vote, NODE),
         "timeoutNow": Method(service.timeout_now, NODE),
+        "checkLog": Method(service.check_log, NODE),
         "propose": Method(service.propose, NODE),
         "readIndex": Method(service.read_index, NODE),
         "exile": Method(service.exile, NODE),
@@ -79,6 +80,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         # the extension
         "offerStore": Method(service.offer_store, NODE),
         "pullMove": Method(service.pull_move, NODE),
+        "committedHistory": Method(service.committed_history, NODE),
         "nearlyFull": Method(service.nearly_full, NODE),
         "findSeries": Method(queries.find_series, NODE),
         "gather": Method(queries.gather, NODE),

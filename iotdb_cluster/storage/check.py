@@ -41,6 +41,8 @@ def check_folder(disk: Disk, folder: str = "raft") -> list[Finding]:
         findings.append(
             Finding(IDENTITY_FILE, 0, f"node {found_identity.identifier} was removed: {why}", is_damage=False)
         )
+    if found_identity is not None and found_identity.unfit is not None:
+        findings.append(Finding(IDENTITY_FILE, 0, found_identity.unfit))
     if found_journal is None:
         findings += _damaged_segments(disk, folder)
     else:

@@ -11,12 +11,13 @@ from iotdb_cluster.storage.records import (
     EntriesRecord,
     GroupBase,
     HardStateRecord,
-    Record,
+    LogRecord,
     ResetRecord,
     SnapshotPointRecord,
     stored_size,
 )
 from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.history import History
 from iotdb_cluster.types.identity import EntryId, GroupId, HardState, LeftMark, LogIndex
 from iotdb_cluster.types.membership import Membership
 
@@ -26,7 +27,8 @@ class RecoveredGroup:
     """A group as it was last saved.
 
     If not `present`, the replica was dropped and only `mark` is left. `snapshot_membership` is None while the log
-    begins at index 1. `entries` follow `snapshot` without a gap.
+    begins at index 1. `entries` follow `snapshot` without a gap. `commit_index` may lag, and `history` may be outdated.
+    Both outlast a drop.
     """
 
     present: bool
@@ -35,6 +37,8 @@ class RecoveredGroup:
     snapshot_membership: Membership | None
     entries: tuple[Entry, ...]
     mark: LeftMark | None
+    commit_index: LogIndex = 0
+    history: History = ()
 
 
 @dataclass(slots=True)
@@ -80,6 +84,8 @@ class GroupLog:
         self.base = base
         self.base_sequence = base_sequence
         """The segment that holds the whole base. Later ones may change it."""
+        self.commit_index: LogIndex = 0
+        self.history: History = ()
         self._use = use
         self._entries: list[Entry] = []
         self._runs: list[_Run] = []
@@ -96,10 +102,17 @@ class GroupLog:
     def recovered(self) -> RecoveredGroup:
         base = self.base
         return RecoveredGroup(
-            base.present, base.hard_state, base.snapshot, base.membership, tuple(self._entries), base.mark
+            base.present,
+            base.hard_state,
+            base.snapshot,
+            base.membership,
+            tuple(self._entries),
+            base.mark,
+            self.commit_index,
+            self.history,
         )
 
-    def apply(self, record: Record, sequence: int) -> None:
+    def apply(self, record: LogRecord, sequence: int) -> None:
         """Apply a record written to segment `sequence`. Raise `Fault` if it does not fit."""
         if not self.base.present and not isinstance(record, ResetRecord):
             raise Fault(f"group {self.group} has no replica here and cannot save {type(record).__name__}")
@@ -116,6 +129,8 @@ class GroupLog:
             case ResetRecord(_, base):
                 self._forget(self.last_index)
                 self.base, self.base_sequence = base, sequence
+                if base.present:
+                    self.commit_index, self.history = 0, ()
             case CarriedRecord():
                 raise Fault("a carried record changes nothing and is never applied")
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from iotdb_cluster.errors import Corruption, Fault, StartRefused
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, release_too_old
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, release_too_old
 from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, NodeId, Start
 from iotdb_cluster.version import VERSION
 
@@ -58,6 +58,8 @@ class Identity:
     """Releases that do not read this format must not open the directory. Nothing in it has a later one."""
     release: str | None = None
     """The release that raised the format."""
+    unfit: str | None = None
+    """From format 5 on: why a replica in this directory must never run again, and what to do."""
 
     @property
     def start(self) -> Start:
@@ -74,6 +76,8 @@ class Identity:
 def encode_identity(identity: Identity) -> bytes:
     fields = asdict(identity)
     fields["cluster_id"] = None if identity.cluster_id is None else identity.cluster_id.hex()
+    if identity.unfit is None:
+        del fields["unfit"]
     number, release = fields.pop("format"), fields.pop("release")
     # Formats 1 and 2 both wrote the number 1, and refuse any other.
     content: dict[str, Any] = {"format": 1} if number == FORMAT_2 else {"format": number, "release": release}
@@ -117,6 +121,7 @@ def _from_fields(fields: dict[str, Any]) -> Identity:
         starts=tuple(Start(**start) for start in fields["starts"]),
         tombstone=None if tombstone is None else Tombstone(**tombstone),
         joins=fields["joins"] is True,
+        unfit=fields.get("unfit"),
     )
 
 
@@ -146,7 +151,9 @@ class IdentityStore:
         return self._write(Identity(identifier, address, joins=joins))
 
     def check_may_start(self) -> None:
-        """Raise `StartRefused` if the node was removed from its cluster."""
+        """Raise `StartRefused` if the node was removed from its cluster, or has stopped for good."""
+        if self.current.unfit is not None:
+            raise StartRefused(self.current.unfit)
         stone = self.current.tombstone
         if stone is not None:
             raise StartRefused(
@@ -216,6 +223,11 @@ class IdentityStore:
         if self.current.tombstone is not None:
             return self.current
         return self._write(replace(self.current, tombstone=tombstone))
+
+    def record_unfit(self, why: str) -> None:
+        """Never start this directory again. At its next start, the nodes that know the reason may be down."""
+        self.require_format(Feature.LOG_CHECKS.first_format)
+        self._write(replace(self.current, unfit=why))
 
     def _write(self, identity: Identity) -> Identity:
         self._disk.write_durably(self._path, encode_identity(identity))

@@ -2,6 +2,8 @@
 
 `recover` reads the log, `save_...` methods fill a buffer, and `sync` writes it as one batch. `maintain` begins new
 segments and removes old ones after copying what is still needed into the newest.
+
+`note_...` methods cause no sync. What they note is written with the next batch, or by `maintain` once writes pause.
 """
 
 from collections import Counter
@@ -17,10 +19,12 @@ from iotdb_cluster.storage.group_log import GroupLog, RecoveredGroup
 from iotdb_cluster.storage.journal_reader import Recovered, read_journal
 from iotdb_cluster.storage.paths import TEMPORARY_SUFFIX
 from iotdb_cluster.storage.records import (
+    CommitIndexRecord,
     EntriesRecord,
     GroupBase,
     HardStateRecord,
-    Record,
+    HistoryRecord,
+    LogRecord,
     ResetRecord,
     SnapshotPointRecord,
     encode_record,
@@ -38,18 +42,23 @@ from iotdb_cluster.storage.segment import (
 from iotdb_cluster.storage.settings import JournalSettings
 from iotdb_cluster.types.disk import AppendFile, Disk
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.identity import EntryId, GroupId, HardState, LeftMark
+from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
+from iotdb_cluster.types.history import TERM_START_BYTES, CommittedHistory, History
+from iotdb_cluster.types.identity import EntryId, GroupId, HardState, LeftMark, LogIndex
 from iotdb_cluster.types.membership import Membership
 
 _log = structlog.get_logger(__name__)
 _T = TypeVar("_T")
 _BASES_BYTES = 1024
 
+NOTES_SYNC_MS = 1_000
+"""Notes that were written in a pause are synced once it has lasted this long. Earlier, a write might wait for that."""
+
 
 class _Writer:
     """The newest segment.
 
-    Invariant: everything before `durable_to` was synced. Outside of a sync only marks follow it.
+    Invariant: everything before `durable_to` was synced. Outside of a sync only marks and notes follow it.
     """
 
     def __init__(self, header: SegmentHeader, file: AppendFile, end: SegmentEnd) -> None:
@@ -115,6 +124,12 @@ class Journal:
         self._now_ms = 0
         self._begun_ms = 0
         """When the newest segment began."""
+        self.format = FORMAT_2
+        """The cluster has at least this format. Notes stay in memory until it allows them."""
+        self._new_commits: set[GroupId] = set()
+        self._new_histories: set[GroupId] = set()
+        self._notes_sync_at_ms: int | None = None
+        """When to sync the notes of a pause; None if there are none."""
         self._spares: list[str] = []
         """Files of removed segments. New segments overwrite them, which makes their syncs faster."""
 
@@ -123,7 +138,28 @@ class Journal:
         if self._recovered is not None:
             raise Fault("the log was recovered twice")
         self._guarded(self._read_and_open)
+        if any(log.commit_index for log in self._state.groups.values()):
+            # The meta log shows the format only once it is applied, but the first election needs to know it.
+            self.use_format(Feature.STORED_COMMIT_INDEX.first_format)
         return {group: log.recovered() for group, log in self._state.groups.items()}
+
+    def use_format(self, number: int) -> None:
+        """The cluster has this format. The caller has raised the format of the directory."""
+        self.format = max(self.format, number)
+
+    def note_commit(self, group: GroupId, index: LogIndex) -> None:
+        """The entries up to `index`, which are durable here, are committed."""
+        log = self._state.groups[group]
+        if index > log.commit_index:
+            log.commit_index = index
+            self._new_commits.add(group)
+
+    def note_history(self, group: GroupId, history: History) -> None:
+        """Keep the history of the entries that the log drops."""
+        log = self._state.groups[group]
+        if history != log.history:
+            log.history = history
+            self._new_histories.add(group)
 
     def saved(self, group: GroupId) -> RecoveredGroup:
         """What `recover` would return for a group after the next `sync`."""
@@ -163,6 +199,13 @@ class Journal:
         log = self._state.groups.get(group)
         return None if log is None else log.base.mark
 
+    def dropped_history(self, group: GroupId) -> CommittedHistory:
+        """What a dropped replica had committed. It is empty for any other group."""
+        log = self._state.groups.get(group)
+        if log is None or log.base.present:
+            return CommittedHistory((), 0)
+        return CommittedHistory(log.history, log.commit_index)
+
     def sync(self) -> None:
         """Make everything saved durable with one write and one sync."""
         if self._unsynced_bytes or self._failed:
@@ -172,7 +215,7 @@ class Journal:
         """Do one bounded step of housekeeping between turns. True if more is to be done now.
 
         A step begins a new segment, or copies data out of the oldest one. If nothing was written since the last call,
-        it marks the log as durable.
+        it marks the log as durable, and writes the notes.
         """
         self._now_ms = now_ms
         self.sync()
@@ -235,7 +278,7 @@ class Journal:
         self._failed = False
         return result
 
-    def _save(self, record: Record) -> None:
+    def _save(self, record: LogRecord) -> None:
         if self._failed:
             raise StorageFailure("save", self._folder, "the log failed before or is closed")
         log = self._state.groups.get(record.group)
@@ -244,8 +287,25 @@ class Journal:
         log.apply(record, self._current.header.sequence)
         self._unsynced_bytes += encode_record(record, self._parts)
 
+    @property
+    def _has_notes(self) -> bool:
+        return bool(self._new_commits or self._new_histories) and supports(self.format, Feature.STORED_COMMIT_INDEX)
+
+    def _encode_notes(self, parts: list[bytes]) -> None:
+        if not self._has_notes:
+            return
+        groups = self._state.groups
+        for group in sorted(self._new_commits):
+            encode_record(CommitIndexRecord(group, groups[group].commit_index), parts)
+        for group in sorted(self._new_histories):
+            encode_record(HistoryRecord(group, groups[group].history), parts)
+        self._new_commits.clear()
+        self._new_histories.clear()
+
     def _write_batch(self) -> None:
         begun_at_s = perf_counter()
+        self._encode_notes(self._parts)
+        self._notes_sync_at_ms = None
         self._current.write_durably(bytearray().join(self._parts), self._state.needed_from)
         self._parts = [batch_room()]
         self._unsynced_bytes = 0
@@ -306,8 +366,11 @@ class Journal:
             self._begin_segment(SegmentHeader(sequence + 1, writer.end, self._state.needed_from))
         elif self._oldest_should_go(is_quiet=is_quiet):
             self._carry_over()
-        elif not self._has_mark and is_quiet:
+        elif is_quiet and (not self._has_mark or self._has_notes):
             self._write_mark()
+        elif self._notes_sync_at_ms is not None and self._now_ms >= self._notes_sync_at_ms:
+            self._notes_sync_at_ms = None
+            writer.sync()
         self._quiet_at = self._current.end.length
         return self._oldest_should_go(is_quiet=is_quiet)
 
@@ -317,12 +380,16 @@ class Journal:
         return length > slack and self.total_bytes > 2 * (self._state.use.total + slack)
 
     def _write_mark(self) -> None:
-        """Record that everything before is durable. Losing this mark does no harm, so there is no sync."""
-        self._current.write(bytearray(batch_room()), self._state.needed_from)
+        """Record that everything before is durable, and add the notes. Nobody waits for them, so there is no sync."""
+        if self._has_notes and self._notes_sync_at_ms is None:
+            self._notes_sync_at_ms = self._now_ms + NOTES_SYNC_MS
+        parts = [batch_room()]
+        self._encode_notes(parts)
+        self._current.write(bytearray().join(parts), self._state.needed_from)
         self._has_mark = True
 
     def _write_last_mark(self) -> None:
-        if not self._has_mark:
+        if not self._has_mark or self._has_notes:
             self._write_mark()
         self._current.sync()
 
@@ -353,8 +420,10 @@ class Journal:
 
     @property
     def _segment_limit(self) -> int:
-        """Size at which a segment ends. It must exceed by far the bases of all groups."""
-        return max(self._settings.segment_max_bytes, _BASES_BYTES * len(self._state.groups))
+        """Size at which a segment ends. It must exceed by far the bases and histories of all groups."""
+        logs = self._state.groups.values()
+        carried = sum(_BASES_BYTES + 4 * TERM_START_BYTES * len(log.history) for log in logs)
+        return max(self._settings.segment_max_bytes, carried)
 
     def _carry_over(self) -> None:
         """Copy some needed data from the oldest segment to the newest. Remove the oldest once it is empty."""
@@ -365,6 +434,9 @@ class Journal:
         for group in sorted(state.groups):
             while budget > 0 and (record := state.groups[group].carry_over(oldest, newest, budget)) is not None:
                 budget -= encode_record(record, self._parts)
+                # The oldest segment may hold the last notes of this group.
+                self._new_commits.add(group)
+                self._new_histories.add(group)
             is_empty = is_empty and budget > 0
         if not is_empty:
             self._write_batch()

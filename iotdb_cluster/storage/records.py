@@ -10,7 +10,8 @@ from enum import IntEnum
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, GroupId, HardState, LeftMark, NodeId
+from iotdb_cluster.types.history import History, decode_history, encode_history
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, GroupId, HardState, LeftMark, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.values import value
 
@@ -18,6 +19,7 @@ _FRAME = struct.Struct(">IBq")
 _ENTRY = struct.Struct(">qqBI")
 _HARD_STATE = struct.Struct(">q?i")
 _ENTRY_ID = struct.Struct(">qq")
+_INDEX = struct.Struct(">q")
 _FLAG = struct.Struct(">?")
 _SIZE = struct.Struct(">I")
 _LENGTH_BYTES = 4
@@ -32,6 +34,8 @@ class RecordKind(IntEnum):
     SNAPSHOT_POINT = 3
     RESET = 4
     CARRIED = 5
+    COMMIT_INDEX = 6
+    HISTORY = 7
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +97,24 @@ class CarriedRecord:
     entries: Sequence[Entry]
 
 
-Record = HardStateRecord | EntriesRecord | SnapshotPointRecord | ResetRecord | CarriedRecord
+@value
+class CommitIndexRecord:
+    """From format 5 on: the entries up to `index` are committed. It holds until a new replica is created."""
+
+    group: GroupId
+    index: LogIndex
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryRecord:
+    """From format 5 on: the history of the entries that the log no longer has. It holds as long as the commit index."""
+
+    group: GroupId
+    history: History
+
+
+LogRecord = HardStateRecord | EntriesRecord | SnapshotPointRecord | ResetRecord | CarriedRecord
+Record = LogRecord | CommitIndexRecord | HistoryRecord
 
 
 def stored_size(entries: Sequence[Entry]) -> int:
@@ -115,6 +136,10 @@ def encode_record(record: Record, parts: list[bytes]) -> int:
             return _framed(parts, RecordKind.RESET, group, _base(base))
         case CarriedRecord(group, base, entries):
             return _framed(parts, RecordKind.CARRIED, group, _base(base), entries)
+        case CommitIndexRecord(group, index):
+            return _framed(parts, RecordKind.COMMIT_INDEX, group, _INDEX.pack(index))
+        case HistoryRecord(group, history):
+            return _framed(parts, RecordKind.HISTORY, group, encode_history(history))
 
 
 def _framed(parts: list[bytes], kind: RecordKind, group: GroupId, payload: bytes, entries: Sequence[Entry] = ()) -> int:
@@ -185,6 +210,13 @@ class _Reader:
     def entry_id(self) -> EntryId:
         return EntryId(*_ENTRY_ID.unpack_from(self._data, self._take(_ENTRY_ID.size)))
 
+    def index(self) -> LogIndex:
+        return int(_INDEX.unpack_from(self._data, self._take(_INDEX.size))[0])
+
+    def history(self) -> History:
+        """Read a history up to the end of the record."""
+        return decode_history(self._data[self._take(self._end - self._position) : self._end])
+
     def membership(self, length: int | None = None) -> Membership:
         """Read a membership of `length` bytes, or up to the end of the record."""
         start = self._take(self._end - self._position if length is None else length)
@@ -235,6 +267,10 @@ def _decode(reader: _Reader, kind: int, group: GroupId) -> Record:
             record = ResetRecord(group, reader.base())
         case RecordKind.CARRIED:
             record = CarriedRecord(group, reader.base(), reader.entries())
+        case RecordKind.COMMIT_INDEX:
+            record = CommitIndexRecord(group, reader.index())
+        case RecordKind.HISTORY:
+            record = HistoryRecord(group, reader.history())
         case _:
             raise MalformedInput(f"a record has the unknown kind {kind}")
     reader.finish()

@@ -11,14 +11,17 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.group_log import GroupLog, SegmentUse
 from iotdb_cluster.storage.records import (
     CarriedRecord,
+    CommitIndexRecord,
     EntriesRecord,
     GroupBase,
     HardStateRecord,
+    HistoryRecord,
     Record,
     ResetRecord,
     SnapshotPointRecord,
 )
 from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.history import History
 from iotdb_cluster.types.identity import GroupId, LogIndex
 
 
@@ -28,6 +31,8 @@ class _GroupReplay:
     def __init__(self) -> None:
         self.base = GroupBase()
         self.base_sequence: int | None = None
+        self._commit_index: LogIndex = 0
+        self._history: History = ()
         # All indexes are between `_first` and `_last`.
         self._entries: dict[LogIndex, tuple[Entry, int]] = {}
         self._first: LogIndex = 1
@@ -45,15 +50,22 @@ class _GroupReplay:
             case ResetRecord(_, base):
                 self.base, self.base_sequence = base, sequence
                 self._entries, self._first, self._last = {}, 1, 0
+                if base.present:
+                    self._commit_index, self._history = 0, ()
             case CarriedRecord(_, base, entries):
                 self.base, self.base_sequence = base, sequence
                 self._add(list(entries), sequence)
+            case CommitIndexRecord(_, index):
+                self._commit_index = index
+            case HistoryRecord(_, history):
+                self._history = history
 
     def finish(self, group: GroupId, use: SegmentUse) -> GroupLog:
         """Return the group's log. Raise `MalformedInput` if something is missing."""
         if self.base_sequence is None:
             raise MalformedInput(f"the beginning of group {group} is missing")
         log = GroupLog(group, use, self.base, self.base_sequence)
+        log.commit_index, log.history = self._commit_index, self._history
         placed = [self._entries[index] for index in sorted(self._entries)]
         term = self.base.snapshot.term
         for expected, (entry, _) in enumerate(placed, log.first_index):

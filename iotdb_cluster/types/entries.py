@@ -34,6 +34,8 @@ class EntryKind(IntEnum):
     """Meta log: all nodes can read a newer format, so the cluster uses it from here on."""
     BACKUP = 25
     """Meta log: a backup was made, or a step of a restore."""
+    TERM_START = 26
+    """The first entry of a term, in place of EMPTY_CONTENT. Body: a random number (`types/history.py`)."""
     ROLLUP = 30
     """Meta log: a step of continuous queries."""
     SPREAD = 31
@@ -64,6 +66,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.ROLLUP: FORMAT_4,
     EntryKind.SPREAD: FORMAT_4,
     EntryKind.PURGE: FORMAT_5,
+    EntryKind.TERM_START: FORMAT_5,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""
 

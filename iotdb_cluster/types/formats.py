@@ -48,7 +48,8 @@ class Feature(Enum):
 
     DECLINED_HANDOVERS = FORMAT_5, "hand-overs that their target can decline"
 
-    STORED_COMMIT_INDEX = FORMAT_5, "commit indexes in the log"
+    STORED_COMMIT_INDEX = FORMAT_5, "commit indexes and histories of terms in the log"
+    LOG_CHECKS = FORMAT_5, "comparisons of a member's log with the history of its group"
 
     DATABASE_GENERATIONS = FORMAT_5, "databases with a generation"
 

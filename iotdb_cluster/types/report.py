@@ -38,6 +38,8 @@ class GroupReport:
     """Members without a vote, ascending."""
     regressed: tuple[NodeId, ...] = ()
     """Only from the leader: the voters that have lost entries which they acknowledged, ascending."""
+    diverged: tuple[NodeId, ...] = ()
+    """Only from the leader: the members that have committed entries which the group has lost, ascending."""
     may_lag_by_move: bool | None = None
     """If this replica is behind, it may still be copying the files of a move into its group. None before 0.4."""
 

@@ -24,11 +24,22 @@ class CatalogAnswer(_Struct):
     nodes: Sequence[str]
     createdAt: dict[str, int] | None = ...
 
+class CheckLogRequest(_Struct):
+    heartbeat: HeartBeatRequest
+    follower: int
+    history: bytes
+    forgotten: int
+    has_diverged: bool
+
 class ClaimedTagKeys(_Struct):
     status: TSStatus
     version: int
     found: Sequence[PathKeys] | None = ...
     separatesPolicies: bool
+
+class CommittedHistory(_Struct):
+    history: bytes
+    commit_index: int
 
 class ElectionRequest(_Struct):
     term: int

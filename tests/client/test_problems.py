@@ -132,6 +132,11 @@ def test_a_regressed_member_is_not_also_called_silent_or_behind(third):
     assert_only(found, "node_regressed", THIRD, "in data 2", "old copy")
 
 
+def test_a_member_that_stopped_to_keep_lost_entries_is_not_called_silent():
+    found = over_time(lambda _: [healthy(1, group(2, 1, 1, diverged=(3,))), healthy(2)], 9)
+    assert_only(found, "node_diverged", THIRD, "in data 2", "--from-dir")
+
+
 def test_a_node_with_another_format():
     conflict = {"127.0.0.1:9003": "install release 0.4.0"}
     found = problems(healthy(1, format_conflicts=conflict), healthy(2, format_conflicts=conflict), healthy(3))
@@ -322,6 +327,6 @@ def test_the_report_of_an_older_node_shows_no_problem_for_the_fields_that_it_lac
         del raw[name]
     del raw["called_by"], raw["foreign_members"]
     for each in raw["groups"]:
-        del each["regressed"], each["may_lag_by_move"]
+        del each["regressed"], each["diverged"], each["may_lag_by_move"]
     del raw["moves"][0]["idle_ms"], raw["moves"][0]["lacks_room"]
     assert () == over_time(lambda _: [Report.from_json(json.dumps(raw)), healthy(1), healthy(2)], 9)

@@ -12,6 +12,7 @@ from iotdb_cluster.raft.effects import (
     Accepted,
     Committed,
     Effect,
+    PeerDiverged,
     PeerRegressed,
     ReadConfirmed,
     Refused,
@@ -179,6 +180,7 @@ class Group:
             founded=disk.is_founded or not self.founders,
             mark=disk.mark,
             now_ms=self.now_ms,
+            stored_commit_index=disk.commit_index,
         )
 
     def crash(self, *numbers: int) -> None:
@@ -231,7 +233,15 @@ class Group:
                 member.applied += entries
                 member.disk.is_founded = True
                 self.note("applies", member, entries)
-            case Accepted() | Refused() | ReadConfirmed() | RoleChanged() | SendSnapshot() | PeerRegressed():
+            case (
+                Accepted()
+                | Refused()
+                | ReadConfirmed()
+                | RoleChanged()
+                | SendSnapshot()
+                | PeerRegressed()
+                | PeerDiverged()
+            ):
                 self.note("says", member, effect)
 
     def _speak(self, member: Member, effect: Send | Reply) -> None:

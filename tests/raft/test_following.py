@@ -84,7 +84,7 @@ def test_a_truncation_at_or_below_the_commit_index_stops_the_node() -> None:
     append(group, FOUNDING, *OLD)
     beat(group, 3)
     assert 3 == group[2].commit_index
-    with pytest.raises(LogDiverged, match="entry EntryId\\(term=1, index=3\\) is committed"):
+    with pytest.raises(LogDiverged, match="has committed the entries up to 3"):
         append(group, EntryId(1, 2), entry(2, 3, "other"))
 
 

@@ -9,6 +9,7 @@ from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
 from tests.sim.bugs.cluster.handover_bugs import BUGS as HANDOVER_BUGS
 from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, RESTART_BUG
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
+from tests.sim.bugs.cluster.old_copy_bugs import BUGS as OLD_COPY_BUGS
 from tests.sim.bugs.cluster.progress_bugs import BUGS as PROGRESS_BUGS
 from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
 from tests.sim.bugs.cluster.spread_bugs import OLD_TABLE_BUGS
@@ -17,6 +18,7 @@ from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.install_scene import fault_of_discards, fault_of_restarts
 from tests.sim.cluster.moving_scene import fault_of_blocks
+from tests.sim.cluster.old_copy_scene import fault_of_lost_writes
 from tests.sim.cluster.spread_scene import fault_of_old_tables
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.world import run_seed
@@ -102,6 +104,8 @@ def all_hunts() -> Iterator[Callable[[], Hunt]]:
     yield partial(hunt, BLOCK_BUG, fault_of_blocks)
     yield partial(hunt, RESTART_BUG, fault_of_restarts)
     yield partial(hunt, DISCARD_BUG, fault_of_discards)
+    for bug in OLD_COPY_BUGS:
+        yield partial(hunt, bug, fault_of_lost_writes)
     for bug in OLD_TABLE_BUGS:
         yield partial(hunt, bug, fault_of_old_tables)
     for bug, fault_of_scene in HANDOVER_BUGS:

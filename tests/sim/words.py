@@ -67,7 +67,8 @@ def of_message(message: Message) -> str:
         case AppendRequest():
             return f"append term {message.term} behind {of_id(message.prev)}: {of_entries(message.entries)}"
         case Heartbeat():
-            return f"heartbeat term {message.term}, commit {message.commit_index}, round {message.round}"
+            check = "" if message.check is None else ", check your log"
+            return f"heartbeat term {message.term}, commit {message.commit_index}, round {message.round}{check}"
         case TimeoutNow():
             meta = "" if message.meta_applied is None else f", if meta {message.meta_applied} is applied"
             return f"{'would you campaign?' if message.pre else 'campaign now,'} term {message.term}{meta}"
@@ -140,6 +141,8 @@ def of_effect(effect: fx.Effect) -> str:
             return f"-> {to}: a snapshot from {at_least} on"
         case fx.PeerRegressed(peer, acknowledged, found):
             return f"{peer} had acknowledged {acknowledged} and now ends at {found}"
+        case fx.PeerDiverged(peer):
+            return f"{peer} has committed entries that the majority lacks"
 
 
 def of_member(raft: Raft) -> str:

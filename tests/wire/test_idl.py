@@ -119,9 +119,9 @@ def test_other_fields_have_no_defaults() -> None:
 
 
 def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_of_the_data_port() -> None:
-    shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "probe", "report"}
+    shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "probe", "report", "checkLog"}
     queries = {"findSeries", "gather", "extent", "openRows", "fetchRows", "runningQueries"}
-    queries |= {"offerStore", "pullMove", "nearlyFull"}
+    queries |= {"offerStore", "pullMove", "nearlyFull", "committedHistory"}
     described_methods = {}
     for name, mirrored in (("MetaExtension", "TSMetaService"), ("DataExtension", "TSDataService")):
         service = described_service(getattr(EXTENSION, name))

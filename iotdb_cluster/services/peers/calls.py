@@ -28,6 +28,7 @@ from iotdb_cluster.rpc.transport import Invocation, Lane, Port, Transport
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.peers.error_kinds import typed_error
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.links import Links
@@ -84,6 +85,21 @@ class PeerCalls:
 
     def tell_nearly_full(self, leader: Node, group: GroupId) -> None:
         self._tell(leader, Port.DATA, (Lane.REPORT, group), ("nearlyFull", (self.header_of(group),)))
+
+    def ask_history(self, to: Node, group: GroupId, on_done: Callable[[CommittedHistory | None], object]) -> None:
+        def answered(struct: structs.CommittedHistory) -> None:
+            history = None
+            try:
+                history = convert.history_of(struct)
+            except MalformedInput as error:
+                log.info("peer_answer_not_understood", peer=str(to), reason=error.message)
+            on_done(history)
+
+        def failed() -> None:
+            on_done(None)
+
+        call = "committedHistory", (self.header_of(group),)
+        self._tell(to, Port.DATA, REPORTS, call, then=answered, on_error=failed)
 
     def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
         def ask(port: Port, then: Callable[[structs.Links], None]) -> None:

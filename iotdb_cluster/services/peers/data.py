@@ -24,6 +24,7 @@ from iotdb_cluster.services.convert import ordinal
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
@@ -121,6 +122,18 @@ class DataService(RaftService):
         else:
             content, places = await member.offer_move(record, self._read_deadline(), fenced=fenced)
         return structs.PullMoveAnswer(content=content.encode(), paths=list(places))
+
+    async def committed_history(self, header: structs.Node | None, caller: Caller) -> structs.CommittedHistory:
+        """Extension: what the replica of this node has committed, or had when it was dropped."""
+        runtime = self._node.context.runtime
+
+        def look() -> CommittedHistory:
+            member = self._raft_member(header)
+            if member is None:
+                return runtime.journal.dropped_history(convert.group_of(header))
+            return member.raft.committed_history
+
+        return convert.history_struct(await runtime.run_in_turn(look).within(self._read_deadline()))
 
     def nearly_full(self, header: structs.Node, caller: Caller) -> None:
         member = self._data_member(header)

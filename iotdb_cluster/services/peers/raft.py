@@ -153,6 +153,16 @@ class RaftService:
             response.followerIdentifier = self._node.context.me.identifier
         return response
 
+    async def check_log(self, request: structs.CheckLogRequest, caller: Caller) -> structs.HeartBeatResponse:
+        """Extension: a heartbeat whose receiver first compares its log with that of the leader."""
+        header = None if self._port is Port.META else request.heartbeat.header
+        message, member = convert.heartbeat_with_check(request), self._raft_member(header)
+        answer = (
+            HeartbeatAnswer(Verdict.NOT_IN_GROUP, message.term) if member is None else await member.receive(message)
+        )
+        assert isinstance(answer, HeartbeatAnswer)
+        return convert.heartbeat_response(answer, self._node.context.me, header)
+
     def _heartbeat_of_a_blind_node(self, request: structs.HeartBeatRequest) -> structs.HeartBeatResponse:
         if self._port is Port.DATA or self._node.cluster.state.table is not None:
             return structs.HeartBeatResponse(term=int(Verdict.NOT_IN_GROUP), requirePartitionTable=False)

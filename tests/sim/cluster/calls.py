@@ -29,7 +29,7 @@ OnDone = Callable[[Any], None]
 REPEATABLE = frozenset(
     {
         "sendHeartBeat", "startElection", "vote", "timeoutNow", "appendEntries", "appendEntry", "sendSnapshot",
-        "requestCommitIndex", "readIndex", "readFile",
+        "requestCommitIndex", "readIndex", "readFile", "checkLog", "committedHistory",
     }
 )  # fmt: skip
 """Calls that the network may bring twice; two arrivals of a write would be two writes, which TCP does not do."""

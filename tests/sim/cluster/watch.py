@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from iotdb_cluster.controllers.group_maker import log_of
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.pending import Pending
@@ -18,6 +19,7 @@ from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.storage.group_log import RecoveredGroup
 from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import (
     BEFORE_FIRST,
     META_GROUP,
@@ -48,7 +50,7 @@ class GroupWatch:
     def __init__(self, name: str, ledger: Ledger, fault: Fault, tell: Fault) -> None:
         self.name = name
         self.ledger = ledger
-        self.shadows: dict[NodeId, SimulatedDisk] = {}
+        self.shadows: dict[NodeId, Shadow] = {}
         self._fault = fault
         self._tell = tell
 
@@ -84,12 +86,18 @@ class Watch:
     """All groups of a world. `fault` is told of each violation, `tell` of who comes to lead."""
 
     def __init__(self, fault: Fault, tell: Fault) -> None:
-        self._fault = fault
+        self._report = fault
         self._tell = tell
+        self.is_on = True
+        """False once a scene has made a majority forget entries. Raft promises nothing then."""
         self.groups: dict[GroupId, GroupWatch] = {}
-        self.moves = MoveWatch(fault)
-        self._meta = MetaWatch(fault, self.moves.heard)
+        self.moves = MoveWatch(self._fault)
+        self._meta = MetaWatch(self._fault, self.moves.heard)
         self._applied: dict[tuple[NodeId, int, GroupId], LogIndex] = {}
+
+    def _fault(self, what: str) -> None:
+        if self.is_on:
+            self._report(what)
 
     @property
     def elections(self) -> int:
@@ -113,7 +121,8 @@ class Watch:
                 if type(event) is Received:
                     self._hear_answer(watch, node, incarnation, event)
             effects = step_all(taken, now_ms)
-            watch.stepped(Step(node, incarnation, before, taken, effects, raft))
+            if self.is_on:
+                watch.stepped(Step(node, incarnation, before, taken, effects, raft))
             return effects
 
         send = member._send
@@ -149,7 +158,7 @@ class Watch:
             if progress.match_index > log.last_index or progress.next_index <= progress.match_index:
                 self._fault(f"12: {raft.me} takes {peer} for matched at {progress.match_index} of {log.last_id}")
 
-    def shadow(self, node: NodeId, group: GroupId) -> SimulatedDisk:
+    def shadow(self, node: NodeId, group: GroupId) -> "Shadow":
         """What a node has durably of a group."""
         watch = self.groups.get(group)
         if watch is None:
@@ -177,9 +186,26 @@ class Watch:
                     f"14: {node} in {_name(group)} starts with {_content(recovered)[:2]}, durable was "
                     f"{_shadow_content(shadow)[:2]}, or with the last batch {_shadow_content(after)[:2]}"
                 )
+            if same_disk:
+                self._check_commit_index(node, group, recovered)
+            shadow.least_stored_commit = shadow.most_stored_commit = shadow.noted_commit_index = recovered.commit_index
             shadow.unsynced.clear()
             shadow.hard_state, shadow.snapshot = recovered.hard_state, recovered.snapshot
             shadow.membership, shadow.entries = recovered.snapshot_membership, list(recovered.entries)
+
+    def _check_commit_index(self, node: NodeId, group: GroupId, recovered: RecoveredGroup) -> None:
+        """The stored index is at least that of the last sync, and names a committed entry that the node has (14)."""
+        shadow, index = self.shadow(node, group), recovered.commit_index
+        if not shadow.least_stored_commit <= index <= shadow.most_stored_commit:
+            self._fault(
+                f"14: {node} in {_name(group)} starts with the commit index {index}. It was "
+                f"{shadow.least_stored_commit} at the last sync, and never above {shadow.most_stored_commit}"
+            )
+        log = log_of(recovered)
+        if index > log.snapshot.index and not (
+            index <= log.last_index and self.groups[group].ledger.is_committed(log.id_at(index))
+        ):
+            self._fault(f"14: {node} in {_name(group)} has stored the commit index {index}, but lacks that entry")
 
     def _group(self, member: RaftMember) -> GroupWatch:
         watch = self.groups[member.group]
@@ -209,6 +235,10 @@ class Dropped:
 
 class Shadow(SimulatedDisk):
     """What is durable of a group, where a replica may be dropped and made again."""
+
+    least_stored_commit: LogIndex = 0
+    most_stored_commit: LogIndex = 0
+    """The commit index that a start may find lies between these two."""
 
     def drop(self, mark: LeftMark) -> None:
         """Take a drop, which is not durable yet."""
@@ -249,14 +279,19 @@ class WatchedJournal(Journal):
         return found
 
     def create_group(self, group: GroupId) -> HardState:
-        self.watch.shadow(self.node, group)
+        shadow = self.watch.shadow(self.node, group)
+        shadow.least_stored_commit = shadow.noted_commit_index = 0
         return super().create_group(group)
+
+    def note_commit(self, group: GroupId, index: LogIndex) -> None:
+        super().note_commit(group, index)
+        shadow = self.watch.shadow(self.node, group)
+        shadow.noted_commit_index = max(shadow.noted_commit_index, index)
+        shadow.most_stored_commit = max(shadow.most_stored_commit, index)
 
     def drop_group(self, group: GroupId, mark: LeftMark) -> None:
         super().drop_group(group, mark)
-        shadow = self.watch.shadow(self.node, group)
-        assert isinstance(shadow, Shadow)
-        shadow.drop(mark)
+        self.watch.shadow(self.node, group).drop(mark)
 
     def save_hard_state(self, group: GroupId, state: HardState) -> None:
         super().save_hard_state(group, state)
@@ -271,10 +306,13 @@ class WatchedJournal(Journal):
         self.watch.shadow(self.node, group).write(SaveSnapshotPoint(last, membership, drop_log))
 
     def sync(self) -> None:
+        stores_commits = self.unsynced_bytes > 0 and supports(self.format, Feature.STORED_COMMIT_INDEX)
         super().sync()
         for group in self.watch.groups.values():
-            if self.node in group.shadows:
-                group.shadows[self.node].sync()
+            if (shadow := group.shadows.get(self.node)) is not None:
+                shadow.sync()
+                if stores_commits:
+                    shadow.least_stored_commit = max(shadow.least_stored_commit, shadow.noted_commit_index)
 
 
 def _content(found: RecoveredGroup) -> tuple[object, ...]:

@@ -7,7 +7,8 @@ from typing import Self
 from iotdb_cluster.raft.effects import SaveEntries, SaveHardState, SaveSnapshotPoint
 from iotdb_cluster.raft.log import RaftLog
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, LeftMark
+from iotdb_cluster.types.history import History
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, LeftMark, LogIndex
 from iotdb_cluster.types.membership import Membership
 
 Save = SaveHardState | SaveEntries | SaveSnapshotPoint
@@ -24,6 +25,10 @@ class SimulatedDisk:
         self.mark: LeftMark | None = None
         self.is_founded = False
         self.unsynced: list[Save] = []
+        self.history: History = ()
+        self.commit_index: LogIndex = 0
+        self.noted_commit_index: LogIndex = 0
+        """It becomes durable with the next write."""
 
     def write(self, save: Save) -> None:
         """Take a write, which is not durable yet."""
@@ -31,6 +36,8 @@ class SimulatedDisk:
 
     def sync(self) -> None:
         """Make everything durable that was written so far."""
+        if self.unsynced:
+            self.commit_index = self.noted_commit_index
         for save in self.unsynced:
             self._carry_out(save)
         self.unsynced.clear()
@@ -83,7 +90,13 @@ class SimulatedDisk:
         self.snapshot, self.membership = BEFORE_FIRST, None
         self.hard_state = mark.hard_state
         self.mark = mark
+        self.history, self.commit_index, self.noted_commit_index = (), 0, 0
 
     def read_log(self) -> RaftLog:
         """The log as it is found after a restart."""
-        return RaftLog(snapshot=self.snapshot, snapshot_membership=self.membership, entries=self.entries)
+        return RaftLog(
+            snapshot=self.snapshot,
+            snapshot_membership=self.membership,
+            entries=self.entries,
+            snapshot_history=self.history,
+        )

@@ -34,6 +34,7 @@ from iotdb_cluster.raft.events import (
     Tick,
 )
 from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.history import history_up_to
 from iotdb_cluster.types.identity import BEFORE_FIRST, LogIndex, NodeId, Term
 from tests.sim.group.disk import SimulatedDisk
 from tests.sim.group.machine import Image, Machine
@@ -282,7 +283,10 @@ class SimulatedNode:
         elif kind is SaveEntries or kind is SaveHardState or kind is SaveSnapshotPoint:
             assert isinstance(effect, SaveEntries | SaveHardState | SaveSnapshotPoint)
             self.disk.write(effect)
+            if isinstance(effect, SaveSnapshotPoint) and self.raft is not None:
+                self.disk.history = history_up_to(self.raft.log.history, effect.last.index)
         elif isinstance(effect, Committed):
+            self.disk.noted_commit_index = max(self.disk.noted_commit_index, effect.entries[-1].index)
             self._apply(effect)
         elif isinstance(effect, Accepted):
             assert isinstance(effect.token, Batch)

@@ -5,9 +5,8 @@ from hashlib import blake2b
 from random import Random
 
 from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.effects import Committed, Effect, PeerRegressed, Role, RoleChanged
+from iotdb_cluster.raft.effects import Committed, Effect, PeerDiverged, PeerRegressed, Role, RoleChanged
 from iotdb_cluster.raft.events import Event, Received, SnapshotSent
-from iotdb_cluster.raft.log import RaftLog
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -46,6 +45,8 @@ class GroupWorld:
         self._show = show
         self._hash = blake2b(digest_size=16)
         self._randoms = {name: self.random_for(name) for name in ("disk", "raft")}
+        self.checks_logs = self.random_for("format").random() < 2 / 3
+        """Whether the group has the format that compares histories. No member may ever stop because of that."""
         self.oracle = Oracle()
         self.steps = 0
         self.digests: dict[LogIndex, int] = {}
@@ -133,7 +134,7 @@ class GroupWorld:
         if image.last.index > log.snapshot.index and not log.contains(image.last):
             # The snapshot was installed, its point in the log was lost with the power.
             disk.snapshot, disk.membership, disk.entries = image.last, image.membership, []
-            log = RaftLog(snapshot=image.last, snapshot_membership=image.membership)
+            log = disk.read_log()
         founders = (
             self.membership.voters if self.knobs.is_founding and number in self.membership.voters else frozenset()
         )
@@ -147,7 +148,10 @@ class GroupWorld:
             founded=disk.is_founded,
             mark=disk.mark,
             now_ms=self.clock.now_ms,
+            stored_commit_index=max(disk.commit_index, image.last.index),
         )
+        if self.checks_logs:
+            raft.begin_log_checks()
         self.note(number, f"starts: {words.of_member(raft)}")
         node.start(raft)
 
@@ -245,7 +249,7 @@ class GroupWorld:
 
     def note_regression(self, node: NodeId, effect: Effect) -> None:
         """No disk here ever forgets what it acknowledged, so no leader may think so."""
-        assert isinstance(effect, PeerRegressed)
+        assert isinstance(effect, PeerRegressed | PeerDiverged)
         self.violated(Violation(11, f"leader {node} finds that {words.of_effect(effect)}"))
 
     def disk_synced(self, number: NodeId) -> None:

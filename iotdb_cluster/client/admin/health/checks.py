@@ -32,6 +32,7 @@ CHECKS = (
     Check("group_not_committing", Severity.FAULT, group_checks.not_committing, is_outage=True),
     Check("node_of_other_cluster", Severity.FAULT, node_checks.of_other_cluster),
     Check("called_by_other_cluster", Severity.FAULT, node_checks.called_by_other_cluster),
+    Check("node_diverged", Severity.FAULT, node_checks.diverged),
     Check("node_regressed", Severity.FAULT, node_checks.regressed),
     Check("node_emptied", Severity.FAULT, node_checks.emptied),
     Check("node_silent", Severity.FAULT, node_checks.silent),

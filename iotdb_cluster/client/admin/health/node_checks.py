@@ -17,7 +17,7 @@ RENEW_DAYS = 30
 def silent(survey: Survey) -> Iterator[Finding]:
     for node in survey.silent:
         # These have a kind of their own, because starting them again does not help.
-        if _stranger_at(survey, node) or _other_cluster_at(survey, node) or regressed_groups(survey, node.identifier):
+        if _stranger_at(survey, node) or _other_cluster_at(survey, node) or _is_unfit(survey, node.identifier):
             continue
         silent_ms = survey.silent_ms(node.identifier)
         heard = "" if silent_ms is None else f"; it last answered the leader {duration_text(silent_ms / 1000)} ago"
@@ -103,6 +103,29 @@ def regressed(survey: Survey) -> Iterator[Finding]:
                 "data directory is an old copy, such as a VM snapshot. Stop it, and run 'iotdb-cluster rejoin' on its "
                 "machine.",
             )
+
+
+def diverged(survey: Survey) -> Iterator[Finding]:
+    for node in survey.members:
+        if groups := _diverged_groups(survey, node.identifier):
+            yield about_node(
+                node,
+                f"has committed entries that the other nodes have lost (in {', '.join(groups)}), so it stops. Probably "
+                "another node was put back to an old copy. On its machine, save the entries with 'iotdb-cluster backup "
+                "DESTINATION --from-dir DATA_DIR', and then run 'iotdb-cluster rejoin'.",
+            )
+
+
+def _diverged_groups(survey: Survey, node: NodeId) -> list[str]:
+    return [
+        group_name(header)
+        for header, group in survey.groups.items()
+        if any(node in view.diverged for view in group.views.values())
+    ]
+
+
+def _is_unfit(survey: Survey, node: NodeId) -> bool:
+    return bool(regressed_groups(survey, node) or _diverged_groups(survey, node))
 
 
 def regressed_groups(survey: Survey, node: NodeId) -> list[str]:

@@ -48,6 +48,15 @@ def bug(owner: Any, attribute: str, budget: int) -> Callable[[Any], Any]:
     return enter
 
 
+# ---- the log ----
+
+
+@bug(Journal, "_encode_notes", budget=10)
+def commit_index_is_not_stored(original: Any) -> Any:
+    """After a restart, the node no longer knows which entries it must keep."""
+    return lambda self, parts: None
+
+
 # ---- writes ----
 
 

@@ -1,0 +1,61 @@
+"""Compares a replica with its group before it is dropped.
+
+No leader calls a node that has left its group, so no leader compares their logs. But the group may have lost entries
+while the node was away, and then this replica is the last one that has them.
+"""
+
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+from iotdb_cluster.errors import EntriesContradicted
+from iotdb_cluster.replication.context import Context
+from iotdb_cluster.replication.raft_member import RaftMember
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.history import CommittedHistory
+from iotdb_cluster.types.identity import GroupId, NodeId
+
+
+@dataclass(slots=True)
+class _Round:
+    """One question to each of `asked` nodes. Any thread may add an answer; None stands for a failed call."""
+
+    asked: int
+    begun_at_ms: int
+    answers: list[CommittedHistory | None] = field(default_factory=list)
+
+
+class DropCheck:
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._rounds: dict[GroupId, _Round] = {}
+
+    def allows(self, member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> bool:
+        """True once one of `witnesses` has committed everything that this member has. Call it in a turn until then.
+
+        If the group has ended, nobody commits any more. Then it is enough that no witness contradicts this member.
+        Raises `EntriesContradicted` if one does.
+        """
+        context, group = self._context, member.group
+        if not supports(context.runtime.journal.format, Feature.LOG_CHECKS):
+            return True
+        current = self._rounds.get(group) or self._ask(group, witnesses)
+        own, answers = member.raft.committed_history, list(current.answers)
+        known = [answer for answer in answers if answer is not None]
+        if any(map(own.contradicts, known)):
+            raise EntriesContradicted(own.commit_index, group=group)
+        is_over = len(answers) == current.asked
+        if (has_ended and is_over) or any(answer.commit_index >= own.commit_index for answer in known):
+            del self._rounds[group]
+            return True
+        if is_over and context.clock.now_ms() >= current.begun_at_ms + context.settings.heartbeat_interval_ms:
+            del self._rounds[group]
+        return False
+
+    def _ask(self, group: GroupId, witnesses: Collection[NodeId]) -> _Round:
+        context = self._context
+        others = sorted(set(witnesses) - {context.me.identifier})
+        nodes = [node for node in map(context.directory.find, others) if node is not None]
+        current = self._rounds[group] = _Round(len(nodes), context.clock.now_ms())
+        for node in nodes:
+            context.peers.ask_history(node, group, current.answers.append)
+        return current

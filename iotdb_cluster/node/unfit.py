@@ -1,0 +1,21 @@
+"""What a node tells its operator when one of its replicas no longer fits the group."""
+
+from iotdb_cluster.errors import EntriesForgotten, UnfitReplica
+from iotdb_cluster.types.identity import META_GROUP
+
+_REJOIN = (
+    "'iotdb-cluster rejoin' brings the node back as a new one. That needs a majority of the other nodes; without one, "
+    "save their directories with 'iotdb-cluster backup DESTINATION --from-dir DIR', and restore into a new cluster"
+)
+
+
+def cause_and_remedy(error: UnfitReplica, data_dir: str) -> str:
+    group = "the meta group" if error.group == META_GROUP else f"data group {error.group}"
+    if isinstance(error, EntriesForgotten):
+        return f"in {group}, {error}. Its directory is an old copy, such as a VM snapshot, and must not run. {_REJOIN}"
+    return (
+        f"in {group}, {error}. Probably another node was put back to an old copy, such as a VM snapshot. This "
+        "directory may have acknowledged writes that the cluster has lost. First save them with "
+        f"'iotdb-cluster backup DESTINATION --from-dir {data_dir}'. 'iotdb-cluster restore DESTINATION --database NAME "
+        f"--as NEW_NAME' puts them beside the present data. Then {_REJOIN}"
+    )

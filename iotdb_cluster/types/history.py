@@ -1,0 +1,99 @@
+"""The history of a log: where each term begins, and which leader began it.
+
+Raft compares logs by term and index, and only where they still have entries. That is enough while no disk forgets
+anything. But an old copy of a disk can help to elect a leader that lacks committed entries, even in a term that had
+another leader before. Histories show both, also for entries that the logs have compacted.
+"""
+
+import struct
+from bisect import bisect_right
+from itertools import pairwise
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.identity import EntryId, LogIndex, Term
+from iotdb_cluster.types.values import value
+
+HISTORY_MAX_TERMS = 256
+"""How many terms are stored and sent. Older ones cannot be compared."""
+
+NONCE_BYTES = 7
+NO_NONCE = 0
+"""The term began before the cluster had format 5."""
+UNKNOWN_NONCE = -1
+"""The log has never seen the first entry of the term, so the term may begin before its `index`."""
+
+_TERM_START = struct.Struct(">qqq")
+TERM_START_BYTES = _TERM_START.size
+
+
+@value
+class TermStart:
+    """The first entry of a term. `nonce` is a random number that its leader drew."""
+
+    term: Term
+    index: LogIndex
+    nonce: int
+
+
+History = tuple[TermStart, ...]
+"""Oldest first. It may lack the oldest terms, but none between two that it has."""
+
+
+@value
+class CommittedHistory:
+    """The history of a replica, and the last entry that it knows to be committed."""
+
+    history: History
+    commit_index: LogIndex
+
+    def contradicts(self, other: "CommittedHistory") -> bool:
+        return contradict(self.history, other.history, min(self.commit_index, other.commit_index))
+
+
+def contradict(one: History, other: History, index: LogIndex) -> bool:
+    """True if two logs have different entries at `index`, or if a term has different leaders in them."""
+    terms = {_term_at(one, index), _term_at(other, index)} - {None}
+    if len(terms) > 1:
+        return True
+    nonces = {start.term: start.nonce for start in other if start.nonce != UNKNOWN_NONCE}
+    return any(nonces.get(start.term, start.nonce) != start.nonce for start in one if start.nonce != UNKNOWN_NONCE)
+
+
+def start_of(entry: Entry) -> TermStart:
+    """The start of the term whose first entry this is."""
+    nonce = int.from_bytes(entry.body[:NONCE_BYTES]) if entry.kind == EntryKind.TERM_START else NO_NONCE
+    return TermStart(entry.term, entry.index, nonce)
+
+
+def history_up_to(history: History, index: LogIndex) -> History:
+    return history[: bisect_right(history, index, key=lambda start: start.index)]
+
+
+def history_of_snapshot(known: History, last: EntryId) -> History:
+    """The history of a snapshot that ends at `last`. `known` counts only if it leads to that entry."""
+    if last.index == 0:
+        return ()
+    if _term_at(known, last.index) == last.term:
+        return history_up_to(known, last.index)
+    return (TermStart(last.term, last.index, UNKNOWN_NONCE),)
+
+
+def _term_at(history: History, index: LogIndex) -> Term | None:
+    before = history_up_to(history, index)
+    return before[-1].term if before else None
+
+
+def encode_history(history: History) -> bytes:
+    return b"".join(_TERM_START.pack(start.term, start.index, start.nonce) for start in history[-HISTORY_MAX_TERMS:])
+
+
+def decode_history(data: bytes) -> History:
+    """Raises `MalformedInput`."""
+    if len(data) % TERM_START_BYTES or len(data) > HISTORY_MAX_TERMS * TERM_START_BYTES:
+        raise MalformedInput(f"a history of terms cannot have {len(data)} bytes")
+    history = tuple(TermStart(*fields) for fields in _TERM_START.iter_unpack(data))
+    for earlier, later in pairwise(history):
+        if earlier.term >= later.term or earlier.index >= later.index:
+            raise MalformedInput(f"in a history of terms, {later} follows {earlier}")
+    return history

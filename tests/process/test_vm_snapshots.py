@@ -1,0 +1,108 @@
+"""A node is put back to a copy of its directory that was made while it ran, as a VM snapshot is."""
+
+import shutil
+import signal
+
+import psutil
+import pytest
+
+from iotdb_cluster.client.session import Session
+from tests.process.clusters import log_of, report_of
+from tests.process.conftest import wait_for
+
+pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.usefixtures("no_node_stays")]
+
+OF_THE_NODE = ("identity", "raft", "data")
+
+
+def client_address(node):
+    return f"{node.ip}:{node.client_port}"
+
+
+def write(node, times):
+    with Session([client_address(node)]) as session:
+        for time in times:
+            session.insert_row("root.plant.press", time, ["v"], [1.5])
+
+
+def copy_while_frozen(node, target):
+    node.process.send_signal(signal.SIGSTOP)
+    try:
+        wait_for(lambda: psutil.Process(node.pid).status() == psutil.STATUS_STOPPED, "the node stands still")
+        shutil.copytree(node.folder, target)
+    finally:
+        node.process.send_signal(signal.SIGCONT)
+
+
+def put_back(node, copy):
+    for name in OF_THE_NODE:
+        for source, target in ((node.folder / name, copy / f"replaced-{name}"), (copy / name, node.folder / name)):
+            if source.exists():  # there is no `data` before the first flush
+                source.rename(target)
+
+
+def group_at(node, header):
+    report = report_of(node)
+    return next((group for group in report.groups if group.header == header), None) if report else None
+
+
+def test_the_node_with_the_lost_writes_stops_and_its_message_leads_to_all_points(cluster, run_command, tmp_path):
+    write(cluster.nodes[0], range(10))
+    header = report_of(cluster.nodes[0]).header_of("root.plant.press")
+    keeper, copied, absent = sorted(cluster.nodes, key=lambda node: report_of(node).node.identifier != header)
+    wait_for(lambda: group_at(keeper, header).role == "leader", "the header leads")
+    wait_for(lambda: report_of(copied).cluster_format == report_of(copied).newest_format, "the format is raised")
+    copy_while_frozen(copied, tmp_path / "copy")
+    cluster.kill(absent)
+    write(keeper, range(10, 50))
+    cluster.kill(keeper)
+    cluster.kill(copied)
+    put_back(copied, tmp_path / "copy")
+    cluster.start_node(copied)
+    cluster.start_node(absent)
+    wait_for(lambda: (group := group_at(absent, header)) and group.leader, "the two others elect a leader")
+    write(absent, [100])
+
+    for _ in range(2):
+        cluster.start_node(keeper)
+        assert 2 == keeper.process.wait(120)
+    assert "--from-dir" in log_of(keeper)
+    status = run_command("status", "--check", "--meta", f"{absent.ip}:{absent.meta_port}")
+    assert (True, True) == (status.returncode != 0, "--from-dir" in status.stdout + status.stderr), status
+
+    rescued, node = str(tmp_path / "rescued"), ("--node", client_address(absent))
+    for command in (
+        ("backup", rescued, "--from-dir", str(keeper.folder)),
+        ("restore", rescued, "--database", "root.plant", "--as", "root.rescued", *node),
+        ("rejoin", "-c", str(keeper.folder / "conf")),
+        ("sql", "-e", "SELECT v INTO root.plant.press(v) FROM root.rescued.press", *node),
+    ):
+        done = run_command(*command)
+        assert 0 == done.returncode, done
+    assert header != report_of(keeper).node.identifier
+    count = run_command("sql", "-e", "SELECT count(v) FROM root.plant.press", "--node", client_address(keeper))
+    assert "51" in count.stdout, count
+
+
+def test_the_node_that_has_forgotten_writes_stops_and_rejoins(cluster, run_command, tmp_path):
+    write(cluster.nodes[0], range(10))
+    header = report_of(cluster.nodes[0]).header_of("root.plant.press")
+    leader, copied, _ = sorted(cluster.nodes, key=lambda node: report_of(node).node.identifier != header)
+    wait_for(lambda: group_at(leader, header).role == "leader", "the header leads")
+    copy_while_frozen(copied, tmp_path / "copy")
+    write(leader, range(10, 50))
+    wait_for(lambda: group_at(copied, header).commit_index == group_at(leader, header).last_index, "it has the writes")
+    cluster.kill(copied)
+    put_back(copied, tmp_path / "copy")
+
+    for _ in range(2):
+        cluster.start_node(copied)
+        assert 2 == copied.process.wait(120)
+    assert "is an old copy" in log_of(copied)
+    status = run_command("status", "--check", "--meta", f"{leader.ip}:{leader.meta_port}")
+    assert (True, True) == (status.returncode != 0, "rejoin" in status.stdout + status.stderr), status
+
+    done = run_command("rejoin", "-c", str(copied.folder / "conf"))
+    assert 0 == done.returncode, done
+    count = run_command("sql", "-e", "SELECT count(v) FROM root.plant.press", "--node", client_address(copied))
+    assert "50" in count.stdout, count
