@@ -201,10 +201,10 @@ class Watch:
                 f"14: {node} in {_name(group)} starts with the commit index {index}. It was "
                 f"{shadow.least_stored_commit} at the last sync, and never above {shadow.most_stored_commit}"
             )
-        log = log_of(recovered)
-        if index > log.snapshot.index and not (
-            index <= log.last_index and self.groups[group].ledger.is_committed(log.id_at(index))
-        ):
+        log, ledger = log_of(recovered), self.groups[group].ledger
+        # The ledger stays empty for a directory from a fixture, whose members are not watched.
+        is_watched = bool(ledger.committed) and log.snapshot.index < index
+        if index > log.last_index or (is_watched and not ledger.is_committed(log.id_at(index))):
             self._fault(f"14: {node} in {_name(group)} has stored the commit index {index}, but lacks that entry")
 
     def _group(self, member: RaftMember) -> GroupWatch:
