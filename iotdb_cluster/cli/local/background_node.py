@@ -14,7 +14,6 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from iotdb_cluster.cli.local.calling_members import calling_members
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
 from iotdb_cluster.client.admin.node_changes import JoinWatch, NodeEnded, Removal, RemovalResult, start_progress
@@ -150,6 +149,9 @@ class BackgroundNode:
         """The seed nodes, then the nodes that call this address. The first node of a cluster has no other seed node."""
         yield from ((seed.ip, seed.meta_port) for seed in self.settings.seeds)
         if not self.is_running:
+            # The server and its logging take long to import, and the scripts that only start a node need neither.
+            from iotdb_cluster.cli.local.calling_members import calling_members
+
             self._say(f"listening for members that call {address_text(self.address)}")
             yield from calling_members(self.settings)
 
