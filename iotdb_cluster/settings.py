@@ -15,6 +15,7 @@ from enum import Enum
 from typing import Any, TypeVar
 
 from iotdb_cluster.errors import RequestError, StartRefused
+from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import normalised
 
@@ -78,6 +79,13 @@ def host_fault(host: str) -> str | None:
     return None
 
 
+def is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 def is_callable_address(host: str, port: int) -> bool:
     """Check an address that an unproven caller has named. Sockets raise other errors than `OSError` for some."""
     is_plain = re.fullmatch(r"(?a)(?!.*\.\.)[\w.:-]+(%\w{1,15})?", host) is not None
@@ -135,6 +143,10 @@ def parse_seed_nodes(text: str) -> tuple[SeedNode, ...]:
     if len({(s.ip, s.meta_port) for s in seeds}) != len(seeds):
         raise ValueError("a node is listed twice")
     return tuple(sorted(seeds))
+
+
+def seed_nodes_text(seeds: Iterable[SeedNode]) -> str:
+    return ",".join(f"{address_text((seed.ip, seed.meta_port))}:{seed.data_port}" for seed in seeds)
 
 
 def _seeds(text: str) -> str | None:
@@ -468,10 +480,7 @@ class Settings:
     @property
     def is_loopback_only(self) -> bool:
         """True if other machines cannot connect."""
-        try:
-            return ipaddress.ip_address(self.bind_address).is_loopback
-        except ValueError:
-            return self.bind_address == "localhost"
+        return is_loopback(self.bind_address)
 
 
 def _check(name: str, value: object, kind: type, check: Check | None, *, is_shown: bool) -> None:

@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, NoReturn
 
@@ -11,15 +12,18 @@ import typer
 
 from iotdb_cluster.cli.local.background_node import BackgroundNode
 from iotdb_cluster.cli.local.foreground import run_local
+from iotdb_cluster.cli.local.joining_configuration import write_joining_configurations
 from iotdb_cluster.cli.local.new_configuration import write_configurations
 from iotdb_cluster.cli.local.running_clusters import check_ports
 from iotdb_cluster.cli.local.single_node import CONFIGURED, conf_to_start, single_conf
 from iotdb_cluster.cli.local.stop_node import stop_node
 from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
+from iotdb_cluster.cli.target import CONF_FOLDERS
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
-from iotdb_cluster.node.config import files_in
+from iotdb_cluster.node.config import files_in, load
 from iotdb_cluster.settings import host_fault, new_secret
+from iotdb_cluster.storage.identity import IDENTITY_FILE
 from iotdb_cluster.tls import VALID_DAYS
 from iotdb_cluster.types.identity import NodeId
 
@@ -45,18 +49,63 @@ def init(
     ] = None,
     systemd: Annotated[bool, typer.Option("--systemd", help="Also write a systemd unit.")] = False,
     tls: TlsOption = False,
+    join: Annotated[bool, typer.Option("--join", help="The hosts join the cluster of this machine's node.")] = False,
+    conf: Annotated[
+        Path | None,
+        typer.Option(
+            "-c", "--conf", metavar="CONF_DIR", show_default="this machine's", help="With --join: the existing node."
+        ),
+    ] = None,
+    authority: Annotated[
+        Path | None,
+        typer.Option(metavar="DIR", show_default="authority, with --tls", help="Issue the certificates from DIR."),
+    ] = None,
 ) -> None:
     """Write the configuration for one machine or several.
 
     Without hosts, the node accepts connections from this machine only. Several hosts get one directory each, with a
     shared secret. Existing configurations are never overwritten.
 
+    With --join, each host gets a directory with the secret and the settings of an existing node, and with all nodes as
+    seed nodes. If the existing node is alone, and lacks a secret or the TLS that you ask for, it gets them, too.
+
     \b
     Examples:
       iotdb-cluster init
       iotdb-cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --tls --systemd
+      iotdb-cluster init 10.0.0.4 --join --authority authority
     """
-    say("\n".join(write_configurations(folder, hosts or [], password, systemd=systemd, tls=tls)))
+    authority = authority or (folder / "authority" if tls else None)
+    if join:
+        if password is not None:
+            raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
+        existing = conf or _existing_conf()
+        lines = write_joining_configurations(existing, folder, hosts or [], systemd=systemd, authority_folder=authority)
+    elif conf is not None:
+        raise CommandRefused("-c names the existing node for --join; to choose where init writes, pass --dir")
+    else:
+        lines = write_configurations(folder, hosts or [], password, systemd=systemd, authority_folder=authority)
+        if hosts and _has_started(single_conf()):
+            lines.append(
+                f"note: this is a new, empty cluster. To keep the data and the passwords of {single_conf().parent}, "
+                "delete these files, and pass --join"
+            )
+    say("\n".join(lines))
+
+
+def _existing_conf() -> Path:
+    """The configuration of this machine's node. A clone has a `conf` that may never have been started."""
+    found = [each for each in (*reversed(CONF_FOLDERS), single_conf()) if files_in(each)]
+    if not found:
+        raise CommandRefused("--join needs an existing node: run it in the directory that holds conf/, or pass -c")
+    return next(filter(_has_started, found), found[0])
+
+
+def _has_started(conf: Path) -> bool:
+    """False also for a configuration that this user cannot read."""
+    with suppress(StartRefused, OSError):
+        return Path(load(conf, to_start=False).settings.data_dir, IDENTITY_FILE).exists()
+    return False
 
 
 def cert(

@@ -8,12 +8,12 @@ import os
 import socket
 import stat
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.errors import Fault, StartRefused
-from iotdb_cluster.node.config_formats import from_properties, from_yaml
+from iotdb_cluster.node.config_formats import settings_in
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
 
 YAML_NAME = "iotdb-cluster.yaml"
@@ -29,6 +29,8 @@ class Configuration:
     settings: Settings
     file: Path
     notices: tuple[str, ...] = ()
+    chosen: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
+    """The settings that the file names, as it has them."""
 
     @property
     def summary(self) -> str:
@@ -48,7 +50,7 @@ def load(place: Path, *, to_start: bool = True) -> Configuration:
         raise StartRefused(f"{file}: cannot be read: {error.strerror}") from error
     notices: list[str] = []
     try:
-        values = (from_properties if file.suffix.lower() == ".properties" else from_yaml)(data, notices)
+        values = settings_in(file, data, notices)
         settings = Settings(**values | _secret(values, file.resolve().parent))
         if to_start:
             check_secret(settings)
@@ -63,7 +65,7 @@ def load(place: Path, *, to_start: bool = True) -> Configuration:
         if settings.has_tls
     }
     settings = replace(settings, data_dir=str(home / Path(settings.data_dir).expanduser()), **paths)
-    return Configuration(settings, file, (*notices, *warnings_about(settings)))
+    return Configuration(settings, file, (*notices, *warnings_about(settings)), values)
 
 
 def _secret(values: Mapping[str, object], folder: Path) -> dict[str, str]:

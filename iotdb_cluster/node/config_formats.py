@@ -7,6 +7,7 @@ import codecs
 import re
 from collections.abc import Iterator
 from dataclasses import fields
+from pathlib import Path
 from typing import Any, ClassVar
 
 import yaml
@@ -31,6 +32,15 @@ WITHOUT_EFFECT = frozenset(
 
 FIELDS = {item.name: item for item in fields(Settings)}
 QUOTES_HINT = "put a value with special characters in quotes"
+
+
+def is_properties(file: Path) -> bool:
+    return file.suffix.lower() == ".properties"
+
+
+def settings_in(file: Path, data: bytes, notices: list[str]) -> dict[str, Any]:
+    """The settings in the content of a file, whose name tells its format. Raises `StartRefused`."""
+    return (from_properties if is_properties(file) else from_yaml)(data, notices)
 
 
 def from_yaml(data: bytes, notices: list[str]) -> dict[str, Any]:

@@ -1,5 +1,6 @@
 """The README and the deploy page, as a newcomer follows them."""
 
+import json
 import random
 import re
 import subprocess
@@ -13,6 +14,13 @@ from tests.process.conftest import COMMAND, home_with_free_ports
 from tests.project.pages import NODE, PROJECT, Reader, examples_of
 
 pytestmark = [pytest.mark.process, pytest.mark.usefixtures("no_node_stays")]
+
+DEPLOY = PROJECT / "docs" / "deploy.md"
+
+
+def own_network():
+    """On loopback addresses of their own, the default ports are free."""
+    return f"127.{random.randrange(1, 255)}.{random.randrange(255)}."
 
 
 def test_the_readme_works_in_a_clone(tmp_path):
@@ -41,9 +49,8 @@ def test_a_node_that_waits_for_others_prints_that_and_no_address(tmp_path):
 
 
 def test_three_nodes_are_deployed_by_the_page(tmp_path):
-    # On loopback addresses of their own, the default ports are free.
-    network = f"127.{random.randrange(1, 255)}.{random.randrange(255)}."
-    init, start, check = examples_of(PROJECT / "docs" / "deploy.md")
+    network = own_network()
+    init, start, check = examples_of(DEPLOY)[:3]
     reader = Reader(tmp_path, {"10.0.0.": network}, {})
     (password,) = re.findall(r"the password of root is (\w+)", reader.run(init))
     machines = [
@@ -60,3 +67,49 @@ def test_three_nodes_are_deployed_by_the_page(tmp_path):
         """ -d '{"sql": "SELECT temperature FROM root.plant.press"}'"""
     )
     assert ["node stopped"] * 3 == [machine.shell("iotdb-cluster stop")[:12] for machine in machines]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("begins_single", "with_tls"), [(True, True), (True, False), (False, True)], ids=["single-tls", "single", "tls"]
+)
+def test_one_node_grows_to_three_by_the_page(tmp_path, begins_single, with_tls):
+    network = own_network()
+    move, remove, init, add, replicate = examples_of(DEPLOY)[3:]
+    actual = {"10.0.0.": network, "NEW_PASSWORD": "chosen"}
+    actual[" --authority ~/authority"] = f" --authority {tmp_path}/authority" if with_tls else ""
+    first = Reader(tmp_path, actual, {})
+    insert = 'iotdb-cluster sql -e "INSERT INTO root.plant.press(time, temperature) VALUES (1, 21.5)"'
+    if begins_single:
+        settings = home_with_free_ports(tmp_path)
+        http_port, actual["127.0.0.1:9003"] = settings["http_port"], f"127.0.0.1:{settings['local_meta_port']}"
+        first.shell(f"iotdb-cluster start --single -d && {insert}")
+        said = first.run(move)
+        assert "nothing listens on 127.0.0.1" in said
+        assert "the password of root is" not in said
+        first = replace(first, folder=tmp_path / f"{network}1")
+        first.run(remove)
+    else:
+        http_port = 18080
+        first.shell(f"iotdb-cluster init {network}1 --password chosen && iotdb-cluster start -d")
+        first.shell(f"IOTDB_PASSWORD=chosen {insert}")
+
+    restarts = re.findall(r"restart the existing node: '(.*)'", first.run(init))
+    assert (0 if begins_single else 1) == len(restarts)
+    for command in restarts:
+        first.shell(command)
+    others = [replace(first, folder=first.folder / f"{network}{number}") for number in "23"]
+    for machine in others:
+        machine.run(add)
+    first.run(replicate)
+
+    nodes = json.loads(first.shell("iotdb-cluster status --json"))["nodes"]
+    (lost,) = (node["identifier"] for node in nodes if node["ip"] == f"{network}1")
+
+    first.shell("iotdb-cluster stop && rm -r data")
+    options = "--cacert conf/tls/ca.pem https" if with_tls else "http"
+    query = f"""{options}://{network}3:{http_port}/rest/v2/query -d '{{"sql": "SELECT * FROM root.plant.press"}}'"""
+    assert "21.5" in others[1].shell(f"curl -sSf --retry 20 --retry-connrefused -u root:chosen {query}")
+    assert others[1].shell(f"curl -s -w '%{{http_code}}' -u root:root {query}").endswith("401")
+    # No seed node of the first machine runs, so this has to listen, with TLS if the cluster has it.
+    assert first.shell(f"iotdb-cluster replace {lost}").endswith("\nremoved\n")

@@ -84,6 +84,16 @@ def test_the_first_machine_hears_its_old_cluster_and_does_not_bootstrap() -> Non
     assert f"'iotdb-cluster replace {scene.lost.identifier}'" in str(scene.first.refusal)
 
 
+def test_seed_nodes_that_hear_only_each_other_bootstrap_when_the_last_one_has_listened() -> None:
+    scene = MovingScene(storage_groups=2)
+    for node in scene.nodes:
+        node.settings = replace(node.settings, bootstrap_listen_ms=-1)
+        node.start()
+        scene.run_ms(node.settings.member_call_ms - 500)
+    assert not any(node.node.cluster.state.is_founded for node in scene.nodes)
+    scene.boot().write_everywhere()
+
+
 @pytest.mark.parametrize("restarts", [False, True])
 def test_members_without_a_majority_keep_it_from_bootstrapping_until_they_are_stopped(restarts: bool) -> None:
     scene = GrownCluster()

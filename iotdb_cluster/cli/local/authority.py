@@ -26,9 +26,9 @@ _PEM = serialization.Encoding.PEM
 class Authority:
     """Opens the authority in a directory, or creates it. Raises `CommandRefused`."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, may_create: bool = True) -> None:
         self.ca_file, key_file = folder / "ca.pem", folder / "ca.key"
-        is_new = not (self.ca_file.exists() or key_file.exists())
+        is_new = may_create and not (self.ca_file.exists() or key_file.exists())
         self.advice = f"{'created a new' if is_new else 'using the'} authority in {folder}; keep its ca.key secret"
         if is_new:
             # Two authorities with the same name would make refusals hard to understand.
@@ -39,10 +39,18 @@ class Authority:
             certificate = x509.load_pem_x509_certificate(self.ca_file.read_bytes())
             key = serialization.load_pem_private_key(key_file.read_bytes(), None)
         except (OSError, ValueError, TypeError) as error:
-            raise CommandRefused(f"{folder} has no usable authority: {error}; pass the right --dir") from error
+            raise CommandRefused(f"{folder} has no usable authority: {error}; pass the right directory") from error
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
             raise CommandRefused(f"{key_file} is not the key that 'iotdb-cluster cert' created for {self.ca_file}")
         self._name, self._key, self._ends = certificate.subject, key, certificate.not_valid_after_utc
+        self._certificate = certificate
+
+    def is_among(self, trusted: Path) -> bool:
+        """True if a PEM file of trusted authorities has this one."""
+        try:
+            return self._certificate in x509.load_pem_x509_certificates(trusted.read_bytes())
+        except ValueError as error:
+            raise CommandRefused(f"{trusted} holds no certificates in PEM form") from error
 
     def issue(self, folder: Path, *, hosts: Sequence[str] = (), client: str = "", days: int = VALID_DAYS) -> str:
         """Write the files for a node with these addresses and names, or for a client. Returns a line for the user."""

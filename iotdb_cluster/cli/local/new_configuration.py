@@ -4,26 +4,31 @@ import ipaddress
 import secrets
 import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from string import Template
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.files.new_files import write_file
 from iotdb_cluster.node.config import YAML_NAME, files_in
 from iotdb_cluster.node.config_text import as_yaml
-from iotdb_cluster.settings import Settings, new_secret
-from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.settings import SeedNode, Settings, new_secret, seed_nodes_text
+
+if TYPE_CHECKING:
+    from iotdb_cluster.cli.local.authority import Authority
 
 UNIT_NAME = "iotdb-cluster.service"
 SYSTEMD_DATA_DIR = "/var/lib/iotdb-cluster"
 """The `StateDirectory` of the unit."""
 
+REQUIRE_TLS = {"client_tls": "require", "peer_tls": "require"}
+PLAIN_TEXT_WARNING = "warning: passwords and data will cross the network in plain text; --tls encrypts them"
+
 
 def write_configurations(
-    folder: Path, hosts: Sequence[str], password: str | None, *, systemd: bool, tls: bool = False
+    folder: Path, hosts: Sequence[str], password: str | None, *, systemd: bool, authority_folder: Path | None = None
 ) -> list[str]:
     """Write `conf/` into `folder`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
@@ -31,36 +36,48 @@ def write_configurations(
     """
     hosts = [host.strip("[]") for host in hosts]
     shared = _shared_settings(hosts, password, systemd=systemd)
-    shared |= {"client_tls": "require", "peer_tls": "require"} if tls else {}
+    shared |= REQUIRE_TLS if authority_folder else {}
     if len(hosts) > 1:
-        nodes = {folder / host: _own_settings(host) | shared for host in hosts}
+        nodes = {folder / host: address_settings(host) | shared for host in hosts}
     else:
-        nodes = {folder: (_own_settings(hosts[0]) if hosts else {}) | shared}
+        nodes = {folder: (address_settings(hosts[0]) if hosts else {}) | shared}
     on_loopback = [values.get("local_ip") for values in nodes.values() if Settings(**values).is_loopback_only]
     if 0 < len(on_loopback) < len(nodes):
         raise CommandRefused(f"{on_loopback[0]}: the other machines cannot reach this address; pass the real one")
-    for home in nodes:
-        if existing := files_in(home / "conf"):
-            raise CommandRefused(f"{existing[0]} exists already; edit it, or choose another directory with --dir")
+    check_unused(nodes)
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
-    authority = Authority(folder / "authority") if tls else None
+    authority = None if authority_folder is None else Authority(authority_folder)
     lines = [authority.advice] if authority else []
     for home, values in nodes.items():
-        lines.append(write_file(home / "conf" / YAML_NAME, as_yaml(values).encode(), 0o600))
-        if authority:
-            lines.append(authority.issue(home / "conf" / "tls", hosts=[Settings(**values).local_ip]))
-        if systemd:
-            lines.append(write_file(home / UNIT_NAME, systemd_unit().encode(), 0o644))
+        lines += write_directory(home, values, authority, systemd=systemd)
     if hosts and password is None:
         lines.append(f"the password of root is {shared['password']}")
-    if hosts and not tls:
-        lines.append("warning: passwords and data will cross the network in plain text; --tls encrypts them")
+    if hosts and not authority:
+        lines.append(PLAIN_TEXT_WARNING)
     if len(hosts) == 2:
         lines.append("warning: two nodes stop serving if either fails; three tolerate the loss of one")
     step = f"follow the steps at the top of {UNIT_NAME}" if systemd else "run 'iotdb-cluster start -d'"
     where = "copy each directory to its machine, and there" if len(hosts) > 1 else f"in {folder.resolve()},"
     return [*lines, f"next: {where} {step}"]
+
+
+def check_unused(homes: Iterable[Path]) -> None:
+    for home in homes:
+        if existing := files_in(home / "conf"):
+            raise CommandRefused(f"{existing[0]} exists already; edit it, or choose another directory with --dir")
+
+
+def write_directory(
+    home: Path, values: Mapping[str, Any], authority: "Authority | None", *, systemd: bool
+) -> list[str]:
+    """Write the files of one machine. Returns what to tell the user."""
+    lines = [write_file(home / "conf" / YAML_NAME, as_yaml(values).encode(), 0o600)]
+    if authority:
+        lines.append(authority.issue(home / "conf" / "tls", hosts=[Settings(**values).local_ip]))
+    if systemd:
+        lines.append(write_file(home / UNIT_NAME, systemd_unit().encode(), 0o644))
+    return lines
 
 
 def systemd_unit() -> str:
@@ -71,23 +88,24 @@ def systemd_unit() -> str:
 
 def _shared_settings(hosts: Sequence[str], password: str | None, *, systemd: bool) -> dict[str, Any]:
     default = Settings()
-    seeds = [
-        f"{address_text((host, default.local_meta_port))}:{default.local_data_port}"
-        for host in hosts or [default.local_ip]
-    ]
+    seeds = [SeedNode(host, default.local_meta_port, default.local_data_port) for host in hosts or [default.local_ip]]
     values: dict[str, Any] = {
-        "seed_nodes": ",".join(seeds),
+        "seed_nodes": seed_nodes_text(seeds),
         "replica_num": min(default.replica_num, len(seeds)),
         "require_read_schema": True,
         "time_zone": local_time_zone(),
-        **({"data_dir": SYSTEMD_DATA_DIR} if systemd else {"data_dir": "data", "log_file": "log/node.log"}),
+        **directory_settings(systemd=systemd),
     }
     if hosts:
         values |= {"cluster_secret": new_secret(), "password": secrets.token_hex(10)}
     return values if password is None else values | {"password": password}
 
 
-def _own_settings(host: str) -> dict[str, Any]:
+def directory_settings(*, systemd: bool) -> dict[str, Any]:
+    return {"data_dir": SYSTEMD_DATA_DIR} if systemd else {"data_dir": "data", "log_file": "log/node.log"}
+
+
+def address_settings(host: str) -> dict[str, Any]:
     try:
         ipaddress.ip_address(host)
     except ValueError:

@@ -1,0 +1,301 @@
+"""Writes the configurations of further machines of an existing cluster: `iotdb-cluster init --join`."""
+
+import os
+import secrets
+import socket
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from iotdb_cluster.cli.local.new_configuration import (
+    PLAIN_TEXT_WARNING,
+    REQUIRE_TLS,
+    address_settings,
+    check_unused,
+    directory_settings,
+    write_directory,
+)
+from iotdb_cluster.client.admin.calls import ask_report
+from iotdb_cluster.client.cluster_secrets import remember_configuration
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
+from iotdb_cluster.files.new_files import write_file
+from iotdb_cluster.node.config import Configuration, load
+from iotdb_cluster.node.config_text import with_settings
+from iotdb_cluster.settings import SeedNode, Settings, host_fault, is_loopback, new_secret, seed_nodes_text
+from iotdb_cluster.storage.disk import LOCK_FILE, is_in_use
+from iotdb_cluster.storage.identity import IDENTITY_FILE
+from iotdb_cluster.types.identity import Node, address_text
+
+if TYPE_CHECKING:
+    from iotdb_cluster.cli.local.authority import Authority
+
+TLS_FILES = ("tls_ca", "tls_cert", "tls_key")
+OF_ONE_MACHINE = frozenset(
+    {
+        *TLS_FILES,
+        *("local_ip", "bind_address", "http_bind_address", "http_nodes", "http_tls_cert", "http_tls_key"),
+        *("data_dir", "log_file", "cluster_secret_file"),
+    }
+)
+"""The settings that a further machine does not inherit."""
+
+LOGIN_MS = 10_000
+
+
+def write_joining_configurations(
+    conf: Path, folder: Path, hosts: Sequence[str], *, systemd: bool, authority_folder: Path | None
+) -> list[str]:
+    """Write a directory in `folder` for each host that joins the node in `conf`. Returns what to tell the user.
+
+    If that node lacks the secret or the TLS that the new ones get, its configuration is changed, too. Raises
+    `CommandRefused` or `StartRefused` before anything is written.
+    """
+    existing = load(conf)
+    growth = _Growth(existing, _members(existing), [host.strip("[]") for host in hosts], authority_folder is not None)
+    growth.check()
+    changes = growth.changes()
+    changed_file = with_settings(existing.file, changes) if changes else None
+    nodes = {folder / host: growth.settings_of(host, changes, systemd=systemd) for host in growth.hosts}
+    for values in nodes.values():
+        Settings(**values)
+    check_unused(nodes)
+    authority = None if authority_folder is None else _authority(authority_folder, existing.settings)
+
+    lines = [authority.advice] if authority else []
+    if changed_file is not None:
+        lines += _change_existing(existing, changed_file, authority)
+        lines.append(f"changed {', '.join(changes)} in {existing.file}")
+    for home, values in nodes.items():
+        lines += write_directory(home, values, authority, systemd=systemd)
+        if existing.settings.has_tls:
+            # While an authority is being replaced, this file holds both.
+            write_file(home / "conf" / "tls" / "ca.pem", Path(existing.settings.tls_ca).read_bytes(), 0o644)
+    lines.append("the cluster keeps its users and passwords")
+    return [*lines, *growth.warnings(), *growth.next_steps(folder, needs_restart=bool(changes), systemd=systemd)]
+
+
+@dataclass(frozen=True)
+class _Growth:
+    """The step from an existing node to further `hosts`. `members` is empty if the node does not run."""
+
+    existing: Configuration
+    members: tuple[Node, ...]
+    hosts: Sequence[str]
+    has_authority: bool
+
+    @property
+    def _settings(self) -> Settings:
+        return self.existing.settings
+
+    @property
+    def _turns_tls_on(self) -> bool:
+        return self.has_authority and not self._settings.has_tls
+
+    @property
+    def _leaves_loopback(self) -> bool:
+        """True if other machines cannot call the existing node. A new one on its machine must then take its place."""
+        has_reachable_host = not all(map(is_loopback, self.hosts))
+        return is_loopback(self._settings.local_ip) and (has_reachable_host or not self._settings.cluster_secret)
+
+    @property
+    def _own_address(self) -> str:
+        return address_text((self._settings.local_ip, self._settings.local_meta_port))
+
+    def check(self) -> None:
+        self._check_hosts()
+        has_default_password = (self._settings.username, self._settings.password) == ("root", "root")
+        if not self.members and (has_default_password or self._leaves_loopback or self._turns_tls_on):
+            raise CommandRefused(f"the node of {self.existing.file} does not run; start it first")
+        if has_default_password and _accepts_default_password(self._settings):
+            raise CommandRefused(
+                "root still has the password root, which the new machines would accept from the network. Change it "
+                """first: iotdb-cluster sql -e "ALTER USER root SET PASSWORD 'NEW_PASSWORD'" (clients that log in as """
+                "root then need the new one)"
+            )
+        if self._leaves_loopback:
+            self._check_successor()
+        elif not all(map(is_loopback, self.hosts)) and (
+            local := next((node for node in self.members if is_loopback(node.ip)), None)
+        ):
+            address = address_text(local.meta_address)
+            raise CommandRefused(f"other machines cannot reach {address}; run 'iotdb-cluster remove {address}' first")
+        if self._turns_tls_on:
+            self._check_tls_switch()
+
+    def _check_hosts(self) -> None:
+        if not self.hosts:
+            raise CommandRefused("--join needs the address of each new machine: iotdb-cluster init ADDRESS --join")
+        for host in self.hosts:
+            if fault := host_fault(host):
+                raise CommandRefused(f"{host!r}: {fault}")
+            if self.hosts.count(host) > 1:
+                raise CommandRefused(f"{host} is listed twice")
+            if host == self._settings.local_ip:
+                raise CommandRefused(f"{host} is the address of the existing node; pass only those of new machines")
+            if is_loopback(host) and not is_loopback(self._settings.local_ip):
+                raise CommandRefused(f"{host}: the other machines cannot reach this address; pass the real one")
+
+    def _check_successor(self) -> None:
+        unreachable = f"other machines cannot reach the existing node at {self._own_address}"
+        if len(self.members) > 1:
+            raise CommandRefused(
+                f"{unreachable}, and its cluster has {len(self.members)} nodes. Only a single node can move to another "
+                "address: remove the others, or use 'iotdb-cluster backup' and 'restore' with a new cluster"
+            )
+        if len(self.hosts) > 1 or not _is_own_address(self.hosts[0]):
+            raise CommandRefused(
+                f"{unreachable}. First move it: pass only the address at which others reach this machine, not "
+                f"{' '.join(self.hosts)}"
+            )
+
+    def _check_tls_switch(self) -> None:
+        if len(self.members) > 1:
+            raise CommandRefused(
+                f"the {len(self.members)} nodes of this cluster have no TLS. Leave out --tls and --authority, or "
+                "switch them first: see 'Switching a running cluster' in docs/security.md"
+            )
+        if (key := self.existing.file.parent / Settings().tls_key).exists():
+            raise CommandRefused(f"{key} exists, but TLS is off: turn it on with that key, or move the file away")
+
+    def changes(self) -> dict[str, str]:
+        """The settings that the existing node needs in order to work with the new ones."""
+        changes = {} if self._settings.cluster_secret else {"cluster_secret": new_secret()}
+        if self._turns_tls_on:
+            # A node that is about to leave serves its clients as before.
+            changes |= {"peer_tls": "require"} if self._leaves_loopback else REQUIRE_TLS
+            changes |= {name: getattr(Settings(), name) for name in TLS_FILES if name in self.existing.chosen}
+        return changes
+
+    def settings_of(self, host: str, changes: Mapping[str, str], *, systemd: bool) -> dict[str, Any]:
+        settings = self._settings
+        members = [SeedNode(node.ip, node.meta_port, node.data_port) for node in self.members] or settings.seeds
+        added = [SeedNode(each, settings.local_meta_port, settings.local_data_port) for each in self.hosts]
+        values = {name: value for name, value in self.existing.chosen.items() if name not in OF_ONE_MACHINE}
+        values |= address_settings(host) | directory_settings(systemd=systemd)
+        values["seed_nodes"] = seed_nodes_text(
+            {(seed.ip, seed.meta_port): seed for seed in (*members, *added)}.values()
+        )
+        values["cluster_secret"] = changes.get("cluster_secret", settings.cluster_secret)
+        if settings.password == "root":
+            # The cluster's password counts. This one keeps the default from ever being valid on the new machine.
+            values["password"] = secrets.token_hex(10)
+        if self._turns_tls_on:
+            values |= REQUIRE_TLS
+        if self._leaves_loopback:
+            # Both nodes have the same ports, so this one cannot listen on all interfaces. Its seed node will leave.
+            own = address_text((host, settings.local_client_port))
+            values |= {"bind_address": host, "http_bind_address": host, "http_nodes": own}
+        return values
+
+    def warnings(self) -> list[str]:
+        settings, lines = self._settings, []
+        has_tls = settings.has_tls or self._turns_tls_on
+        if self._leaves_loopback:
+            ports = filter(None, (settings.http_port, settings.rpc_port, settings.local_client_port))
+            lines.append(
+                f"warning: once the old node is removed, nothing listens on {settings.local_ip} any more. Before that, "
+                f"point collectors, Grafana and other clients to {self.hosts[0]} (ports {', '.join(map(str, ports))})"
+                f"{', with TLS and ca.pem' if has_tls else ''}"
+            )
+        elif self._turns_tls_on:
+            lines.append("warning: after its restart, the existing node requires TLS; give ca.pem to all its clients")
+        if not has_tls:
+            lines.append(PLAIN_TEXT_WARNING)
+        elif not self.has_authority:
+            lines.append(
+                "warning: the cluster uses TLS, and no certificate was issued. Put node.pem and node.key into each "
+                "conf/tls, or delete the new directories and pass --authority DIR"
+            )
+        return lines
+
+    def next_steps(self, folder: Path, *, needs_restart: bool, systemd: bool) -> list[str]:
+        steps = []
+        if needs_restart:
+            conf = self.existing.file.parent
+            steps.append(
+                f"restart the existing node: 'iotdb-cluster stop -c {conf} && iotdb-cluster start -d -c {conf}'"
+            )
+        for host in self.hosts:
+            address = (host, self._settings.local_meta_port)
+            old = next((node for node in self.members if node.meta_address == address), None)
+            command = "add -d" if old is None else f"replace {old.identifier}"
+            where = (
+                f"in {folder / host}," if self._leaves_loopback else f"copy {folder / host} to its machine, and there"
+            )
+            as_service = " as in 'With systemd' of docs/deploy.md" if systemd else ""
+            steps.append(f"{where} run 'iotdb-cluster {command}'{as_service}")
+        if self._leaves_loopback:
+            steps.append(f"there, run 'iotdb-cluster remove {self._own_address}'")
+        elif len(self.members) < Settings().replica_num <= len(self.members) + len(self.hosts):
+            steps.append(f"run 'iotdb-cluster replicas {Settings().replica_num}', so that one node may fail")
+        return [f"next: {step}" for step in steps]
+
+
+def _members(existing: Configuration) -> tuple[Node, ...]:
+    """The nodes of the cluster; none if the existing node does not run."""
+    settings = existing.settings
+    if not is_in_use(Path(settings.data_dir, LOCK_FILE)):
+        return ()
+    remember_configuration(settings)
+    try:
+        report = ask_report((settings.local_ip, settings.local_meta_port))
+    except NotAuthenticated:
+        report = None
+    if report is None:
+        raise CommandRefused(f"the node of {existing.file} does not respond; if that file has changed, restart it")
+    if report.blind:
+        raise CommandRefused(
+            f"the node of {existing.file} has not met its cluster yet; 'iotdb-cluster status' says why"
+        )
+    return report.members
+
+
+def _accepts_default_password(settings: Settings) -> bool:
+    session = Session([(settings.local_ip, settings.local_client_port)], "root", "root")
+    try:
+        session.open(within_ms=LOGIN_MS)
+    except RequestError as error:
+        if error.code != StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
+            raise
+        return False
+    session.close()
+    return True
+
+
+def _is_own_address(host: str) -> bool:
+    """True if a node can listen there. A name that this machine takes for loopback does not count."""
+    try:
+        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.bind(address)
+    except OSError:
+        return False
+    return host == address[0] or not is_loopback(str(address[0]))
+
+
+def _authority(folder: Path, settings: Settings) -> "Authority":
+    from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
+
+    authority = Authority(folder, may_create=not settings.has_tls)
+    if settings.has_tls and not authority.is_among(Path(settings.tls_ca)):
+        raise CommandRefused(f"the authority in {folder} is not in {settings.tls_ca}, so the nodes would not trust it")
+    return authority
+
+
+def _change_existing(existing: Configuration, content: bytes, authority: "Authority | None") -> list[str]:
+    """Write the changed configuration of the existing node, and its first certificate."""
+    file, settings = existing.file.resolve(), existing.settings
+    written, lines = [file], []
+    if authority is not None and not settings.has_tls:
+        tls = file.parent / "tls"
+        lines.append(authority.issue(tls, hosts=[settings.local_ip]))
+        written += [tls, *tls.iterdir()]
+    write_file(file, content, 0o600)
+    if os.geteuid() == 0:
+        # Under systemd, root runs this command, but another user runs the node.
+        owner = Path(settings.data_dir, IDENTITY_FILE).stat()
+        for path in written:
+            os.chown(path, owner.st_uid, owner.st_gid)
+    return lines

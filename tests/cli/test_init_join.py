@@ -1,0 +1,165 @@
+"""`init --join`. The new machines are only written, never started: tests/process/test_first_hour.py does that."""
+
+import re
+import stat
+from contextlib import contextmanager
+from dataclasses import fields
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from iotdb_cluster.cli.main import app
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.node.certificates import node_certificates
+from iotdb_cluster.node.config import load
+from iotdb_cluster.node.config_text import as_yaml, with_settings
+from iotdb_cluster.settings import Settings
+from tests.nodes.rig import ALONE, new_nodes, running
+
+SECRET = "known to all nodes"
+
+
+@pytest.fixture(autouse=True)
+def in_an_empty_home(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+
+
+def init(*arguments):
+    return CliRunner().invoke(app, ["init", *arguments], catch_exceptions=False).output
+
+
+def assert_refused(expected, *arguments):
+    def written():
+        return {file: file.read_bytes() for file in Path().rglob("*") if file.suffix in (".yaml", ".pem", ".key")}
+
+    before = written()
+    with pytest.raises(ClusterError, match=re.escape(expected)):
+        init(*arguments)
+    assert before == written()
+
+
+@contextmanager
+def cluster_here(folder, count=1, **settings):
+    """Running nodes on 127.0.0.1. The configuration of the first one is in ./conf."""
+    with running(new_nodes(folder, count, **(ALONE if count == 1 else {}), **settings)) as nodes:
+        values = {item.name: getattr(nodes[0].settings, item.name) for item in fields(Settings)}
+        (folder / "conf").mkdir()
+        (folder / "conf" / "iotdb-cluster.yaml").write_text(as_yaml(values))
+        yield nodes
+
+
+def test_a_further_machine_inherits_all_but_the_address_and_the_paths(tmp_path):
+    init("10.0.0.1")
+    file = tmp_path / "conf" / "iotdb-cluster.yaml"
+    changes = {"cluster_name": "plant", "timestamp_precision": "us", "data_dir": "elsewhere", "http_nodes": "a:1"}
+    file.write_bytes(with_settings(file, changes))
+    before = file.read_bytes()
+    output = init("10.0.0.2", "pi3", "--join")
+    assert (before, False) == (file.read_bytes(), "password of root" in output)
+    first, second, third = (
+        load(home / "conf").settings for home in (tmp_path, tmp_path / "10.0.0.2", tmp_path / "pi3")
+    )
+    differing = {item.name for item in fields(Settings) if getattr(first, item.name) != getattr(second, item.name)}
+    assert {"local_ip", "bind_address", "http_bind_address", "http_nodes", "data_dir", "seed_nodes"} == differing
+    assert ["10.0.0.1", "10.0.0.2", "pi3"] == [seed.ip for seed in second.seeds] == [seed.ip for seed in third.seeds]
+    assert 0o600 == stat.S_IMODE((tmp_path / "pi3" / "conf" / "iotdb-cluster.yaml").stat().st_mode)
+
+
+def test_certificates_come_only_from_the_authority_that_the_cluster_trusts(tmp_path):
+    init("10.0.0.1", "--tls")
+    init("10.0.0.9", "--dir", "other", "--tls")
+    assert_refused("would not trust it", "10.0.0.2", "--join", "--authority", "other/authority")
+    assert_refused("typo has no usable authority", "10.0.0.2", "--join", "--authority", "typo")
+    init("10.0.0.2", "--join", "--authority", "authority")
+    settings = load(tmp_path / "10.0.0.2" / "conf").settings
+    node_certificates(settings)
+    assert Path(settings.tls_ca).read_bytes() == (tmp_path / "conf" / "tls" / "ca.pem").read_bytes()
+
+    assert "no certificate was issued" in init("10.0.0.3", "--join")
+    assert ["ca.pem"] == [file.name for file in (tmp_path / "10.0.0.3" / "conf" / "tls").iterdir()]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ([], "needs the address"),
+        (["a", "a"], "listed twice"),
+        (["../b"], "../b"),
+        (["0.0.0.0"], "other nodes can connect to"),
+        (["10.0.0.1"], "address of the existing node"),
+        (["127.0.0.1"], "cannot reach this address"),
+        (["a", "--password", "x"], "keeps its passwords"),
+        (["a", "--tls"], "start it first"),
+        (["a", "taken"], "exists already"),
+    ],
+)
+def test_a_mistake_is_named_and_nothing_is_written(arguments, expected):
+    init("10.0.0.1")
+    init("taken", "--join")
+    assert_refused(expected, *arguments, "--join")
+
+
+def test_it_needs_an_existing_node():
+    assert_refused("needs an existing node", "10.0.0.2", "--join")
+    assert_refused("pass --dir", "10.0.0.2", "-c", "conf")
+
+
+def test_the_default_password_never_reaches_the_network(tmp_path):
+    with cluster_here(tmp_path) as (node,):
+        assert_refused("ALTER USER root SET PASSWORD", "127.0.0.2", "--join")
+        with Session([node.client_address]) as session:
+            session.execute("ALTER USER root SET PASSWORD 'chosen'")
+        output = init("127.0.0.2", "--join")
+        old, new = (load(home / "conf").settings for home in (tmp_path, tmp_path / "127.0.0.2"))
+        assert "" != old.cluster_secret == new.cluster_secret
+        assert new.password not in ("root", *output.split())
+        assert "nothing listens on 127.0.0.1" in output
+        assert_refused("restart it", "127.0.0.3", "--join")
+
+
+def test_a_node_on_loopback_moves_before_other_machines_join(tmp_path):
+    with cluster_here(tmp_path, password="chosen"):
+        assert_refused("First move it", "10.0.0.2", "10.0.0.3", "--join")
+
+
+def test_a_cluster_names_all_its_members_but_neither_moves_nor_switches_to_tls(tmp_path):
+    with cluster_here(tmp_path, 2, password="chosen", cluster_secret=SECRET) as nodes:
+        file = tmp_path / "conf" / "iotdb-cluster.yaml"
+        file.write_bytes(with_settings(file, {"seed_nodes": "127.0.0.9:1:2"}))
+        assert_refused("Only a single node can move", "10.0.0.2", "--join")
+        assert_refused("Switching a running cluster", "127.0.0.2", "--join", "--tls")
+        assert "iotdb-cluster replicas 3" in init("127.0.0.2", "--join")
+    seeds = {(seed.ip, seed.meta_port) for seed in load(tmp_path / "127.0.0.2" / "conf").settings.seeds}
+    assert {*(node.meta_address for node in nodes), ("127.0.0.2", nodes[0].meta_address[1])} == seeds
+
+
+def test_plain_init_says_that_it_does_not_continue_the_single_node(tmp_path):
+    conf = tmp_path / ".iotdb-cluster" / "conf"
+    conf.mkdir(parents=True)
+    (conf / "iotdb-cluster.yaml").write_text("data_dir: .\n")
+    assert "--join" not in init("10.0.0.1", "--dir", "before")
+    (conf.parent / "identity").touch()
+    assert "pass --join" in init("10.0.0.1", "--dir", "after")
+
+
+@pytest.mark.parametrize(
+    ("name", "before", "after"),
+    [
+        ("a.yaml", '# mine\r\npeer_tls : "off"\r\nrpc_port: 0', '# mine\r\npeer_tls: "require"\r\nrpc_port: 0'),
+        ("a.yaml", "#peer_tls: off\nrpc_port: 0\n", 'peer_tls: "require"\nrpc_port: 0\n'),
+        ("a.yaml", "rpc_port: 0", 'rpc_port: 0\npeer_tls: "require"\n'),
+        ("a.properties", "PEER_TLS=off", "PEER_TLS=off\npeer_tls=require\n"),
+    ],
+)
+def test_a_changed_file_keeps_its_other_lines(tmp_path, name, before, after):
+    (tmp_path / name).write_bytes(before.encode())
+    assert after == with_settings(tmp_path / name, {"peer_tls": "require"}).decode()
+
+
+def test_a_file_without_one_setting_a_line_is_not_changed(tmp_path):
+    (tmp_path / "a.yaml").write_text('{"rpc_port": 0}')
+    with pytest.raises(ClusterError, match="cannot set peer_tls there"):
+        with_settings(tmp_path / "a.yaml", {"peer_tls": "require"})
