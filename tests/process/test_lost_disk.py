@@ -73,12 +73,16 @@ def machines(tmp_path, run_command):
 def test_it_stays_one_cluster_and_replace_needs_no_edit(machines, tmp_path):
     first, *others = machines
 
-    # The others run: the start is refused, and `replace` works on an empty directory.
+    # `replace` before any start.
+    lost = first.identifiers()["127.0.0.2"]
+    first.lose_disk()
+    assert f"the cluster has no node {lost + 1}" in first.run("replace", str(lost + 1), status=1)
+    assert first.run("replace", str(lost)).endswith("\nremoved\n")
+
+    # The others run, so a start is refused.
     lost = first.identifiers()["127.0.0.2"]
     first.lose_disk()
     assert f"'iotdb-cluster replace {lost}'" in first.run("start", "-d", status=2)
-    shutil.rmtree(first.data)
-    assert f"the cluster has no node {lost + 1}" in first.run("replace", str(lost + 1), status=1)
     assert first.run("replace", str(lost)).endswith("\nremoved\n")
     assert [1] == first.times()
 

@@ -38,8 +38,7 @@ def test_a_seed_node_with_an_empty_folder_is_refused_with_the_way_out(cluster, t
     move(OF_THE_NODE, node.folder, tmp_path / "kept")
     cluster.start_node(node)
     assert 2 == node.process.wait(120)
-    assert "add it to the cluster instead of starting it as a seed node" in log_of(node)
-    assert "its old identifier has to be removed, too" in log_of(node)
+    assert f"'iotdb-cluster replace {identifier}'" in log_of(node)
     # With its own folder it is welcome.
     move(OF_THE_NODE, node.folder, tmp_path / "empty")
     move(OF_THE_NODE, tmp_path / "kept", node.folder)
