@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
+from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
@@ -43,7 +44,11 @@ def _points_digest(reader: SeriesReader) -> bytes:
     # Times and values have hashes of their own, so that the borders of batches do not matter.
     all_times, all_values = hashlib.sha256(), hashlib.sha256()
     while True:
-        times, values = reader.next_batch(_READ_TOGETHER)
+        try:
+            times, values = reader.next_batch(_READ_TOGETHER)
+        except FileDamaged:
+            reader.close()  # Otherwise the store would keep its files for good.
+            raise
         if not len(times):
             return all_times.digest() + all_values.digest()
         all_times.update(np.ascontiguousarray(times).data)
