@@ -133,10 +133,8 @@ class RunningCluster:
     def _dropped(self) -> set[str]:
         """The databases of `state` that were dropped since, even if a write has created them again."""
         catalog = self._calls.call("backupCatalog")
-        now, created = (
-            MetaState.from_snapshot(catalog.state),
-            old_drop.created_since(self.state, catalog.createdAt or {}),
-        )
+        now = MetaState.from_snapshot(catalog.state)
+        created = old_drop.created_since(self.state, catalog.createdAt or {})
         living = {path for path in now.storage_groups if now.generation_of(path) == self.state.generation_of(path)}
         return set(self.state.storage_groups) - (living - created)
 
