@@ -137,8 +137,8 @@ class Reach:
             if self._context.is_closing:
                 raise node_stops()
             target = self._next_target(group, hint, asked)
-            # A call without any time would fail, and its member would count as silent.
-            if target is None or (asked and deadline.has_passed(self._context.clock.now_ms())):
+            # A call with hardly any time would fail, and its member would count as silent.
+            if target is None or (asked and deadline.left_ms(self._context.clock.now_ms()) <= RETRY_MS):
                 asked.clear()
                 hint = None
                 await self._pause_before_round(group, deadline, refusal, rounds)

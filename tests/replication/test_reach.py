@@ -77,3 +77,35 @@ def test_the_order_of_the_members_does_not_decide_which_error_counts(
     for order in permutations(errors):
         with pytest.raises(expected):
             Group(*order).ask()
+
+
+def test_the_last_moment_of_a_deadline_makes_no_healthy_member_silent():
+    """Else all members count as silent, and every later write goes to the faulty one first."""
+    faulty, *healthy = OTHERS
+    clock = SimpleNamespace(now=0)
+    clock.now_ms = lambda: clock.now
+
+    async def propose(node, group, plans, timeout_ms):
+        if node == faulty:
+            clock.now += timeout_ms - 1
+            raise Unreachable("no connection")
+        if timeout_ms <= 1:
+            raise Unreachable("no connection within 1 ms")
+        return [None]
+
+    context = SimpleNamespace(
+        me=ME,
+        clock=clock,
+        peers=SimpleNamespace(propose=propose),
+        directory=SimpleNamespace(find={node.identifier: node for node in OTHERS}.get),
+        is_closing=False,
+    )
+    reach = Reach(context, lambda group: OTHERS, lambda group: None, lambda node: False)
+
+    def write():
+        return drive(reach.leader(GroupId(5), [b"plan"], Deadline.after(clock, 1_000)), clock)
+
+    with pytest.raises(NoLeader):
+        write()
+    assert [None] == write()
+    assert healthy[0].identifier == reach.last_leader(GroupId(5))
