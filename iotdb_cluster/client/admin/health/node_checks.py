@@ -13,6 +13,9 @@ RENEW_DAYS = 30
 
 # -- members that do not take part
 
+_UNLESS_RESCUED = "But if that cluster was restored from the data of this one, stop this one's nodes instead."
+"""A node that survived the loss of a majority sees the rescued cluster at the addresses of its old members."""
+
 
 def silent(survey: Survey) -> Iterator[Finding]:
     for node in survey.silent:
@@ -43,13 +46,14 @@ def of_other_cluster(survey: Survey) -> Iterator[Finding]:
                 node,
                 f"belongs to another cluster ({stranger.cluster_id}, not {survey.newest.cluster_id}), so writes that "
                 f"it accepts do not reach this one. Stop it, and run 'iotdb-cluster replace {node.identifier}' on its "
-                "machine.",
+                f"machine. {_UNLESS_RESCUED}",
             )
         elif cluster_id := _other_cluster_at(survey, node):
             yield about_node(
                 node,
                 f"does not respond, and belonged to another cluster ({cluster_id}, not {survey.newest.cluster_id}) "
-                f"when it last did. Run 'iotdb-cluster replace {node.identifier}' on its machine.",
+                f"when it last did. Run 'iotdb-cluster replace {node.identifier}' on its machine. "
+                f"{_UNLESS_RESCUED}",
             )
 
 
@@ -101,7 +105,7 @@ def regressed(survey: Survey) -> Iterator[Finding]:
                 node,
                 f"has forgotten entries that it acknowledged (in {', '.join(groups)}), so it no longer counts. Its "
                 "data directory is an old copy, such as a VM snapshot. Stop it, and run 'iotdb-cluster rejoin' on its "
-                "machine.",
+                f"machine. {_UNLESS_RESCUED}",
             )
 
 
