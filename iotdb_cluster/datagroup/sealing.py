@@ -79,6 +79,8 @@ class Sealer:
         self._waiters: list[tuple[LogIndex, Pending[None]]] = []
         self._may_compact = self._may_fold = True
         """False after a check found nothing to compact, until the next job ends. A check reads the list of files."""
+        self._checked_room = 0
+        """The bytes that a compaction could use at the last check."""
         self._sealed_at_ms = self._folds_paid_at_ms = member.context.clock.now_ms()
         """When the last seal ended, and when all folds so far will be within their share of the time."""
         self.needed_from: LogIndex | None = None
@@ -102,6 +104,8 @@ class Sealer:
         settings, store = member.context.settings, member.store
         self._may_fold |= store.use_format(self._cluster_format())
         self._may_compact |= store.use_cuts(self._cuts(member.group))
+        # A file that was too large to be cut may fit now.
+        self._may_compact |= store.needs_cut and member.room.spare_bytes() > self._checked_room
         log_bytes = member.raft.log.bytes_behind(store.covered.index)
         too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
         # The log also holds the points in memory. They alone must not cause a seal before memory is full.
@@ -113,7 +117,7 @@ class Sealer:
             or is_due
             or is_early
             or (self._is_memory_old() and worth_bytes is not None)
-            or store.wants_seal(has_time=not self._is_fence_up(), worth_bytes=worth_bytes)
+            or store.wants_seal(has_time=self._has_time_to_seal(), worth_bytes=worth_bytes)
         ):
             self._is_in_step = not is_early and store.memory_bytes <= store.memtable_limit_bytes
             # Writers may wait for this seal, so it must not wait for that of another group.
@@ -127,10 +131,24 @@ class Sealer:
                 self._compact()
         elif self._may_compact and store.has_cuts and member.moves.has_fence:
             # The move waits for these files, so they cannot wait for its end.
-            cut = store.begin_compaction(max(0, member.room.spare_bytes()), only_cuts=True)
+            cut = store.begin_compaction(self._check_room(), only_cuts=True)
             self._may_compact = cut is not None
             if cut is not None:
                 self.run(cut, lambda: self._finish(cut))
+
+    def _has_time_to_seal(self) -> bool:
+        """False while writers wait behind a fence, unless that fence is here and its move waits for a cut.
+
+        The cut may need a seal that was put off. A move takes the files of the manifest, but compaction skips a storage
+        group that was dropped, or got files by an install, since the last seal.
+        """
+        member = self._member
+        return not self._is_fence_up() or (member.store.needs_cut and member.moves.has_fence)
+
+    def _check_room(self) -> int:
+        """Return the bytes that a compaction may use, and remember them."""
+        self._checked_room = max(0, self._member.room.spare_bytes())
+        return self._checked_room
 
     def _compact(self) -> None:
         member, clock = self._member, self._member.context.clock
@@ -139,7 +157,7 @@ class Sealer:
         may_fold = self._may_fold and now_ms >= due_ms
         if not (self._may_compact or may_fold):
             return
-        job = member.store.begin_compaction(max(0, member.room.spare_bytes()), self._is_fence_up, may_fold=may_fold)
+        job = member.store.begin_compaction(self._check_room(), self._is_fence_up, may_fold=may_fold)
         if job is None:
             self._may_compact, self._may_fold = False, self._may_fold and not may_fold
             return

@@ -73,6 +73,7 @@ class GroupStore(StoreReads):
         self._is_seal_requested = False
         self._chooser = Chooser(settings)
         self._compaction_room = inf
+        self._needs_cut = False
         self._unneeded: set[str] = set()
         self._moves = StoreMoves(self._place)
 
@@ -198,11 +199,22 @@ class GroupStore(StoreReads):
         """Divide all files like this from now on. True if that is new."""
         if is_new := cuts != self._place.cuts:
             self._place = replace(self._place, cuts=cuts)
+            self._look_for_mixed_files()
         return is_new
 
     @property
     def has_cuts(self) -> bool:
         return bool(self._place.cuts)
+
+    @property
+    def needs_cut(self) -> bool:
+        """True if the manifest names a file with buckets that are about to part. `check_cut` makes moves wait then."""
+        return self._needs_cut
+
+    def _look_for_mixed_files(self) -> None:
+        cuts = self._place.cuts
+        groups = {path: [each for each in self._indexed.values() if each[0].storage_group == path] for path in cuts}
+        self._needs_cut = next_cut(groups, cuts, inf) is not None
 
     def begin_seal(self, covered: EntryId, context: bytes) -> SealJob:
         """Begin to write everything applied so far to files. New points go to new memory tables.
@@ -322,6 +334,7 @@ class GroupStore(StoreReads):
         with self._content.lock:
             self._indexed = {file.folder_path: known[file.folder_path] for file in manifest.files}
             self._manifest = manifest
+        self._look_for_mixed_files()
         self._remove_unneeded()
         remove = self._moves.remover(manifest, frozenset(self._indexed.keys() | self._unneeded))
         if remove is not None:
