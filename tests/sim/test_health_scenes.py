@@ -174,9 +174,10 @@ def test_a_follower_that_is_put_back_to_a_snapshot_of_its_machine_has_regressed(
     scene.settle()
     copied.crash(power_loss=False)
     scene.put_disk(copied, old)
-    copied.may_be_refused = True
+    copied.may_fail, copied.may_be_refused = 1, True
     copied.start()
     assert [("node_regressed", subject(copied))] == operator.watch(7_000)
+    assert not copied.is_alive, "the problem stays listed after the node has stopped itself"
 
 
 @pytest.mark.parametrize("is_found_at_start", [False, True])

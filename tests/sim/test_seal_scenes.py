@@ -74,6 +74,7 @@ def rows_in_files(scene: Scene) -> set[int]:
 
 def overwrite_and_flush(scene: Scene) -> None:
     scene.write()
+    scene.settle()  # Followers apply the write a moment later, and must not flush without it.
     for node in scene.nodes:
         for member in node.node.groups:
             node.node.context.runtime.call_soon(member.sealing.request)
