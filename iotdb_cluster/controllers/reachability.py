@@ -54,6 +54,11 @@ class Reachability:
         known = (self._own, *recent.values())
         return all(peer not in links.silent and recent[peer].silent.isdisjoint(links.answering) for links in known)
 
+    def has_heard(self, peer: NodeId, after_ms: int) -> bool:
+        """True if a node has sent or answered a probe after that time. For any thread."""
+        heard = self._heard.get(peer)
+        return heard is not None and heard[0] > after_ms
+
     def exchange(self, peer: NodeId, links: Links) -> Links:
         """Note the links of another node, and return those of this one."""
         self._heard[peer] = (self._context.clock.now_ms(), links)

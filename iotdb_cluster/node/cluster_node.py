@@ -208,7 +208,7 @@ class ClusterNode:
             agreed_time_ns=self._agreed_clock.estimate_ns(),
             called_by=self._other_clusters.callers,
             is_stopping=self.is_stopping,
-            cut_off_from=self._control.reachability.cut_off_from,
+            reachability=self._control.reachability,
             is_under_repair=self._repairs.is_damaged,
         )
 

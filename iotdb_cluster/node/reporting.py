@@ -6,12 +6,13 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
 from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.controllers.move_files import CopyProgress
+from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.controllers.rollups import lag_seconds
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.metagroup.introductions import Introductions
@@ -36,6 +37,9 @@ from iotdb_cluster.version import VERSION
 _UNEVEN = 0.7
 """Nodes are uneven if one holds less than this part of what another one holds."""
 
+_STOP_MS = 3_000
+"""A node that is told to stop answers probes for at most so long."""
+
 
 def node_report(
     context: Context,
@@ -50,7 +54,7 @@ def node_report(
     agreed_time_ns: int,
     called_by: tuple[ForeignCaller, ...],
     is_stopping: bool,
-    cut_off_from: tuple[NodeId, ...],
+    reachability: Reachability,
     is_under_repair: Callable[[GroupId], bool],
 ) -> Report:
     state, journal = cluster.state, context.runtime.journal
@@ -69,7 +73,7 @@ def node_report(
         cluster_id=None,
         table_version=None,
         members=state.nodes,
-        groups=tuple(_group_report(member, move_targets) for member in members),
+        groups=tuple(_group_report(member, move_targets, reachability) for member in members),
         waits_for=waits_for,
         silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
         moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
@@ -80,7 +84,7 @@ def node_report(
             node.identifier: port for node in state.nodes if (port := introductions.client_port_of(node.identifier))
         },
         election_timeout_ms=context.settings.election_timeout_max_ms,
-        cut_off_from=cut_off_from,
+        cut_off_from=reachability.cut_off_from,
         called_by=called_by,
         foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
         damaged_groups=_damaged_groups(state, groups, is_under_repair),
@@ -218,11 +222,14 @@ def _silent_ms(meta: MetaGroupMember, now_ms: int) -> dict[NodeId, int]:
     return {peer: max(0, now_ms - seen.last_contact_ms) for peer, seen in list(meta.raft.progress.items())}
 
 
-def _group_report(member: RaftMember, move_targets: MoveTargets) -> GroupReport:
+def _group_report(member: RaftMember, move_targets: MoveTargets, reachability: Reachability) -> GroupReport:
     raft = member.raft
     membership = raft.membership
     voters = tuple(sorted(membership.voters)) if membership else ()
     is_learner = membership is not None and raft.me not in membership.all_voters
+    progress = dict(raft.progress)
+    regressed = {peer for peer, seen in progress.items() if seen.has_regressed}
+    diverged = {peer for peer, seen in progress.items() if seen.has_diverged}
     return GroupReport(
         header=None if member.group == META_GROUP else NodeId(member.group),
         role="learner" if is_learner else raft.role.value,
@@ -233,10 +240,15 @@ def _group_report(member: RaftMember, move_targets: MoveTargets) -> GroupReport:
         last_index=raft.last_id.index,
         members=voters,
         learners=tuple(sorted(membership.learners)) if membership else (),
-        regressed=tuple(sorted(peer for peer, seen in list(raft.progress.items()) if seen.has_regressed)),
-        diverged=tuple(sorted(peer for peer, seen in list(raft.progress.items()) if seen.has_diverged)),
+        regressed=tuple(sorted(regressed | _stopped_since(member.regressed_at_ms, reachability))),
+        diverged=tuple(sorted(diverged | _stopped_since(member.diverged_at_ms, reachability))),
         may_lag_by_move=move_targets.may_lag(member.group),
     )
+
+
+def _stopped_since(found_at_ms: Mapping[NodeId, int], reachability: Reachability) -> set[NodeId]:
+    """The peers that have stayed off since they were told to stop. Before format 5, they go on and may catch up."""
+    return {peer for peer, at_ms in found_at_ms.items() if not reachability.has_heard(peer, at_ms + _STOP_MS)}
 
 
 def _of_members(by_address: dict[str, str], state: MetaState) -> dict[str, str]:

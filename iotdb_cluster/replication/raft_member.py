@@ -1,7 +1,7 @@
 """A member of a Raft group: connects the core with the runtime, the peers and the waiting callers."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import assert_never
 
 import structlog
@@ -56,6 +56,10 @@ class RaftMember(ABC):
         """True once the replica was dropped. Other threads may still have a reference to this object."""
         self.next_deadline_ms = raft.next_deadline_ms
         self.should_batch = False
+        self.regressed_at_ms: Mapping[NodeId, int] = {}
+        """When this member, as a leader, last found each peer regressed. It is replaced, so any thread may read it."""
+        self.diverged_at_ms: Mapping[NodeId, int] = {}
+        """The same for diverged peers. Both kinds stop at once, so a later leader cannot find that out again."""
         self._leads_alone = False
         self._log = log.bind(group="meta" if group == META_GROUP else group)
         self._note_history(raft.log.snapshot.index)  # the start may have shortened the log
@@ -199,6 +203,8 @@ class RaftMember(ABC):
             case fx.SendSnapshot():
                 self._send_snapshot(effect)
             case fx.PeerRegressed():
+                if not effect.is_refilled:
+                    self.regressed_at_ms = {**self.regressed_at_ms, effect.peer: self.context.clock.now_ms()}
                 remedy = "it gets the entries again" if effect.is_refilled else "run 'iotdb-cluster rejoin' there"
                 self._log.error(
                     "peer_regressed",
@@ -208,6 +214,7 @@ class RaftMember(ABC):
                     way_out=f"its directory is an old copy: {remedy}",
                 )
             case fx.PeerDiverged():
+                self.diverged_at_ms = {**self.diverged_at_ms, effect.peer: self.context.clock.now_ms()}
                 self._log.error(
                     "peer_diverged",
                     peer=effect.peer,

@@ -37,9 +37,9 @@ class GroupReport:
     learners: tuple[NodeId, ...] = ()
     """Members without a vote, ascending."""
     regressed: tuple[NodeId, ...] = ()
-    """Only from the leader: the voters that have lost entries which they acknowledged, ascending."""
+    """From the leader that found them: the voters that have lost entries which they acknowledged, ascending."""
     diverged: tuple[NodeId, ...] = ()
-    """Only from the leader: the members that have committed entries which the group has lost, ascending."""
+    """From the leader that found them: the members that have committed entries which the group has lost, ascending."""
     may_lag_by_move: bool | None = None
     """If this replica is behind, it may still be copying the files of a move into its group. None before 0.4."""
 

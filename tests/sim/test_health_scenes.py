@@ -18,6 +18,7 @@ from iotdb_cluster.pending import pause
 from iotdb_cluster.raft.events import TransferLeadership
 from iotdb_cluster.transfer.pull import RateLimit
 from iotdb_cluster.types.identity import META_GROUP, address_text
+from iotdb_cluster.types.links import Links
 from iotdb_cluster.types.report import Report
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import SimNode
@@ -168,7 +169,7 @@ def test_a_follower_that_is_put_back_to_a_snapshot_of_its_machine_has_regressed(
     scene = Scene().boot()
     scene.write_everywhere()
     operator, copied = Operator(scene), next(node for node in scene.nodes if node is not scene.leader())
-    old = copied.disk.copy(Random("copy"))
+    identifier, old = copied.node.context.me.identifier, copied.disk.copy(Random("copy"))
     for _ in range(3):
         scene.write_everywhere()
     scene.settle()
@@ -178,6 +179,12 @@ def test_a_follower_that_is_put_back_to_a_snapshot_of_its_machine_has_regressed(
     copied.start()
     assert [("node_regressed", subject(copied))] == operator.watch(7_000)
     assert not copied.is_alive, "the problem stays listed after the node has stopped itself"
+
+    # Before format 5, such a node keeps running, and a later leader sends it the entries again.
+    for node in scene.nodes:
+        if node.is_alive:
+            node.node._control.reachability.exchange(identifier, Links())
+    assert [("node_silent", subject(copied))] == operator.look(), "a former leader forgets a node that was heard again"
 
 
 @pytest.mark.parametrize("is_found_at_start", [False, True])
