@@ -102,9 +102,13 @@ class OtherClusters:
             return None
         lost = self._lost_among(peer.members)
         # A restarted node may name no members until its cluster has a leader, but it calls those in its log.
-        if lost is None and peer.members:
+        # That proves nothing if this node calls its address as a member: then it has only called back.
+        if lost is None and (peer.members or self._has_member_at(peer.node.meta_address)):
             return None
         return ForeignCaller(peer.node, peer.cluster_id.hex(), None if lost is None else lost.identifier)
+
+    def _has_member_at(self, address: tuple[str, int]) -> bool:
+        return any(node.meta_address == address for node in self._cluster.state.nodes)
 
     def _lost_among(self, members: Sequence[Node]) -> Node | None:
         me = self._context.me
