@@ -52,6 +52,8 @@ class PurgeController:
         self._checked_state: MetaState | None = None
         self._check_at_ms = 0
         self._leftover_check_at_ms = 0
+        self._kept_leftovers: set[tuple[GroupId, str]] = set()
+        """Each is logged once."""
 
     def after_turn(self, now_ms: int) -> None:
         """A DROP waits for these steps, so each is taken in the turn that makes it due."""
@@ -64,7 +66,30 @@ class PurgeController:
             self._leftover_check_at_ms = now_ms + LEFTOVER_CHECK_MS
             if supports(state.format, Feature.DATABASE_GENERATIONS):
                 for member in self._led_groups():
-                    self._enter(member, _leftovers(state, member), now_ms)
+                    self._enter(member, self._deletable_leftovers(state, member), now_ms)
+
+    def _deletable_leftovers(self, state: MetaState, member: DataGroupMember) -> list[tuple[Dropped, Sequence[Slot]]]:
+        """A leftover stays while a database of the old generation lives above or below it.
+
+        A write without a generation finds its series by the path alone. So the leftover may hold rows of that database.
+        """
+        deletable = []
+        for leftover, slots in _leftovers(state, member):
+            path = leftover.database
+            overlapping = filter(None, (state.claimed_group_of(path), *state.storage_groups_below(path)))
+            living = [each for each in overlapping if state.generation_of(each) == OLD_GENERATION]
+            if not living:
+                deletable.append((leftover, slots))
+            elif (member.group, path) not in self._kept_leftovers:
+                self._kept_leftovers.add((member.group, path))
+                log.warning(
+                    "leftover_kept",
+                    group=member.group,
+                    dropped=path,
+                    living=living,
+                    way_out="backups lack the rows in it: export the living databases, drop them, and import them",
+                )
+        return deletable
 
     def _led_groups(self) -> list[DataGroupMember]:
         """None while this node applies its meta log again after a start: the purges in it are long over."""

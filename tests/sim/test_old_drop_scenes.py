@@ -1,6 +1,7 @@
 """The DROP DATABASE of format 4: slow or cut short, with a new database of its name, and while the format rises."""
 
 from contextlib import contextmanager
+from itertools import count
 from unittest.mock import patch
 
 import pytest
@@ -9,13 +10,15 @@ from iotdb_cluster.controllers import purges
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import OutcomeUnknown, Unreachable
 from iotdb_cluster.metagroup.generations import Generations
+from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.requests import old_drop
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.drop_scene import DURING, NEW, DropScene
-from tests.sim.test_deleted_groups import begin, delete, finish, orphans
+from tests.sim.test_deleted_groups import begin, delete, finish, orphans, soon
 
 pytestmark = pytest.mark.slow
 
@@ -148,3 +151,30 @@ def test_what_a_drop_has_missed_is_deleted_after_the_upgrade(below, groups):
     scene.write_all(NEW)
     scene.run_ms(2 * purges.LEFTOVER_CHECK_MS)
     assert ((NEW,), set()) == (scene.times(), orphans(scene))
+
+
+def test_a_leftover_that_holds_rows_of_a_living_database_stays_until_that_one_is_dropped():
+    """Before format 5, a single row of 2020 finds its series by the path alone, also in a leftover."""
+    scene = OldDrop().begin()
+    home = scene.owner(scene.database)
+    names = (f"root.p{number}" for number in count())
+    living = next(name for name in names if scene.owner(name) == scene.owner(f"{name}.a") == home)
+    scene.database = f"{living}.a"
+    scene.create(1)
+    with scene.before_the_meta_entry():
+        scene.write_all(DURING)
+    with scene.without_data_groups():
+        assert isinstance(finish(scene, scene.over), OutcomeUnknown)
+    device, node = f"{scene.database}.line.d0", scene.dropping
+    row = encode_plan(InsertPlan(NEW, device, ("v",), ("1.5",)))
+    write = node.node.parts().writes.plain.execute(PlanKind.INSERT, device, row, soon(node))
+    assert None is finish(scene, begin(node, write))
+    assert living in node.node.cluster.state.storage_groups
+
+    scene.upgrade()
+    scene.run_ms(3 * purges.LEFTOVER_CHECK_MS)
+    assert NEW in scene.attempt(f"SELECT v FROM {device}", node).times.tolist()
+
+    assert None is finish(scene, begin(node, delete(node, living)))
+    scene.run_ms(3 * purges.LEFTOVER_CHECK_MS)
+    assert set() == orphans(scene)
