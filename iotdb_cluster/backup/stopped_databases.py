@@ -18,8 +18,10 @@ def with_databases_of_groups(
     state: MetaState, held: Iterable[StorageGroupContent], logs: Iterable[RaftLog], say: Callable[[str], None]
 ) -> MetaState:
     """The state with the creations and DROPs that only the data groups show. `held` is what their stores have."""
-    purged = {dropped for log in logs for dropped in _purges_in(log)}
     found = {Dropped(each.path, each.generation) for each in held}
+    purged = {dropped for log in logs for dropped in _purges_in(log)}
+    # A late step of an old DROP looks like a purge, although its database may have lived on.
+    purged -= {each for each in found if each.generation == OLD_GENERATION}
     left_out = {each for each in purged if state.generation_of(each.database) == each.generation}
     for path, _ in left_out:
         state = state.without_database(path)

@@ -38,6 +38,12 @@ def test_a_purge_in_one_group_shows_a_drop_that_the_meta_log_lacks():
     assert ({}, (), [DROPPED]) == decided(STATE, [("root.a.b", 7)], purged=[("root.a.b", 7)])
 
 
+def test_a_late_step_of_an_old_drop_does_not_hide_a_database_that_has_lived_on():
+    state = replace(STATE, generations=Generations())
+    assert ({"root.a.b": 0}, STATE.ttls, []) == decided(state, [("root.a.b", 0)], purged=[("root.a.b", 0)])
+    assert ({}, (), [DROPPED]) == decided(state, [], purged=[("root.a.b", 0)])
+
+
 def test_the_purge_of_an_earlier_generation_changes_nothing():
     assert ({"root.a.b": 7}, STATE.ttls, []) == decided(STATE, [("root.a.b", 7)], purged=[("root.a.b", 0)])
 
