@@ -248,5 +248,7 @@ def is_outgoing(port: int) -> bool:
 def join_all(threads: list[threading.Thread], ends_at_s: float) -> bool:
     """Wait for threads until a time. True if all have ended."""
     for thread in threads:
-        thread.join(max(0.0, ends_at_s - time.monotonic()))
+        # The listener may not have started it yet, and joining it would raise then.
+        if thread.is_alive():
+            thread.join(max(0.0, ends_at_s - time.monotonic()))
     return not any(thread.is_alive() for thread in threads)

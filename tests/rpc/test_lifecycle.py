@@ -15,7 +15,7 @@ from iotdb_cluster.errors import Fault, OutcomeUnknown, RemoteError, StartRefuse
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.rpc import listener
 from iotdb_cluster.rpc.frames import TransportLimits
-from iotdb_cluster.rpc.listener import ThriftServer
+from iotdb_cluster.rpc.listener import ThriftServer, join_all
 from iotdb_cluster.wire.header import Protocol
 from tests.nodes.rig import wait_for
 from tests.rpc.rig import (
@@ -285,3 +285,8 @@ def test_without_a_thread_to_be_had_a_connection_is_refused_like_one_above_the_c
         assert 0 == len(server._connections)
         with RawCaller(server) as caller:
             assert 2 == caller.call(2)
+
+
+def test_a_stop_survives_a_connection_whose_thread_has_not_started_yet():
+    """The listener registers a thread before it starts it, and a stop may look in between."""
+    assert join_all([threading.Thread(target=print)], ends_at_s=0.0)
