@@ -191,8 +191,14 @@ class Journal:
         return base.hard_state
 
     def drop_group(self, group: GroupId, mark: LeftMark) -> None:
-        """Drop the replica and keep only its `mark`."""
+        """Drop the replica and keep only its `mark` and its notes."""
         self._save(ResetRecord(group, GroupBase(present=False, hard_state=mark.hard_state, mark=mark)))
+        # The base is now in the newest segment, so nothing of this group is carried over from older ones.
+        log = self._state.groups[group]
+        if log.commit_index:
+            self._new_commits.add(group)
+        if log.history:
+            self._new_histories.add(group)
 
     def mark_of(self, group: GroupId) -> LeftMark | None:
         """The mark of an earlier replica of this group, if there was one."""

@@ -94,3 +94,26 @@ def test_notes_outlast_a_drop_and_a_new_replica_begins_without_them() -> None:
     journal.create_group(GROUP)
     journal.sync()
     assert CommittedHistory((), 0) == stored(disk)
+
+
+@pytest.mark.parametrize(("format_number", "expected"), [(FORMAT_4, ((), 0)), (FORMAT_5, (HISTORY, 3))])
+def test_notes_outlast_their_segment_if_the_drop_is_in_a_later_one(format_number: int, expected: tuple) -> None:
+    journal, disk = journal_with_entries(format_number)
+    journal.note_commit(GROUP, 3)
+    journal.note_history(GROUP, HISTORY)
+    journal.close()
+    (first,) = [path for path, _ in segments(disk)]
+
+    # A start begins a new segment.
+    journal = Journal(disk, settings=SMALL)
+    journal.recover()
+    journal.note_commit(GROUP, 3)
+    journal.note_history(GROUP, HISTORY)
+    journal.drop_group(GROUP, LeftMark(HardState(1), EntryId(1, 3)))
+    journal.maintain(100)
+    journal.close()
+    assert not disk.exists(first)
+
+    restarted = Journal(disk, settings=SMALL)
+    restarted.recover()
+    assert CommittedHistory(*expected) == restarted.dropped_history(GROUP)
