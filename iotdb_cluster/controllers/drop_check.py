@@ -24,6 +24,19 @@ class _Round:
     answers: list[CommittedHistory | None] = field(default_factory=list)
 
 
+def _agrees(answer: CommittedHistory, own: CommittedHistory, opposing: list[CommittedHistory]) -> bool:
+    """True if a witness has this member's history. One that has too little to tell the sides apart does not count."""
+    if own.contradicts(answer):
+        return False
+    return answer.commit_index >= own.commit_index or any(map(answer.contradicts, opposing))
+
+
+def _group_size(member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> int:
+    """The number of voters. The witnesses of an ended group are all nodes, so its last membership counts instead."""
+    membership = member.raft.membership
+    return len(membership.voters if has_ended and membership is not None else witnesses)
+
+
 class DropCheck:
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -33,7 +46,9 @@ class DropCheck:
         """True once one of `witnesses` has committed everything that this member has. Call it in a turn until then.
 
         If the group has ended, nobody commits any more. Then it is enough that no witness contradicts this member.
-        Raises `EntriesContradicted` if one does.
+
+        If a witness contradicts it, the majority of the group decides. Raises `EntriesContradicted` if that majority
+        has another history. While neither side has a majority, the replica stays.
         """
         context, group = self._context, member.group
         if not supports(context.runtime.journal.format, Feature.LOG_CHECKS):
@@ -41,10 +56,16 @@ class DropCheck:
         current = self._rounds.get(group) or self._ask(group, witnesses)
         own, answers = member.raft.committed_history, list(current.answers)
         known = [answer for answer in answers if answer is not None]
-        if any(map(own.contradicts, known)):
+        opposing = [answer for answer in known if own.contradicts(answer)]
+        agreeing = [answer for answer in known if _agrees(answer, own, opposing)]
+        majority = _group_size(member, witnesses, has_ended=has_ended) // 2 + 1
+        if len(opposing) >= majority:
             raise EntriesContradicted(own.commit_index, group=group)
         is_over = len(answers) == current.asked
-        if (has_ended and is_over) or any(answer.commit_index >= own.commit_index for answer in known):
+        # This node counts for its own history. It waits for all answers, because they may still outvote it.
+        is_disputed = bool(opposing) and not (is_over and len(agreeing) + 1 >= majority)
+        is_spare = (has_ended and is_over) or any(answer.commit_index >= own.commit_index for answer in agreeing)
+        if is_spare and not is_disputed:
             del self._rounds[group]
             return True
         if is_over and context.clock.now_ms() >= current.begun_at_ms + context.settings.heartbeat_interval_ms:
