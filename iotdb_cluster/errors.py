@@ -394,6 +394,13 @@ class EntriesForgotten(UnfitReplica):
         super().__init__(message, was_told=True)
 
 
+class LeaderResumed(EntriesForgotten):
+    """This leader has resumed from a snapshot of its memory. It may have acknowledged writes that only it stores."""
+
+    def __init__(self, term: int, peer: int) -> None:
+        super().__init__(f"this node has forgotten entries of term {term} that it sent to node {peer}")
+
+
 class EntriesContradicted(UnfitReplica):
     """The group has gone on without entries that it had committed, and this replica still has them."""
 

@@ -19,7 +19,7 @@ from iotdb_cluster.payloads.snapshots import decode_meta_snapshot, encode_meta_s
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft import effects as fx
 from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.events import Compact, SnapshotInstalled, SnapshotSent
+from iotdb_cluster.raft.events import Compact, Event, SnapshotInstalled, SnapshotSent
 from iotdb_cluster.raft.messages import Answer, Heartbeat, Message, Verdict
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
@@ -104,6 +104,12 @@ class MetaGroupMember(RaftMember):
         if self.raft.is_leader:
             return self.raft.has_committed_own_term
         return 0 < self._heard_commit <= self.applied.index
+
+    def step_all(self, events: Sequence[Event], now_ms: int) -> None:
+        """Tell the core first whether the data groups are too small to lose a node."""
+        roster = self.state.roster
+        self.raft.set_needs_every_node(roster is not None and roster.table.replica_num <= 2)
+        super().step_all(events, now_ms)
 
     async def receive(self, message: Message) -> Answer:
         """Handle a Raft message, and remember the commit index of the leader."""

@@ -1,6 +1,6 @@
 """What a node tells its operator when one of its replicas no longer fits the group."""
 
-from iotdb_cluster.errors import EntriesForgotten, UnfitReplica
+from iotdb_cluster.errors import EntriesForgotten, LeaderResumed, UnfitReplica
 from iotdb_cluster.types.identity import META_GROUP
 
 _REJOIN = (
@@ -11,11 +11,15 @@ _REJOIN = (
 
 def cause_and_remedy(error: UnfitReplica, data_dir: str) -> str:
     group = "the meta group" if error.group == META_GROUP else f"data group {error.group}"
-    if isinstance(error, EntriesForgotten):
+    if isinstance(error, LeaderResumed):
+        cause = "It has resumed from a snapshot of its memory, and must not run"
+    elif isinstance(error, EntriesForgotten):
         return f"in {group}, {error}. Its directory is an old copy, such as a VM snapshot, and must not run. {_REJOIN}"
+    else:
+        cause = "Probably another node was put back to an old copy, such as a VM snapshot"
     return (
-        f"in {group}, {error}. Probably another node was put back to an old copy, such as a VM snapshot. This "
-        "directory may have acknowledged writes that the cluster has lost. First save them with "
+        f"in {group}, {error}. {cause}. "
+        "This directory may have acknowledged writes that the cluster has lost. First save them with "
         f"'iotdb-cluster backup DESTINATION --from-dir {data_dir}'. 'iotdb-cluster restore DESTINATION --database NAME "
         f"--as NEW_NAME' puts them beside the present data. Then {_REJOIN}"
     )

@@ -96,6 +96,10 @@ class Raft(RaftView):
         for progress in self.progress.values():
             progress.require_check()
 
+    def set_needs_every_node(self, is_needed: bool) -> None:
+        """While other groups need every node, a voter that has lost entries gets them again instead of stopping."""
+        self._state.needs_every_node = is_needed
+
     def step(self, event: Event, now_ms: int) -> list[Effect]:
         """Process one event and return its effects, in order."""
         return self.step_all((event,), now_ms)

@@ -2,7 +2,7 @@
 
 from collections import deque
 
-from iotdb_cluster.errors import EntriesForgotten
+from iotdb_cluster.errors import LeaderResumed
 from iotdb_cluster.raft.changes import first_step, last_step
 from iotdb_cluster.raft.effects import (
     Accepted,
@@ -228,8 +228,7 @@ class Leadership:
             else:
                 progress.note_mismatch(call, state.log)
         elif answer.verdict is Verdict.WRITTEN_TWICE:
-            # This machine has resumed from a snapshot of its memory, and has gone on leading.
-            raise EntriesForgotten(f"this node has forgotten entries of term {state.term} that it sent to node {peer}")
+            raise LeaderResumed(state.term, peer)
         else:
             if answer.verdict is Verdict.DIVERGED:
                 progress.require_check()
@@ -254,12 +253,15 @@ class Leadership:
             if answer.verdict is Verdict.DIVERGED:
                 self._diverged(peer, progress)
             return
+        state, last = self._state, answer.last
+        if state.checks_logs and last is not None and last.term == state.term and last.index > state.log.last_index:
+            # Only this leader creates entries of this term, and its log never shrinks while it leads.
+            raise LeaderResumed(state.term, peer)
         if progress.has_regressed:
             if message.check is not None and message.check.forgotten:
                 # It was told and has not stopped. So it has its right disk again, or has left the group in between.
                 self.progress[peer] = self._new_progress(peer)
             return
-        state = self._state
         progress.note_contact(state.now_ms)
         progress.heartbeat_failed = False
         progress.acked_round = max(progress.acked_round, message.round)
@@ -282,11 +284,12 @@ class Leadership:
 
         A voter that lost entries has an old copy of its disk, so the leader stops counting it, and tells it to stop.
         But a group that has no majority without this voter could never replace it. There it gets its entries again.
+        A stop ends the whole node, so the same holds if the node's other groups have no majority without it.
         """
         state = self._state
         if not self._must_have(peer, progress, acknowledged):
             self.progress[peer] = self._new_progress(peer)
-        elif state.checks_logs and not state.has_quorum(set(self._voters - {peer})):
+        elif state.checks_logs and (state.needs_every_node or not state.has_quorum(set(self._voters - {peer}))):
             self.progress[peer] = self._new_progress(peer)
             state.emit(PeerRegressed(peer, acknowledged, found, is_refilled=True))
         elif not progress.has_regressed:

@@ -52,6 +52,8 @@ class GroupState:
         self.durable_index: LogIndex = log.last_index
         self.checks_logs = False
         """True once the cluster's format allows `LogCheck`, DIVERGED and TERM_START."""
+        self.needs_every_node = False
+        """True if other groups would lose their majority for good if the node of a voter stopped."""
         self.leader_history: History = ()
         """From the last `LogCheck`. A snapshot does not carry the history of its entries."""
         self.peer_records: dict[NodeId, PeerRecord] = {}

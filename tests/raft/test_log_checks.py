@@ -3,7 +3,8 @@
 import pytest
 
 from iotdb_cluster.errors import EntriesContradicted, EntriesForgotten, MalformedInput
-from iotdb_cluster.raft.effects import PeerDiverged
+from iotdb_cluster.node.unfit import cause_and_remedy
+from iotdb_cluster.raft.effects import PeerDiverged, ReadConfirmed
 from iotdb_cluster.raft.events import SnapshotInstalled
 from iotdb_cluster.raft.messages import AppendRequest, Heartbeat, LogCheck, Verdict
 from iotdb_cluster.types.history import HISTORY_MAX_TERMS, TermStart, decode_history, encode_history
@@ -48,8 +49,33 @@ def test_a_leader_that_has_resumed_from_a_snapshot_of_its_memory_stops() -> None
     group = checked_group()
     group.receive(2, AppendRequest(1, EntryId(1, 4), (entry(1, 5, "first"),)))
     group.propose(1, "second")
-    with pytest.raises(EntriesForgotten, match="that it sent to node 2"):
+    with pytest.raises(EntriesForgotten, match="that it sent to node 2") as stop:
         group.deliver(1, 2, AppendRequest)
+    assert "--from-dir /data" in cause_and_remedy(stop.value, "/data")
+
+
+def test_a_resumed_leader_stops_before_it_confirms_a_read_even_if_the_follower_has_compacted_its_log() -> None:
+    group = checked_group()
+    group.receive(2, AppendRequest(1, EntryId(1, 4), tuple(entry(1, index) for index in range(5, 10))))
+    group.receive(2, Heartbeat(1, NodeId(1), 9))
+    group.compact(2, 8)
+    group.read(1)
+    with pytest.raises(EntriesForgotten, match="that it sent to node 2") as stop:
+        group.deliver(1, 2, Heartbeat)
+    assert [] == group.members[1].of(ReadConfirmed)
+    assert "--from-dir /data" in cause_and_remedy(stop.value, "/data")
+
+
+def test_a_longer_log_of_an_earlier_term_does_not_stop_a_leader() -> None:
+    group = checked_group()
+    group.receive(3, AppendRequest(1, EntryId(1, 4), tuple(entry(1, index) for index in range(5, 10))))
+    group.restart(1, 2)
+    group[1].begin_log_checks()
+    group.wait(group[1].settings.election_timeout_min_ms, 2)
+    group.elect(1, 1, 2)
+    group.run(1_000)
+    assert group[1].is_leader
+    assert group[1].last_id == group[3].last_id
 
 
 def test_a_leader_that_stood_still_while_the_majority_went_another_way_stops_nobody() -> None:

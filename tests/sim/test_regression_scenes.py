@@ -10,6 +10,7 @@ from iotdb_cluster.raft.events import TransferLeadership
 from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.storage.journal_reader import read_journal
 from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.identity import META_GROUP
 from tests.sim.bugs.cluster.old_copy_bugs import BUGS
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.old_copy_scene import DATABASE, OldCopyScene, fault_of_lost_writes
@@ -99,6 +100,25 @@ def test_one_of_two_voters_is_filled_again_because_no_other_could_replace_it() -
     scene.watch.is_on = False
     scene.copied.start()
     scene.settle()
+    scene.insert(1)
+
+
+def test_with_two_replicas_the_meta_group_fills_a_voter_again_because_its_data_groups_need_it() -> None:
+    scene = OldCopyScene(replica_num=2).begin()
+    leader = scene.leader(META_GROUP)
+    copied = next(node for node in scene.nodes if node is not leader)
+    old = scene.copy_of(copied)
+    scene.sql("CREATE DATABASE root.later")
+    scene.insert(10)
+    scene.run_ms(500)
+    scene.put_back(copied, old)
+    scene.watch.is_on = False
+    copied.may_fail = 1
+    copied.start()
+    scene.run_ms(5_000)
+    assert copied.is_alive
+    scene.settle()
+    assert set() == reported(scene, "regressed")
     scene.insert(1)
 
 
