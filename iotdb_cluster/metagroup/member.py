@@ -106,9 +106,12 @@ class MetaGroupMember(RaftMember):
         return 0 < self._heard_commit <= self.applied.index
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
-        """Tell the core first whether the data groups are too small to lose a node."""
+        """Tell the core first whether the data groups are too small to lose a node.
+
+        With two replicas, the other one can refill a regressed node. With one, its writes are lost, so it must stop.
+        """
         roster = self.state.roster
-        self.raft.set_needs_every_node(roster is not None and roster.table.replica_num <= 2)
+        self.raft.set_needs_every_node(roster is not None and roster.table.replica_num == 2)
         super().step_all(events, now_ms)
 
     async def receive(self, message: Message) -> Answer:
