@@ -80,7 +80,7 @@ test-slow-cases: $(VENV)/.has-test
 	$(PYTEST) -m "slow and not process and not long" $(PARALLEL)
 
 test-seeds: $(VENV)/.has-test
-	nice -n 19 $(BIN)/python -m tests.sim --short --cluster-seeds 15 --group-seeds 400
+	nice -n 19 $(BIN)/python -m tests.sim --short --cluster-seeds 16 --group-seeds 400
 
 lint: $(VENV)/.has-test
 	$(BIN)/ruff format --check .

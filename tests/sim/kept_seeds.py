@@ -24,4 +24,5 @@ CLUSTER_SEEDS = {
     23: "a node outside a group sent every write to the dead header first",
     39: "a restarted leader did not serve the files of its install; a dead node was not removed while slots moved",
     71: "the simulator flushed a new replica that had no membership yet",
+    95120083: "two groups went back to their headers while the messages of an idle cluster were counted",
 }

@@ -482,14 +482,24 @@ class World:
         """One leader in each group, all logs and tables equal, nothing waits (invariant 30)."""
         self.run_until(self._objection, CONVERGE_TIMEOUTS * self.short_ms, "without faults it does not converge")
 
+    def _groups_away_from_header(self) -> set[int]:
+        """The data groups whose header is a member, but does not lead."""
+        return {
+            member.group for _, member in self.members() if member.group == member.raft.me and not member.raft.is_leader
+        }
+
     def rest(self) -> None:
         """Nothing but heartbeats and probes goes round, and what was left behind is cleared away (invariant 31)."""
         beats = 10
         # Clocks drift, and a node looks for idle readers now and then only.
         self.run_ms(READER_IDLE_TIMEOUTS * self.short_ms * 21 // 20 + 2 * IDLE_CHECK_MS)
-        before = self.network.carried
-        tasks = {node.place: node.tasks for node in self.nodes}
-        self.run_ms(beats * self.knobs.heartbeat_interval_ms)
+        # A group may still go back to its header, which is work. Then the count begins again, but only once a group.
+        for _ in range(1 + len(self.nodes)):
+            before, away = self.network.carried, self._groups_away_from_header()
+            tasks = {node.place: node.tasks for node in self.nodes}
+            self.run_ms(beats * self.knobs.heartbeat_interval_ms)
+            if not self._groups_away_from_header() < away:
+                break
         links = sum(len(member.raft.progress) for _, member in self.members())
         carried = self.network.carried - before
         # A call and its answer for each heartbeat; a clock may go faster, and a beat more may fall into the time. Who
