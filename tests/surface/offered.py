@@ -4,6 +4,7 @@ Nearly everything is found by public names and in real output, so modules may mo
 `python -m tests.surface.offered` adds the new lines to `released.txt`.
 """
 
+import ast
 import inspect
 import json
 import re
@@ -12,7 +13,7 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Iterator
-from dataclasses import fields, replace
+from dataclasses import fields, is_dataclass, replace
 from enum import Enum
 from importlib import import_module
 from pathlib import Path
@@ -26,6 +27,7 @@ from iotdb_cluster.client.admin.health.checks import CHECKS
 from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.status import CopyStatus, MoveStatus
 from iotdb_cluster.gateway.monitoring import MEANINGS
+from iotdb_cluster.types import report
 from tests.backup.conftest import Server
 from tests.gateway.rig import ROOT, Answer, Http
 from tests.project import generated
@@ -273,8 +275,31 @@ def declared() -> Iterator[str]:
     yield from (f"problem {check.kind}" for check in CHECKS)
 
 
+def report_keys() -> Iterator[str]:
+    """The fields of `Report` and its parts become JSON keys, which nodes and tools of other releases read."""
+    for name, found in vars(report).items():
+        if is_dataclass(found):
+            yield from (f"json report: {name}.{field.name}" for field in fields(found))
+
+
+# -- the log -----------------------------------------------------------------------------------------------------------
+
+
+def log_events() -> Iterator[str]:
+    """The events with their keys, from the source: no single run logs them all. Debug lines may change."""
+    for file in (PROJECT / "iotdb_cluster").rglob("*.py"):
+        for node in ast.walk(ast.parse(file.read_text())):
+            match node:
+                case ast.Call(
+                    func=ast.Attribute(value=ast.Name(id="log" | "_log"), attr=level),
+                    args=[ast.Constant(value=str(event))],
+                ) if level != "debug":
+                    yield f"log {event}"
+                    yield from (f"log {event} {keyword.arg}=" for keyword in node.keywords if keyword.arg)
+
+
 def offered(folder: Path) -> set[str]:
-    return {*python_names(), *commands(), *thrift(), *answers(folder), *declared()}
+    return {*python_names(), *commands(), *thrift(), *answers(folder), *declared(), *report_keys(), *log_events()}
 
 
 if __name__ == "__main__":
