@@ -23,3 +23,8 @@ def test_a_node_accepts_every_setting_that_a_release_shipped(tmp_path, file):
     shutil.copy(file, tmp_path / "conf" / "iotdb-cluster.yaml")
     folder = output_of(sys.executable, "-m", "iotdb_cluster", "--folder", "-c", tmp_path / "conf")
     assert f"{tmp_path}/run/node-9003\n" == folder
+
+
+@pytest.mark.parametrize("module", ["cli.background_node", "cli.local.background_node"])
+def test_the_modules_that_released_scripts_run_are_still_there(module):
+    assert "--add" in output_of(sys.executable, "-m", f"iotdb_cluster.{module}", "--help")
