@@ -15,7 +15,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
-from iotdb_cluster.files.new_files import write_file
+from iotdb_cluster.import_export.new_files import write_file
 from iotdb_cluster.node.config import PID_FILE, check_address, load
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.settings import Settings

@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from iotdb_cluster.errors import FileDamaged, PathNotFound, StorageFailure
-from iotdb_cluster.storage.disk import RealDisk
+from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.transfer.offers import OFFER_MAX_COUNT, OfferedFiles
 from tests.nodes.clocks import HandClock
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.errors import CommandRefused, StartRefused
-from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk
+from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk
 
 _COPY_BYTES = 8 << 20
 

@@ -24,7 +24,7 @@ from iotdb_cluster.backup.rows import final_rows, interleaved
 from iotdb_cluster.backup.sources import RunningCluster
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.storage.disk import RealDisk
+from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 

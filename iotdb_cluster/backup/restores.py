@@ -18,7 +18,7 @@ from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.metagroup.backups import AccountsRestored, RestoreBegun, RestoreDone, encode_step
-from iotdb_cluster.metagroup.rollups import RulesAdded, latest_expiry
+from iotdb_cluster.metagroup.continuous_queries import RulesAdded, latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.partition.placement import ALL_GROUPS
@@ -28,10 +28,11 @@ from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.schema.tree import measurement_of
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.buckets import bucket_of
-from iotdb_cluster.types.node_patterns import BELOW, rule_for
 from iotdb_cluster.types.paths import ROOT, check_storage_group, is_prefix, nodes_of, series_path, split_series
+from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER, BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.ttl_rules import rule_for
 
 CALL_BYTES = 768 * 1024
 """Fits the least `frame_max_mb`."""

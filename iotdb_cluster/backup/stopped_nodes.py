@@ -15,18 +15,18 @@ from pathlib import Path
 from iotdb_cluster.backup.parts import OfferedPart, content_in, uncovered
 from iotdb_cluster.backup.sources import Work
 from iotdb_cluster.backup.stopped_databases import with_databases_of_groups
-from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
-from iotdb_cluster.controllers.group_maker import FOUNDING_ID, log_of, store_folder, stored_image
+from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
+from iotdb_cluster.controllers.startup.group_maker import FOUNDING_ID, log_of, store_folder, stored_image
 from iotdb_cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError
+from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.logstore.identity import IdentityStore
+from iotdb_cluster.logstore.journal_reader import read_journal
+from iotdb_cluster.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.moves import Rank
 from iotdb_cluster.raft.log import RaftLog
-from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
-from iotdb_cluster.storage.identity import IdentityStore
-from iotdb_cluster.storage.journal_reader import read_journal
-from iotdb_cluster.storage.snapshots import MetaSnapshotFile
 from iotdb_cluster.timeseries.jobs.move_content import move_content_of
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, load_manifest
 from iotdb_cluster.timeseries.settings import StoreSettings

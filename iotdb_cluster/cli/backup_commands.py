@@ -26,7 +26,7 @@ from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import CommandRefused, Corruption, RemoteError
 from iotdb_cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.types.paths import stored_path
-from iotdb_cluster.types.report import counted
+from iotdb_cluster.types.wording import counted
 from iotdb_cluster.wire.codec import ApplicationError
 
 PLACE = "A directory, or s3://BUCKET/PREFIX."

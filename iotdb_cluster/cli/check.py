@@ -2,13 +2,13 @@
 
 from pathlib import Path
 
-from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
-from iotdb_cluster.controllers.group_maker import log_of
+from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
+from iotdb_cluster.controllers.startup.group_maker import log_of
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.storage.check import Finding, check_folder
-from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
-from iotdb_cluster.storage.identity import IDENTITY_FILE, IdentityStore
-from iotdb_cluster.storage.journal_reader import read_journal
+from iotdb_cluster.logstore.check import Finding, check_folder
+from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.logstore.identity import IDENTITY_FILE, IdentityStore
+from iotdb_cluster.logstore.journal_reader import read_journal
 from iotdb_cluster.timeseries.jobs.check import damage_in, set_aside
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.types.formats import Feature, supports

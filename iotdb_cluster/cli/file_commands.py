@@ -23,13 +23,13 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.cli.text import cell_texts
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.files.cells.times import parse_time
-from iotdb_cluster.files.exporter import PARTS_SUFFIX, export_query, select_of
-from iotdb_cluster.files.guard import guarded
-from iotdb_cluster.files.layout import PLAIN, TOOL
+from iotdb_cluster.import_export.exporter.exporter import PARTS_SUFFIX, export_query, select_of
+from iotdb_cluster.import_export.guard import guarded
+from iotdb_cluster.import_export.importer.cells.times import parse_time
+from iotdb_cluster.import_export.importer.layout import PLAIN, TOOL
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.report import counted
 from iotdb_cluster.types.time_zones import zone_of
+from iotdb_cluster.types.wording import counted
 
 
 def export(

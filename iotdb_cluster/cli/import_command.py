@@ -15,12 +15,12 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, Unreachable
-from iotdb_cluster.files.importer import open_import
-from iotdb_cluster.files.layout import FORMS, ImportOptions, parse_types
-from iotdb_cluster.files.loader import ImportResult, StateFile, load, state_path
-from iotdb_cluster.files.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
-from iotdb_cluster.files.sources.table import UnreadableRow
-from iotdb_cluster.types.report import counted
+from iotdb_cluster.import_export.importer.importer import open_import
+from iotdb_cluster.import_export.importer.layout import FORMS, ImportOptions, parse_types
+from iotdb_cluster.import_export.importer.loader import ImportResult, StateFile, load, state_path
+from iotdb_cluster.import_export.importer.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
+from iotdb_cluster.import_export.importer.sources.table import UnreadableRow
+from iotdb_cluster.types.wording import counted
 
 Texts = list[str] | None
 

@@ -12,7 +12,8 @@ from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.report import counted, group_name
+from iotdb_cluster.types.report import group_name
+from iotdb_cluster.types.wording import counted
 
 DATABASES_SHOWN = 10
 COLOURS = {Severity.FAULT: "red", Severity.WARNING: "yellow"}

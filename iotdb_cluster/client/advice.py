@@ -21,10 +21,10 @@ from iotdb_cluster.sql.rules import RULES, Rules
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.sql.tokens import pieces
 from iotdb_cluster.sql.tree import Query
-from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern
 from iotdb_cluster.types.paths import ROOT, WILDCARD, nodes_of, stored_path
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, NodePattern
 from iotdb_cluster.types.plans import FOR_EVER
-from iotdb_cluster.types.report import counted
+from iotdb_cluster.types.wording import counted
 
 _MOST_CHECKED = 10
 """The most paths of a statement to look up. Each one costs a query."""

@@ -12,8 +12,8 @@ from iotdb_cluster.columns.frames import Mask, merged_times
 from iotdb_cluster.columns.values import NATIVE, unpacked_column
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.bits import every_bit
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.values import value
 
 _SHORT_ROWS = 1_000
 

@@ -16,8 +16,8 @@ from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.sparse import SparseColumns, cells_of, is_sparse
 from iotdb_cluster.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
-from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 Positions = NDArray[np.intp]

@@ -3,17 +3,17 @@
 import structlog
 
 from iotdb_cluster.controllers.cluster_format import raise_format
-from iotdb_cluster.controllers.copies import CopyController
 from iotdb_cluster.controllers.first_password import has_first_password
 from iotdb_cluster.controllers.leadership import LeadershipController, can_lead
 from iotdb_cluster.controllers.membership import next_group_membership, next_meta_membership
-from iotdb_cluster.controllers.move_files import MoveSettings
-from iotdb_cluster.controllers.moves import MoveController
+from iotdb_cluster.controllers.moves.controller import MoveController
+from iotdb_cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.controllers.moves.sizes import changed_sizes
 from iotdb_cluster.controllers.purges import PurgeController
 from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.controllers.reports import MetaReports, RemovalNotices
-from iotdb_cluster.controllers.sizes import changed_sizes
 from iotdb_cluster.controllers.stopping import StopController
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember

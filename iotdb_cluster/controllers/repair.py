@@ -11,17 +11,17 @@ from dataclasses import dataclass
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.group_maker import GroupMaker, committed_in, log_of, store_folder
+from iotdb_cluster.controllers.startup.group_maker import GroupMaker, committed_in, log_of, store_folder
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.installs import last_install
 from iotdb_cluster.datagroup.snapshots import discarding_damage, pull_snapshot
 from iotdb_cluster.errors import Busy, Corruption, DiskNearlyFull, MalformedInput, RequestError, UnknownGroup
+from iotdb_cluster.logstore.group_log import RecoveredGroup
 from iotdb_cluster.partition.moves import GroupSlots
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot
 from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.raft.events import TransferLeadership
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.storage.group_log import RecoveredGroup
 from iotdb_cluster.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.timeseries.parquet.file_health import ASIDE_FOLDER
 from iotdb_cluster.timeseries.store import GroupStore

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import structlog
 
 from iotdb_cluster.controllers.drop_check import DropCheck
-from iotdb_cluster.controllers.group_maker import GroupMaker
+from iotdb_cluster.controllers.startup.group_maker import GroupMaker
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.view import ClusterView

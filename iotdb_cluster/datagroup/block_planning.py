@@ -29,10 +29,10 @@ from iotdb_cluster.errors import PathNotFound, RequestError, RowsNotWritten, Wro
 from iotdb_cluster.timeseries.schema.shapes import wrong_type
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.block import Block
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.paths import check_device, check_measurement, series_path
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement
-from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES
 
 

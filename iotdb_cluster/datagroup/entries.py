@@ -15,7 +15,7 @@ from iotdb_cluster.payloads.plans import decode_plan, with_stored_names
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import CloseFile, Entry, EntryKind
-from iotdb_cluster.types.format_1_names import respelled
+from iotdb_cluster.types.format_1 import respelled
 from iotdb_cluster.types.generations import OLD_GENERATION, Named
 from iotdb_cluster.types.identity import EntryId, Slot
 from iotdb_cluster.types.plans import Plan

@@ -11,7 +11,8 @@ from iotdb_cluster.types.block import storage_group_runs
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.paths import ROOT, Pattern, nodes_of
+from iotdb_cluster.types.paths import ROOT, nodes_of
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import (
     BlockPlan,
     ChangePropertiesPlan,

@@ -13,13 +13,13 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.blocks import chosen_rows
 from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
 from iotdb_cluster.datagroup.entries import Change, apply_change, decode_entry
+from iotdb_cluster.datagroup.flushing import Sealer
 from iotdb_cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.datagroup.planning import PlannedBlock, Planner, Prepared
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.datagroup.room import DiskRoom
-from iotdb_cluster.datagroup.sealing import Sealer
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender, file_snapshots
 from iotdb_cluster.errors import (
     Busy,
@@ -41,8 +41,8 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, Proposal
 from iotdb_cluster.settings import MIB
+from iotdb_cluster.timeseries.jobs.flush import Job
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.timeseries.jobs.seal import Job
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.buckets import Cut

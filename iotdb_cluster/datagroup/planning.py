@@ -31,6 +31,7 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
 from iotdb_cluster.types.entries import PLAN_FORMATS, EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.plans import (
@@ -50,7 +51,6 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
     TakeChangesPlan,
 )
-from iotdb_cluster.types.values import value
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.INSERT: paths.check_device,

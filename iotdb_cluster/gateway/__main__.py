@@ -17,7 +17,7 @@ from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess
 from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, MIB, GatewaySettings
 from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
-from iotdb_cluster.types.dialect import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 
 DEFAULT_NODE = "127.0.0.1:55560"
 

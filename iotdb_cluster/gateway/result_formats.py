@@ -12,7 +12,7 @@ import pyarrow.csv
 from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.files.guard import guarded_tables
+from iotdb_cluster.import_export.guard import guarded_tables
 from iotdb_cluster.types.datetimes import date_text
 
 CSV = "text/csv"

@@ -10,7 +10,7 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import FETCH_ROWS, Session, first_words
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
-from iotdb_cluster.types.dialect import forwarded_for
+from iotdb_cluster.types.gateway_proof import forwarded_for
 
 IDLE_S = 60.0
 LOGIN_MAX_S = 30.0

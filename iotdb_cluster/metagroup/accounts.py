@@ -10,7 +10,7 @@ from enum import IntEnum
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.metagroup.passwords import salt_of
 from iotdb_cluster.payloads.reader import PayloadReader, each, i32, text
-from iotdb_cluster.types.format_1_names import respelled
+from iotdb_cluster.types.format_1 import respelled
 from iotdb_cluster.types.paths import is_prefix
 
 NAME_MIN_CHARACTERS = 4

@@ -6,10 +6,10 @@ from typing import NamedTuple
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.metagroup.backups import BackupStep, decode_step
-from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.metagroup.bootstrap import Founding
+from iotdb_cluster.metagroup.continuous_queries import RollupStep, read_rollup_step
 from iotdb_cluster.metagroup.generations import Purged
 from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
-from iotdb_cluster.metagroup.rollups import RollupStep, read_rollup_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
 from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step

@@ -5,10 +5,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.clock import Clock
+from iotdb_cluster.logstore.identity import Identity
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.identity import Identity
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId, Start, address_text
 from iotdb_cluster.types.introduction import Introduction

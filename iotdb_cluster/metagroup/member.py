@@ -10,10 +10,11 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutcomeUnknown, RequestError, Unsupported
+from iotdb_cluster.logstore.snapshots import MetaSnapshotFile
+from iotdb_cluster.metagroup.bootstrap import nodes_named_by
+from iotdb_cluster.metagroup.continuous_queries import RollupStep
 from iotdb_cluster.metagroup.entries import DatabasePlan, decode_change, format_needed
-from iotdb_cluster.metagroup.founding import nodes_named_by
 from iotdb_cluster.metagroup.majorities import checked_change
-from iotdb_cluster.metagroup.rollups import RollupStep
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
 from iotdb_cluster.pending import Pending
@@ -24,14 +25,13 @@ from iotdb_cluster.raft.messages import Answer, Heartbeat, Message, Verdict
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
-from iotdb_cluster.storage.snapshots import MetaSnapshotFile
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, LogIndex, Node
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.node_patterns import check_rule
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, PlanKind, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.snapshots import MetaSnapshot
+from iotdb_cluster.types.ttl_rules import check_rule
 
 log = structlog.get_logger()
 

@@ -24,6 +24,15 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.metagroup.accounts import AccountChange, Accounts
 from iotdb_cluster.metagroup.backups import AccountsRestored, BackupMade, Backups, Restore, RestoreBegun, RestoreDone
+from iotdb_cluster.metagroup.bootstrap import Founding, read_precision
+from iotdb_cluster.metagroup.continuous_queries import (
+    PointsChanged,
+    RollupAdvanced,
+    RollupDropped,
+    Rollups,
+    RulesAdded,
+    read_rollup_step,
+)
 from iotdb_cluster.metagroup.entries import (
     DatabasePlan,
     FormatChange,
@@ -37,7 +46,6 @@ from iotdb_cluster.metagroup.entries import (
     ReplicaCount,
     decode_change,
 )
-from iotdb_cluster.metagroup.founding import Founding, read_precision
 from iotdb_cluster.metagroup.generations import Dropped, Generations, Purged
 from iotdb_cluster.metagroup.moves import after_intent, after_progress
 from iotdb_cluster.metagroup.placement import (
@@ -47,14 +55,6 @@ from iotdb_cluster.metagroup.placement import (
     after_spread,
     encode_placement,
     read_placement,
-)
-from iotdb_cluster.metagroup.rollups import (
-    PointsChanged,
-    RollupAdvanced,
-    RollupDropped,
-    Rollups,
-    RulesAdded,
-    read_rollup_step,
 )
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.partition.moves import MoveBook
@@ -79,8 +79,8 @@ from iotdb_cluster.types.formats import (
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.node_patterns import BELOW
 from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, Plan, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.precision import Precision
 

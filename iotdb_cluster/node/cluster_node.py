@@ -12,24 +12,26 @@ import structlog
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.controllers.agreed_time import AgreedClock
-from iotdb_cluster.controllers.copies import CopyController
-from iotdb_cluster.controllers.directory_format import has_format_1, read_manifests
+from iotdb_cluster.controllers.continuous_queries import RollupController
 from iotdb_cluster.controllers.expiry import ExpiryController
-from iotdb_cluster.controllers.founding import Founder
-from iotdb_cluster.controllers.group_maker import GroupMaker, founding_in_log, nodes_in_log, sweep_folders
-from iotdb_cluster.controllers.joining import Joiner
 from iotdb_cluster.controllers.loop import ControlLoop
-from iotdb_cluster.controllers.move_files import MoveSettings
+from iotdb_cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.controllers.repair import RepairController
 from iotdb_cluster.controllers.replicas import ReplicaController
-from iotdb_cluster.controllers.rollups import RollupController
+from iotdb_cluster.controllers.startup.bootstrap import Founder
+from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
+from iotdb_cluster.controllers.startup.group_maker import GroupMaker, founding_in_log, nodes_in_log, sweep_folders
+from iotdb_cluster.controllers.startup.joining import Joiner
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import NodeHooks
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
 from iotdb_cluster.errors import Corruption, DirectoryUnfit, OutcomeUnknown, RequestError, StartRefused, UnfitReplica
-from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.logstore.group_log import RecoveredGroup
+from iotdb_cluster.logstore.identity import Identity, IdentityStore, LocalAddress, Tombstone
+from iotdb_cluster.metagroup.bootstrap import Founding
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.passwords import matches_secret
@@ -47,19 +49,17 @@ from iotdb_cluster.pending import ChangeSignal, Pending, pause
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.raft.events import ContextChanged
 from iotdb_cluster.replication.context import Context, Submit
-from iotdb_cluster.replication.reach import LocalMember, Reach
+from iotdb_cluster.replication.group_client import LocalMember, Reach
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import Proposal
 from iotdb_cluster.requests.old_drop import CreationIndexes
-from iotdb_cluster.requests.statements.rollup_run import RollupRun
+from iotdb_cluster.requests.statements.continuous_query_run import RollupRun
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.rpc.transport import Transport
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.services.peers.fragments import RemoteFragments
 from iotdb_cluster.services.peers.raft import ClusterPorts
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.group_log import RecoveredGroup
-from iotdb_cluster.storage.identity import Identity, IdentityStore, LocalAddress, Tombstone
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types.disk import Disk

@@ -10,7 +10,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.settings import MIB, Settings
-from iotdb_cluster.types.dialect import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.identity import address_text
 
 log = structlog.get_logger()

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from iotdb_cluster.controllers.copies import CopyController
+from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.metagroup.view import ClusterView

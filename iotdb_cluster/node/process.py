@@ -12,9 +12,12 @@ from typing import Any
 import structlog
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.controllers.group_maker import store_settings
-from iotdb_cluster.controllers.move_files import MoveSettings
+from iotdb_cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.controllers.startup.group_maker import store_settings
 from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.logstore.disk import RealDisk
+from iotdb_cluster.logstore.journal import Journal
+from iotdb_cluster.logstore.settings import JournalSettings
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
@@ -37,9 +40,6 @@ from iotdb_cluster.services.methods import client_service, current_client_servic
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings, new_secret
-from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.storage.journal import Journal
-from iotdb_cluster.storage.settings import JournalSettings
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.wire.codec import Codec

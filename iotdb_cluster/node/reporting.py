@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from iotdb_cluster.controllers.copies import CopyController
-from iotdb_cluster.controllers.move_files import CopyProgress
+from iotdb_cluster.controllers.continuous_queries import lag_seconds
+from iotdb_cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.controllers.moves.move_files import CopyProgress
 from iotdb_cluster.controllers.reachability import Reachability
-from iotdb_cluster.controllers.rollups import lag_seconds
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
@@ -31,7 +31,8 @@ from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
-from iotdb_cluster.types.report import DatabaseReport, ForeignCaller, GroupReport, MoveReport, Report, Sample, counted
+from iotdb_cluster.types.report import DatabaseReport, ForeignCaller, GroupReport, MoveReport, Report, Sample
+from iotdb_cluster.types.wording import counted
 from iotdb_cluster.version import VERSION
 
 _UNEVEN = 0.7

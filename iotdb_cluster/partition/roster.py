@@ -12,7 +12,7 @@ from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.report import counted
+from iotdb_cluster.types.wording import counted
 
 FOUNDING_INDEX: LogIndex = 1
 """Index of a data group's founding membership in its log."""

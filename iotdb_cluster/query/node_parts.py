@@ -11,7 +11,7 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.precision import Precision

@@ -17,8 +17,8 @@ from iotdb_cluster.payloads.scalars import VALUE_CLASSES
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.types import filters
 from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.values import value
 
 MAX_PUSHED_DEPTH = 60
 """Deeper filters are not pushed down, because other nodes accept a depth of 64."""

@@ -7,8 +7,8 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.frames import Column, Mask, merged_times
 from iotdb_cluster.columns.values import NATIVE, TIME, Times, blank
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.values import value
 
 DataTypes = tuple[DataType, ...]
 

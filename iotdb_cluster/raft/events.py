@@ -2,9 +2,9 @@
 
 from iotdb_cluster.raft.messages import Answer, Message
 from iotdb_cluster.types.entries import Payload
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.values import value
 
 Token = object
 """Identifies whoever waits for an answer. The core only hands it back."""

@@ -2,8 +2,8 @@
 
 from iotdb_cluster.raft.log import RaftLog
 from iotdb_cluster.raft.messages import AppendRequest, Heartbeat
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex
-from iotdb_cluster.types.values import value
 
 
 @value

@@ -12,11 +12,11 @@ from typing import Protocol, TypeVar
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import NoReplica, RequestError
+from iotdb_cluster.logstore.journal import Journal
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Event, Persisted, Propose, ReadIndex, Tick
 from iotdb_cluster.replication.batching import ProposalBatcher
 from iotdb_cluster.replication.waiting import Proposal, has_left, refuse
-from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.types.identity import META_GROUP, EntryId, GroupId
 from iotdb_cluster.types.old_wording import NOT_A_MEMBER
 

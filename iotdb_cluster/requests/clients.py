@@ -17,7 +17,8 @@ from iotdb_cluster.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.types.block import storage_group_runs
-from iotdb_cluster.types.dialect import Dialect, forwarded_address
+from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.gateway_proof import forwarded_address
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.time_zones import normalised
 

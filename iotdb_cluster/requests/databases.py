@@ -8,10 +8,10 @@ from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.controllers.expiry import expire_plan, expiry_of
 from iotdb_cluster.errors import MetadataRefused, NoLeader, OutcomeUnknown, StorageGroupUnknown
 from iotdb_cluster.metagroup.backups import RestoreBegun, encode_step
+from iotdb_cluster.metagroup.continuous_queries import RulesAdded
 from iotdb_cluster.metagroup.generations import Dropped
 from iotdb_cluster.metagroup.member import plan_of, rollup_plan
 from iotdb_cluster.metagroup.placement import SPREAD_MAX_COUNT, Spread, placement_payload
-from iotdb_cluster.metagroup.rollups import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import PathKeys, encode_path_keys
 from iotdb_cluster.metagroup.view import ClusterView
@@ -20,7 +20,7 @@ from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.requests import old_drop
 from iotdb_cluster.requests.regions import Errand, to_regions
 from iotdb_cluster.types import paths
@@ -28,7 +28,7 @@ from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.node_patterns import BELOW
+from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import CreateSeriesPlan, SetStorageGroupPlan, SetTtlPlan
 
 

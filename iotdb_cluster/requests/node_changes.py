@@ -14,6 +14,7 @@ from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.roster import add_node_payload, remove_node_payload, replicas_payload
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.context import Context
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.replication.peers import (
     AGREE,
     ASK_AGAIN,
@@ -22,7 +23,6 @@ from iotdb_cluster.replication.peers import (
     PARTITION_TABLE_UNAVAILABLE,
     REJECT,
 )
-from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId

@@ -14,7 +14,7 @@ from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.requests.regions import Errand, in_part, to_regions
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports

@@ -10,7 +10,7 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
-from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.types.generations import Generation, named
 from iotdb_cluster.types.identity import GroupId, Slot
 

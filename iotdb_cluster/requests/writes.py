@@ -17,13 +17,14 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.requests.databases import Databases
 from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.ingest.router import Router
 from iotdb_cluster.requests.regions import Errand, to_regions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
     CreateSeriesPlan,
@@ -162,7 +163,7 @@ def _checked(patterns: Sequence[str]) -> Sequence[str]:
 
 def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[Errand]:
     """A delete for each storage group that can hold a match, so that each data group can repeat its own part."""
-    pattern, nodes = paths.Pattern.parse(plan.path), paths.nodes_of(plan.path)
+    pattern, nodes = Pattern.parse(plan.path), paths.nodes_of(plan.path)
     device = paths.split_series(plan.path)[0] if plan.path in series else None
     for each in state.storage_groups:
         if pattern.may_match_below(own := paths.nodes_of(each)):

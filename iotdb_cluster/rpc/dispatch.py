@@ -16,7 +16,7 @@ from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import drive
 from iotdb_cluster.rpc.frames import MessageRefused
-from iotdb_cluster.types.values import value
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.wire.codec import ApplicationError, Call, Codec
 from iotdb_cluster.wire.header import Header, MessageKind, Protocol
 

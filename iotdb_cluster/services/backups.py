@@ -21,8 +21,8 @@ from iotdb_cluster.errors import (
     Unsupported,
 )
 from iotdb_cluster.metagroup.backups import BackupMade, BackupStep, Restore, RestoreBegun, decode_step, encode_step
+from iotdb_cluster.metagroup.continuous_queries import RULES_ADDED, RulesAdded, read_rollup_step
 from iotdb_cluster.metagroup.member import plan_of, rollup_plan
-from iotdb_cluster.metagroup.rollups import RULES_ADDED, RulesAdded, read_rollup_step
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots

@@ -5,7 +5,7 @@ from typing import Any, Generic, TypeVar
 
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Caller, Session
-from iotdb_cluster.requests.statements.changes import Change
+from iotdb_cluster.requests.statements.updates import Change
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types.paths import stored_path
 

@@ -2,8 +2,8 @@
 
 import re
 
-from iotdb_cluster.types.node_patterns import WILDCARDS
 from iotdb_cluster.types.paths import name_of, nodes_of
+from iotdb_cluster.types.patterns import WILDCARDS
 
 _SCRIPTS = (
     "\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u02ff\u0370-\u037d\u037f-\u1fff\u200c\u200d\u2070-\u218f\u2c00-\u2fef"

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from iotdb_cluster.sql.names import current_path_text, v2020_path_text
 from iotdb_cluster.types.dialect import SqlDialect
-from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
+from iotdb_cluster.types.patterns import ANY_NODES, NodePattern
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)

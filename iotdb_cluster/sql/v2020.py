@@ -8,8 +8,8 @@ from itertools import islice
 
 from iotdb_cluster.sql.names import LETTER, WORD, is_plain, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
-from iotdb_cluster.types.node_patterns import WILDCARDS
 from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, name_of, node_of
+from iotdb_cluster.types.patterns import WILDCARDS
 
 _RESERVED = """
 ADD ALIGN ALL ALTER AND BITMAP BOOLEAN BY CHILD COMPRESSION COMPRESSOR CONFIGURATION COUNT CREATE DATATYPE DELETE

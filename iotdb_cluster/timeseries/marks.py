@@ -7,8 +7,9 @@ import numpy as np
 
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
-from iotdb_cluster.types.node_patterns import BELOW, rule_for
 from iotdb_cluster.types.paths import is_prefix, series_path
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.ttl_rules import rule_for
 
 _NEAR = 1_000
 """Times within this distance share a span, so that most single rows change nothing."""

@@ -33,7 +33,7 @@ from iotdb_cluster.timeseries.memory.deletions import (
 )
 from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.timeseries.read.storage_group import GroupView, Indexed, SeriesView, StorageGroup
+from iotdb_cluster.timeseries.read.database import GroupView, Indexed, SeriesView, StorageGroup
 from iotdb_cluster.timeseries.schema.file import SchemaJournal
 from iotdb_cluster.timeseries.schema.shapes import (
     Refusal,
@@ -46,16 +46,8 @@ from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block, must_be_divided, storage_group_runs
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
-from iotdb_cluster.types.node_patterns import BELOW, expired_for
-from iotdb_cluster.types.paths import (
-    ROOT,
-    Pattern,
-    check_device,
-    check_measurement,
-    is_prefix,
-    nodes_of,
-    split_series,
-)
+from iotdb_cluster.types.paths import ROOT, check_device, check_measurement, is_prefix, nodes_of, split_series
+from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.plans import (
     BlockPlan,
     ChangePropertiesPlan,
@@ -73,6 +65,7 @@ from iotdb_cluster.types.plans import (
     TakeChangesPlan,
 )
 from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.ttl_rules import expired_for
 
 
 class Content:

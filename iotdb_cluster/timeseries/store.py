@@ -9,11 +9,11 @@ import pyarrow as pa
 from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
 from iotdb_cluster.timeseries.jobs.choice import Chooser, next_cut, undamaged
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
+from iotdb_cluster.timeseries.jobs.flush import GroupToSeal, Job, SealJob, SealTask, StoreFolder
+from iotdb_cluster.timeseries.jobs.format_1 import migrate
 from iotdb_cluster.timeseries.jobs.leftovers import STAGED_FOLDER, remove_leftovers
-from iotdb_cluster.timeseries.jobs.migration import migrate
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
-from iotdb_cluster.timeseries.jobs.seal import GroupToSeal, Job, SealJob, SealTask, StoreFolder
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
 from iotdb_cluster.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
@@ -27,7 +27,7 @@ from iotdb_cluster.timeseries.parquet.reader import (
     verified_blocks,
     verify_footer,
 )
-from iotdb_cluster.timeseries.read.storage_group import Indexed, StorageGroup
+from iotdb_cluster.timeseries.read.database import Indexed, StorageGroup
 from iotdb_cluster.timeseries.schema.file import load_schema, runs_in
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import StoreSettings

@@ -11,7 +11,8 @@ from math import inf
 from threading import Lock
 
 from iotdb_cluster.errors import Busy, DiskNearlyFull
-from iotdb_cluster.timeseries.jobs.migration import converted_move
+from iotdb_cluster.timeseries.jobs.flush import StoreFolder
+from iotdb_cluster.timeseries.jobs.format_1 import converted_move
 from iotdb_cluster.timeseries.jobs.move_content import (
     MoveContent,
     check_narrow,
@@ -20,12 +21,11 @@ from iotdb_cluster.timeseries.jobs.move_content import (
     translated,
 )
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_moves
-from iotdb_cluster.timeseries.jobs.seal import StoreFolder
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent
 from iotdb_cluster.timeseries.parquet.reader import load_index, verify_file
-from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.schema.file import runs_in
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import MIB

@@ -10,17 +10,17 @@ from iotdb_cluster.columns.values import Value
 from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.timeseries.read.database import SeriesView, StorageGroup
+from iotdb_cluster.timeseries.read.database_reader import GroupReader
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
-from iotdb_cluster.timeseries.read.group_reader import GroupReader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader
-from iotdb_cluster.timeseries.read.storage_group import SeriesView, StorageGroup
 from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.timeseries.state import Content
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.generations import Generation
-from iotdb_cluster.types.paths import Pattern
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockPlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 

@@ -4,9 +4,9 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 
 from iotdb_cluster.errors import BlockMustBeSplit
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.old_wording import MUST_BE_DIVIDED
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 Packed = bytes | memoryview

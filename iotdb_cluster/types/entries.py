@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
-from iotdb_cluster.types.values import value
 
 
 class EntryKind(IntEnum):

@@ -11,8 +11,8 @@ from itertools import pairwise
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
-from iotdb_cluster.types.values import value
 
 HISTORY_MAX_TERMS = 256
 """How many terms are stored and sent. Older ones cannot be compared."""

@@ -10,7 +10,6 @@ In a pattern, the node `*` matches exactly one node. A pattern that ends above a
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from itertools import takewhile
 
@@ -154,42 +153,6 @@ def path_above(paths: Iterable[str]) -> str:
 def is_prefix(above: str, path: str) -> bool:
     """True if `path` is `above` or lies below it."""
     return path.startswith(above) and (len(path) == len(above) or path[len(above)] == ".")
-
-
-@dataclass(frozen=True, slots=True)
-class Pattern:
-    """A checked pattern. It is compared with a path node by node."""
-
-    path: str
-    nodes: tuple[str, ...]
-
-    @staticmethod
-    @lru_cache(1024)
-    def parse(path: str) -> "Pattern":
-        """Raise `PathIllegal` if the pattern can match nothing. Cached, because clients repeat their patterns."""
-        return Pattern(path, check_pattern(path))
-
-    @property
-    def has_wildcard(self) -> bool:
-        return WILDCARD in self.nodes
-
-    def matches(self, path: str) -> bool:
-        """True if the pattern matches a series or a path above it."""
-        return self.matches_nodes(nodes_of(path))
-
-    def matches_nodes(self, nodes: tuple[str, ...]) -> bool:
-        return len(self.nodes) <= len(nodes) and self.may_match_below(nodes)
-
-    def may_match_below(self, nodes: tuple[str, ...]) -> bool:
-        """True if the pattern can match something at or below the path with these nodes."""
-        return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
-
-    def measurement_of(self, device_nodes: tuple[str, ...]) -> str | None:
-        """The matching measurements of a device: one name, `*` for all, or None."""
-        levels = len(device_nodes)
-        if len(self.nodes) > levels + 1 or not self.may_match_below(device_nodes):
-            return None
-        return self.nodes[levels] if len(self.nodes) == levels + 1 else WILDCARD
 
 
 def _checked(path: str, what: str, *, least_levels: int, wildcards: bool) -> tuple[str, ...]:

@@ -7,8 +7,8 @@ client's `insertBatch`. Those of a block are little-endian, as in memory and in 
 from enum import IntEnum
 
 from iotdb_cluster.types.block import Block, Packed
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
-from iotdb_cluster.types.values import value
 
 LEAST_TIME = -(1 << 63)
 FOR_EVER = (1 << 63) - 1

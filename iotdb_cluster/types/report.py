@@ -245,16 +245,6 @@ def group_name(header: NodeId | GroupId | None) -> str:
     return "meta" if header is None else f"data {header}"
 
 
-def counted(count: int, noun: str) -> str:
-    """`1 slot`, `2 slots`: for nouns with a regular plural."""
-    return f"{count} {plural(count, noun)}"
-
-
-def plural(count: int, noun: str) -> str:
-    """`slot` or `slots`, for numbers that are formatted otherwise."""
-    return noun if count == 1 else f"{noun}s"
-
-
 def _parser(kind: Any) -> Callable[[Any], Any]:
     """A function that turns parsed JSON into a value of this type."""
     if dataclasses.is_dataclass(kind) and isinstance(kind, type):

@@ -14,7 +14,7 @@ from iotdb_cluster.backup import restores
 from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, state_of
 from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage import disk
+from iotdb_cluster.logstore import disk
 from tests.backup.conftest import Server, command, fill_plant
 from tests.nodes.rig import one_node, wait_for
 
@@ -424,7 +424,7 @@ def test_files_that_compaction_replaces_during_a_backup_are_not_missed(server, o
     def after_a_fold(source, offer, *arguments):
         if not offered:
             offered.extend(offer.manifest.files)
-            monkeypatch.setattr("iotdb_cluster.datagroup.sealing.FOLD_DELAY_MS", 0)
+            monkeypatch.setattr("iotdb_cluster.datagroup.flushing.FOLD_DELAY_MS", 0)
             node = server.node._process._node
             (member,) = node.groups
             wait_for(lambda: set(offered) - set(member.store._manifest.files), "a fold")

@@ -20,8 +20,8 @@ from iotdb_cluster.cli.shell.table import lines_of_label, show_table
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, NoLeader, OutcomeUnknown
-from iotdb_cluster.files import loader
-from iotdb_cluster.files.sources import csv_table
+from iotdb_cluster.import_export.importer import loader
+from iotdb_cluster.import_export.importer.sources import csv_table
 from iotdb_cluster.sql.rules import CURRENT, V2020
 from tests.nodes.rig import RunningNode, one_node
 

@@ -9,13 +9,13 @@ import numpy as np
 import pytest
 from structlog.testing import capture_logs
 
-from iotdb_cluster.controllers.copies import SAME_SOURCE_MS, CopyController
-from iotdb_cluster.controllers.move_files import WARN_AFTER_MS, WARN_AGAIN_MS, MoveSettings
+from iotdb_cluster.controllers.moves.copies import SAME_SOURCE_MS, CopyController
+from iotdb_cluster.controllers.moves.move_files import WARN_AFTER_MS, WARN_AGAIN_MS, MoveSettings
 from iotdb_cluster.datagroup.installs import digest_of
 from iotdb_cluster.errors import Busy, OutcomeUnknown, Unreachable
+from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.partition.moves import Decision, GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.payloads.moves import GroupStep
-from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile, StorageGroupContent

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from iotdb_cluster.controllers.move_leftovers import READ_INDEX_INTERVAL_MS, MoveLeftovers
+from iotdb_cluster.controllers.moves.leftovers import READ_INDEX_INTERVAL_MS, MoveLeftovers
 from iotdb_cluster.partition.moves import Decision, MoveBook
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.types.identity import EntryId, GroupId

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, RowsRefused, StatusError
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.types.dialect import forwarded_for
+from iotdb_cluster.types.gateway_proof import forwarded_for
 from iotdb_cluster.types.plans import SetTtlPlan
 from tests.backup.conftest import Server
 from tests.gateway.rig import gateway

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.files.importer import Progress
 from iotdb_cluster.gateway.console import imports, uploads
+from iotdb_cluster.import_export.importer.importer import Progress
 from tests.gateway.rig import ROOT, Http, gateway
 from tests.nodes.rig import RunningNode, wait_for
 

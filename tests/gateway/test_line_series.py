@@ -9,7 +9,7 @@ from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.gateway.names import path_of
-from iotdb_cluster.lines.writer import LineWriter
+from iotdb_cluster.line_protocol.writer import LineWriter
 from iotdb_cluster.requests import databases
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.wire.codec import ApplicationError

@@ -3,8 +3,8 @@
 import pytest
 
 from iotdb_cluster.metagroup.backups import RestoreBegun, RestoreDone, encode_step
+from iotdb_cluster.metagroup.bootstrap import Founding
 from iotdb_cluster.metagroup.entries import FormatChange
-from iotdb_cluster.metagroup.founding import Founding
 from iotdb_cluster.metagroup.generations import Dropped, Generations, Purged
 from iotdb_cluster.metagroup.placement import Spread, placement_payload
 from iotdb_cluster.metagroup.state import MetaState

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from iotdb_cluster.logstore.identity import Identity, LocalAddress
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.identity import Identity, LocalAddress
 from iotdb_cluster.types.identity import Node, NodeId, Start
 from tests.nodes.clocks import HandClock
 

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, StatusCode, UnreadableEntry
+from iotdb_cluster.metagroup.bootstrap import Founding
 from iotdb_cluster.metagroup.entries import decode_change
-from iotdb_cluster.metagroup.founding import Founding
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import encode_path_keys
 from iotdb_cluster.partition.table import PartitionTable

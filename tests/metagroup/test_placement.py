@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, UnreadableEntry
-from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.metagroup.bootstrap import Founding
 from iotdb_cluster.metagroup.placement import Measured, Planned, Spread, placement_payload, read_placement_step
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.placement import ALL_GROUPS, WEIGHED_BYTES

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.errors import NoLeader, NotReady
-from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.metagroup.bootstrap import Founding
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable

@@ -1,4 +1,4 @@
-"""CREATE, SHOW and DROP CONTINUOUS QUERY on a real node. tests/sim/test_rollup_scenes.py has the faults."""
+"""CREATE, SHOW and DROP CONTINUOUS QUERY on a real node. tests/sim/test_continuous_query_scenes.py has the faults."""
 
 import threading
 import time
@@ -6,7 +6,7 @@ import time
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.controllers import rollups
+from iotdb_cluster.controllers import continuous_queries
 from iotdb_cluster.errors import RequestError
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of
@@ -21,16 +21,16 @@ RUN = threading.Lock()
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    advance = rollups.RollupController._advance
+    advance = continuous_queries.RollupController._advance
 
     async def locked(*arguments):
         with RUN:
             return await advance(*arguments)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(rollups.RollupController, "_advance", locked)
-        patch.setattr(rollups, "CHECK_MS", 20)
-        patch.setattr(rollups, "GRACE_MS", 40)
+        patch.setattr(continuous_queries.RollupController, "_advance", locked)
+        patch.setattr(continuous_queries, "CHECK_MS", 20)
+        patch.setattr(continuous_queries, "GRACE_MS", 40)
         with one_node(tmp_path_factory.mktemp("rollups"), enable_auto_create_schema=True) as running:
             yield running
 
@@ -349,7 +349,7 @@ def test_a_delete_before_the_first_report_of_its_database_removes_the_result(db,
         pass
 
     with monkeypatch.context() as patch:
-        patch.setattr(rollups.RollupController, "_report", no_report)
+        patch.setattr(continuous_queries.RollupController, "_report", no_report)
         run(
             db,
             f"INSERT INTO root.raw.d(time, s) VALUES (1, 1), ({HOUR}, 2)",

@@ -4,8 +4,8 @@ import struct
 
 import pytest
 
+from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.storage.disk import RealDisk
 from iotdb_cluster.types.plans import DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.current_client import IDL, INT64, current_session, packed_value

@@ -10,9 +10,9 @@ from structlog.testing import capture_logs
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Corruption, StartRefused
+from iotdb_cluster.logstore.snapshots import META_SNAPSHOT_FILE
 from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.storage.snapshots import META_SNAPSHOT_FILE
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.rig import (
     CLUSTER,

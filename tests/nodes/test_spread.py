@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.controllers import rollups
+from iotdb_cluster.controllers import continuous_queries
 from iotdb_cluster.errors import RequestError, SlotMoving
 from iotdb_cluster.partition.moves import MoveStep
 from iotdb_cluster.partition.slots import slot_of
@@ -63,8 +63,8 @@ QUESTIONS = [
 def nodes(tmp_path_factory):
     """Three nodes with one replica, so that each query needs two other nodes."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(rollups, "CHECK_MS", 20)
-        patch.setattr(rollups, "GRACE_MS", 40)
+        patch.setattr(continuous_queries, "CHECK_MS", 20)
+        patch.setattr(continuous_queries, "GRACE_MS", 40)
         with running(new_nodes(tmp_path_factory.mktemp("spread"), 3, replica_num=1, **CALM)) as started:
             yield started
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from iotdb_cluster.__main__ import main
-from iotdb_cluster.controllers.group_maker import raft_settings
+from iotdb_cluster.controllers.startup.group_maker import raft_settings
 from iotdb_cluster.errors import Fault, StartRefused
 from iotdb_cluster.node.config import check_address, load
 from iotdb_cluster.raft.settings import RaftSettings

@@ -27,7 +27,7 @@ from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
 from tests.query.test_merge_and_aggregate import Unguarded
 from tests.timeseries.conftest import Bench
-from tests.timeseries.test_timeseries_against_model import TIMES, World
+from tests.timeseries.test_against_model import TIMES, World
 from tests.timeseries.timeseries_disk import MemoryDisk
 from tests.timeseries.timeseries_model import tablet
 

@@ -21,13 +21,13 @@ from iotdb_cluster.errors import (
     StatusCode,
     StorageGroupUnknown,
 )
-from iotdb_cluster.metagroup.founding import Founding
+from iotdb_cluster.metagroup.bootstrap import Founding
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.pending import Pending, drive
-from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
 from iotdb_cluster.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.requests.writes import Writes, row_plan

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from iotdb_cluster.controllers.copies import CopyController
+from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.types.identity import GroupId

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.backup.sources import RunningCluster
-from iotdb_cluster.controllers.moves import MoveController
+from iotdb_cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.controllers.purges import PurgeController
 from iotdb_cluster.datagroup import entries
 from iotdb_cluster.datagroup.member import DataGroupMember
@@ -25,7 +25,7 @@ from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.drop_scene import DEVICES, DURING, NEW, DropScene
 from tests.sim.cluster.world import Violated
-from tests.sim.test_deleted_groups import begin, delete, finish
+from tests.sim.test_deleted_databases import begin, delete, finish
 
 pytestmark = pytest.mark.slow
 

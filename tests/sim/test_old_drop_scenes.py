@@ -12,13 +12,13 @@ from iotdb_cluster.errors import OutcomeUnknown, Unreachable
 from iotdb_cluster.metagroup.generations import Generations
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.requests import old_drop
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.drop_scene import DURING, NEW, DropScene
-from tests.sim.test_deleted_groups import begin, delete, finish, orphans, soon
+from tests.sim.test_deleted_databases import begin, delete, finish, orphans, soon
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,9 @@ import pytest
 
 from iotdb_cluster.backup.stopped_nodes import StoppedNodes
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.logstore.disk import RealDisk
+from iotdb_cluster.logstore.journal_reader import read_journal
 from iotdb_cluster.raft.events import TransferLeadership
-from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.storage.journal_reader import read_journal
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import META_GROUP
 from tests.sim.bugs.cluster.old_copy_bugs import BUGS
@@ -20,11 +20,11 @@ pytestmark = pytest.mark.slow
 
 
 def exported(node: SimNode, folder: Path) -> Path:
-    directory = folder / node.place
+    copy = folder / node.place
     for path in node.disk.files():
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        (directory / path).write_bytes(node.disk.read(path))
-    return directory
+        (copy / path).parent.mkdir(parents=True, exist_ok=True)
+        (copy / path).write_bytes(node.disk.read(path))
+    return copy
 
 
 def rescued_rows(folder: Path, *nodes: SimNode) -> int:

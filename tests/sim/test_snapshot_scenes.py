@@ -8,7 +8,7 @@ from iotdb_cluster.datagroup import snapshots
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.snapshots import SnapshotSender
 from iotdb_cluster.errors import DiskNearlyFull
-from iotdb_cluster.timeseries.jobs.seal import Job
+from iotdb_cluster.timeseries.jobs.flush import Job
 from tests.sim.cluster.scene import Scene
 
 pytestmark = pytest.mark.slow

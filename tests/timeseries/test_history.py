@@ -33,8 +33,8 @@ from iotdb_cluster.types.schema import DataType
 from tests.query.test_local_aggregator import GUARD, path_of, within
 from tests.sim.bugs.cluster.bugs import BUGS
 from tests.timeseries.conftest import FOLDER, Bench
+from tests.timeseries.test_against_model import World
 from tests.timeseries.test_sparse import TurningWorld
-from tests.timeseries.test_timeseries_against_model import World
 from tests.timeseries.timeseries_disk import MemoryDisk
 from tests.timeseries.timeseries_model import _ordered, comparable, create, fulfils, read_all, tablet
 

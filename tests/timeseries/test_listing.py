@@ -14,7 +14,8 @@ from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.timeseries.schema.listing import Kind, Listing, listed
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.hash_order import tree_order
-from iotdb_cluster.types.paths import Pattern, nodes_of, split_series
+from iotdb_cluster.types.paths import nodes_of, split_series
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.counting import calls_in
 

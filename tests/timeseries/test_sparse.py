@@ -21,7 +21,7 @@ from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.timeseries.conftest import FOLDER
-from tests.timeseries.test_timeseries_against_model import SETTINGS, SPECIAL, World
+from tests.timeseries.test_against_model import SETTINGS, SPECIAL, World
 from tests.timeseries.timeseries_model import as_text, block, comparable, read_all, rows_in, tablet
 
 D = DataType.DOUBLE

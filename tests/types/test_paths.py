@@ -8,7 +8,6 @@ from iotdb_cluster.errors import PathIllegal
 from iotdb_cluster.types.paths import (
     MAX_LEVELS,
     MAX_PATH_CHARACTERS,
-    Pattern,
     check_device,
     check_pattern,
     check_series,
@@ -22,6 +21,7 @@ from iotdb_cluster.types.paths import (
     stored_nodes,
     stored_path,
 )
+from iotdb_cluster.types.patterns import Pattern
 
 
 @pytest.mark.parametrize(

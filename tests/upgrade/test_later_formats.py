@@ -9,9 +9,9 @@ from typer.testing import CliRunner
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import ReleaseTooOld, RequestError, UnreadableEntry
+from iotdb_cluster.logstore import identity, segment, snapshots
 from iotdb_cluster.metagroup.entries import FormatChange
 from iotdb_cluster.metagroup.member import plan_of
-from iotdb_cluster.storage import identity, segment, snapshots
 from iotdb_cluster.timeseries.parquet import format as parquet_schema
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.formats import NEWEST_FORMAT

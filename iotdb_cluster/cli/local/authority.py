@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.files.new_files import write_file
+from iotdb_cluster.import_export.new_files import write_file
 from iotdb_cluster.tls import VALID_DAYS
 
 AUTHORITY_DAYS = 7_300

@@ -20,10 +20,10 @@ from iotdb_cluster.client.admin.node_changes import JoinWatch, NodeEnded, Remova
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NotAuthenticated, StartRefused
+from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
 from iotdb_cluster.node.config import load
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.disk import LOCK_FILE, RealDisk, is_in_use
-from iotdb_cluster.storage.identity import IDENTITY_FILE, Identity, IdentityStore
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report
 

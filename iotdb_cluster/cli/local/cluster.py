@@ -26,14 +26,15 @@ from iotdb_cluster.cli.local.background_node import spawn_node
 from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import NotAuthenticated, StartRefused
-from iotdb_cluster.files.new_files import write_file
+from iotdb_cluster.import_export.new_files import write_file
+from iotdb_cluster.logstore.disk import RealDisk
+from iotdb_cluster.logstore.identity import IdentityStore
 from iotdb_cluster.node import gateway
 from iotdb_cluster.node.config import load
 from iotdb_cluster.rpc.listener import is_outgoing
 from iotdb_cluster.settings import RPC_PORT, Settings, new_secret
-from iotdb_cluster.storage.disk import RealDisk
-from iotdb_cluster.storage.identity import IdentityStore
-from iotdb_cluster.types.report import Report, counted
+from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.wording import counted
 
 LOOPBACK = "127.0.0.1"
 REMEMBERED = "cluster.json"

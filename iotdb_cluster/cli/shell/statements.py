@@ -14,10 +14,10 @@ from iotdb_cluster.client.advice import confirmation_for, hints_for
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, StatusError
-from iotdb_cluster.files.formats import PARQUET, WRITERS
-from iotdb_cluster.files.guard import guarded_tables
+from iotdb_cluster.import_export.exporter.formats import PARQUET, WRITERS
+from iotdb_cluster.import_export.guard import guarded_tables
 from iotdb_cluster.sql.rules import RULES
-from iotdb_cluster.types.report import plural
+from iotdb_cluster.types.wording import plural
 
 HELP = """\
 A statement ends with ; or where it is complete; an empty line sends what is there.

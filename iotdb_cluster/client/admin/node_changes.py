@@ -10,7 +10,8 @@ from iotdb_cluster.client.admin.status import MB, describe_moves
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NoLeader, OutcomeUnknown, RequestError, StatusCode, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.report import NO_ANSWER_YET, MoveReport, Report, counted
+from iotdb_cluster.types.report import NO_ANSWER_YET, MoveReport, Report
+from iotdb_cluster.types.wording import counted
 
 AGREE = -1
 REJECT = -3

@@ -13,7 +13,8 @@ from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey, take_s
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
-from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report, counted, group_name
+from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report, group_name
+from iotdb_cluster.types.wording import counted
 
 ANSWER_TIMEOUT_MS = 2_000
 SURVEY_PAUSE_S = 0.25

@@ -14,12 +14,12 @@ from typing import Any
 from starlette.responses import Response
 
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.files.importer import Progress, open_import
-from iotdb_cluster.files.layout import ImportOptions
-from iotdb_cluster.files.loader import load
 from iotdb_cluster.gateway.console.uploads import Upload, Uploads
 from iotdb_cluster.gateway.requests import Call, HttpRefused, StreamedResponse
 from iotdb_cluster.gateway.rest.bodies import json_of
+from iotdb_cluster.import_export.importer.importer import Progress, open_import
+from iotdb_cluster.import_export.importer.layout import ImportOptions
+from iotdb_cluster.import_export.importer.loader import load
 
 IMPORTS_AT_ONCE = 2
 """Each takes about 200 MB of memory. Others wait."""

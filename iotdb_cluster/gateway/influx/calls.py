@@ -13,8 +13,8 @@ from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.gateway.influx.influxql import InfluxQL
 from iotdb_cluster.gateway.requests import Call, ErrorResponse, HttpRefused
-from iotdb_cluster.lines.parser import PRECISIONS
-from iotdb_cluster.lines.writer import LineWriter
+from iotdb_cluster.line_protocol.parser import PRECISIONS
+from iotdb_cluster.line_protocol.writer import LineWriter
 
 VERSION_HEADERS = {"X-Influxdb-Version": "1.8.10", "X-Influxdb-Build": "OSS"}
 """Clients choose their calls by this version."""

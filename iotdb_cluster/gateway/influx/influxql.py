@@ -10,7 +10,7 @@ from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.gateway.names import last_name, path_of, sql_path
 from iotdb_cluster.gateway.requests import HttpRefused
-from iotdb_cluster.lines.paths import DEFAULT_POLICIES, POLICY_SIGN, DevicePaths
+from iotdb_cluster.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN, DevicePaths
 
 STATEMENTS_MAX_COUNT = 1_000
 

@@ -17,7 +17,7 @@ from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, Chunk
-from iotdb_cluster.timeseries.read.group_reader import VALUE_BYTES, GroupReader
+from iotdb_cluster.timeseries.read.database_reader import VALUE_BYTES, GroupReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
 

@@ -10,8 +10,8 @@ from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.query.functions.partial_aggregates import Function, partials_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.values import value
 
 
 @value

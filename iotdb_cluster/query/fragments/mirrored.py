@@ -20,7 +20,8 @@ from iotdb_cluster.query.scan.slot_checks import storage_groups_met
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, NodeId
-from iotdb_cluster.types.paths import Pattern, nodes_of
+from iotdb_cluster.types.paths import nodes_of
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 

@@ -21,8 +21,8 @@ from iotdb_cluster.query.functions.series_functions import Series
 from iotdb_cluster.query.functions.sql_types import ARITHMETIC, NUMBERS, SqlType, kind_of, stored_as, stored_type
 from iotdb_cluster.query.rows import Rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
-from iotdb_cluster.types.values import value
 
 _OPERATORS = {
     "=": pc.equal, "!=": pc.not_equal, "<": pc.less, "<=": pc.less_equal, ">": pc.greater, ">=": pc.greater_equal,

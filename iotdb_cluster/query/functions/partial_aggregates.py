@@ -18,8 +18,8 @@ from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.query.functions.runs import farthest
 from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.timeseries.read.pieces import WholePart
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
-from iotdb_cluster.types.values import value
 
 
 class Function(StrEnum):

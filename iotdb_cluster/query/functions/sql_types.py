@@ -6,8 +6,8 @@ from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.query.functions.options import ExpressionRefused, check_options
 from iotdb_cluster.query.functions.scalars import SCALARS
 from iotdb_cluster.sql.expressions import COMPARISONS, Call, Constant, Expression, Time, text_of
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import DataType, LogicalType
-from iotdb_cluster.types.values import value
 
 SqlType = DataType | LogicalType
 """A type as current clients know it."""

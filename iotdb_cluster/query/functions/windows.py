@@ -8,7 +8,7 @@ from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.frames import ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import TIME, Times
-from iotdb_cluster.types.values import value
+from iotdb_cluster.types.frozen import value
 
 BLOCK_WINDOWS = 65_536
 BLOCK_CELLS = 1_048_576

@@ -22,7 +22,7 @@ from iotdb_cluster.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, MergedSeries, Path, depth_of, parts_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query
-from iotdb_cluster.types.values import value
+from iotdb_cluster.types.frozen import value
 
 Kinds = Mapping[Expression, SqlType]
 

@@ -10,9 +10,9 @@ from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.values import value
 
 Read = tuple[str, int, int]
 """A series, and the first and last time to read, both included."""

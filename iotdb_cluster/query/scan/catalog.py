@@ -34,8 +34,8 @@ from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
-from iotdb_cluster.types.node_patterns import ANY_NODES, NodePattern
-from iotdb_cluster.types.paths import WILDCARD, Pattern, nodes_of, split_series
+from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
+from iotdb_cluster.types.patterns import ANY_NODES, NodePattern, Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 PART_SERIES = 5_000

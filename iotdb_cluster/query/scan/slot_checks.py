@@ -14,7 +14,8 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.old_wording import MOVE, SLOT
-from iotdb_cluster.types.paths import Pattern, nodes_of, split_series
+from iotdb_cluster.types.paths import nodes_of, split_series
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 

@@ -15,7 +15,7 @@ from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.query.selection import KnownSeries
-from iotdb_cluster.timeseries.read.group_reader import GroupReader
+from iotdb_cluster.timeseries.read.database_reader import GroupReader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node

@@ -27,10 +27,11 @@ from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.hash_order import in_hash_order
-from iotdb_cluster.types.node_patterns import ANY_NODES, BELOW, NodePattern, rule_for
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, split_series
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, NodePattern
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, TimeseriesSchema
+from iotdb_cluster.types.ttl_rules import rule_for
 
 T = TypeVar("T")
 

@@ -20,10 +20,10 @@ from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
-from iotdb_cluster.types.values import value
 from iotdb_cluster.types.write_rules import EXACT_TEXT_WRITES, V2020_WRITES, WriteRules
 
 Positions = NDArray[np.int64]

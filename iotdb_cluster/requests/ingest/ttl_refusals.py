@@ -7,9 +7,10 @@ from iotdb_cluster.errors import OutOfTtl, RequestError, RowsNotWritten, StatusC
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.sql.names import path_text
-from iotdb_cluster.types.node_patterns import BELOW, rule_for
 from iotdb_cluster.types.paths import is_prefix
-from iotdb_cluster.types.report import counted
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.ttl_rules import rule_for
+from iotdb_cluster.types.wording import counted
 
 _UNITS = {86_400_000: "day", 3_600_000: "hour", 60_000: "minute", 1_000: "second", 1: "millisecond"}
 

@@ -28,7 +28,7 @@ from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.node_patterns import NodePattern
+from iotdb_cluster.types.patterns import NodePattern
 from iotdb_cluster.types.schema import DataType
 
 EVERYWHERE = "root.**"

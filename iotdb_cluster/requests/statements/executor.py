@@ -17,10 +17,10 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
-from iotdb_cluster.requests.statements.changes import Change
-from iotdb_cluster.requests.statements.rollups import show_rollups
+from iotdb_cluster.requests.statements.continuous_queries import show_rollups
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.select_into import SelectInto
+from iotdb_cluster.requests.statements.updates import Change
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery

@@ -8,8 +8,8 @@ from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.sql.expressions import Call, Expression, paths_in, text_of
 from iotdb_cluster.sql.tree import REST, IntoDevice, Query
-from iotdb_cluster.types.node_patterns import ANY_NODES
 from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, node_of, nodes_of, series_path, split_series
+from iotdb_cluster.types.patterns import ANY_NODES
 
 _LEVEL = re.compile(r"\$\{([0-9]{1,4})\}")
 """`${2}`: the node of the source at level 2; root is level 0."""

@@ -12,7 +12,7 @@ from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
 from iotdb_cluster.sql.times import GREATEST_TIME, is_timestamp
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.types.paths import node_of
-from iotdb_cluster.types.report import counted
+from iotdb_cluster.types.wording import counted
 
 _TIMES = ("TIME", "TIMESTAMP")
 _MOST_DIGITS = 300

@@ -23,8 +23,8 @@ from iotdb_cluster.sql.times import (
     window_length,
 )
 from iotdb_cluster.sql.tokens import Token, split
-from iotdb_cluster.types.node_patterns import WILDCARDS
 from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, node_of, nodes_of
+from iotdb_cluster.types.patterns import WILDCARDS
 from iotdb_cluster.types.precision import Precision
 
 T = TypeVar("T")

@@ -20,8 +20,8 @@ from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
 from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME, is_timestamp
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule, Item, Query
-from iotdb_cluster.types.node_patterns import ANY_NODES, WILDCARDS
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of
+from iotdb_cluster.types.patterns import ANY_NODES, WILDCARDS
 from iotdb_cluster.types.schema import DataType
 
 _PATH_OF_INTEGERS = re.compile(r"[0-9]+\.[0-9]+")

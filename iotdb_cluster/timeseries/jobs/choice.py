@@ -11,7 +11,7 @@ from itertools import accumulate, groupby, takewhile
 
 from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, Span
-from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.formats import Feature, supports

@@ -8,7 +8,7 @@ from itertools import count, product
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.timeseries.jobs.choice import Choice
-from iotdb_cluster.timeseries.jobs.seal import Job, StoreFolder, file_name, needed_deletions
+from iotdb_cluster.timeseries.jobs.flush import Job, StoreFolder, file_name, needed_deletions
 from iotdb_cluster.timeseries.memory.deletions import Deletion, DeletionList, Span, spans_left, without_deleted
 from iotdb_cluster.timeseries.parquet.file_layout import (
     Layout,
@@ -23,7 +23,7 @@ from iotdb_cluster.timeseries.parquet.merging import Piece, merged, regrouped, r
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, verify_file
 from iotdb_cluster.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_sealed
-from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.types.paths import series_path
 
 _MAPPED_BYTES, _FOOTERS_BYTES = 2 << 20, 64 << 20

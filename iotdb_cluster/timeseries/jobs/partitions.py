@@ -9,7 +9,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
-from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.settings import StoreSettings
 
 Load = tuple[int, int, int]

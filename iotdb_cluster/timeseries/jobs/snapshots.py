@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import Corruption, MalformedInput
-from iotdb_cluster.timeseries.jobs.seal import Job, StoreFolder, file_name
+from iotdb_cluster.timeseries.jobs.flush import Job, StoreFolder, file_name
 from iotdb_cluster.timeseries.memory.deletions import concerns
 from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.parquet.manifest import (
@@ -15,7 +15,7 @@ from iotdb_cluster.timeseries.parquet.manifest import (
     save_manifest,
 )
 from iotdb_cluster.timeseries.parquet.reader import load_index, verify_footer
-from iotdb_cluster.timeseries.read.storage_group import Indexed
+from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.schema.file import load_schema, whole_schema, write_schema
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.disk import Disk

@@ -14,7 +14,8 @@ from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of, is_in
-from iotdb_cluster.types.paths import WILDCARD, Pattern, nodes_of, split_series
+from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
+from iotdb_cluster.types.patterns import Pattern
 
 LEAST_TIME, GREATEST_TIME = -(1 << 63), (1 << 63) - 1
 NOTHING_DELETED = LEAST_TIME - 1

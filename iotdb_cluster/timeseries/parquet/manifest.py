@@ -20,7 +20,7 @@ from iotdb_cluster.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, deco
 from iotdb_cluster.timeseries.schema.tree import Series, SeriesRun, schema_of
 from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.format_1_names import old_split, respelled
+from iotdb_cluster.types.format_1 import old_split, respelled
 from iotdb_cluster.types.formats import FORMAT_2, Feature, release_too_old, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId

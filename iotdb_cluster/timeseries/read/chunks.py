@@ -17,7 +17,7 @@ from iotdb_cluster.columns.values import TIME, Times, native
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.parquet.manifest import SealedFile
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
-from iotdb_cluster.types.values import value
+from iotdb_cluster.types.frozen import value
 
 SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
 """The columns of a table of parts. A part is a run of rows of one device: where it is, and its first and last time.

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.timeseries.read.database import SeriesView
 from iotdb_cluster.timeseries.read.series_reader import parts_between
-from iotdb_cluster.timeseries.read.storage_group import SeriesView
 
 
 @dataclass(frozen=True, slots=True)

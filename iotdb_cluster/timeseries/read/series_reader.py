@@ -12,8 +12,8 @@ from iotdb_cluster.columns.values import NATIVE, TIME, Times, Value, Values, pyt
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, Span, spans_left, spans_without
 from iotdb_cluster.timeseries.parquet.format import FileIndex, Fill, Part
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
+from iotdb_cluster.timeseries.read.database import SeriesView
 from iotdb_cluster.timeseries.read.pieces import Segment, WholePart, matching_spans, pieces_in_order
-from iotdb_cluster.timeseries.read.storage_group import SeriesView
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
 

@@ -23,7 +23,8 @@ from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
 from iotdb_cluster.timeseries.schema.tree import SchemaTree, SeriesRun
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.paths import Pattern, check_device, check_series, check_storage_group, is_prefix
+from iotdb_cluster.types.paths import check_device, check_series, check_storage_group, is_prefix
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 
 SCHEMA_PREFIX = "schema-"

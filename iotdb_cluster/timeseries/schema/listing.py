@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from iotdb_cluster.timeseries.schema.tree import NO_BRANCH, NO_MEASUREMENTS, SchemaTree, Template, schema_of
 from iotdb_cluster.types.hash_order import in_hash_order
-from iotdb_cluster.types.node_patterns import NodePattern, Places
 from iotdb_cluster.types.paths import nodes_of, series_path
+from iotdb_cluster.types.patterns import NodePattern, Places
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 HASH_ORDER_MAX = 1_000

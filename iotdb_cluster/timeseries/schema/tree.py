@@ -18,7 +18,6 @@ from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import (
     WILDCARD,
-    Pattern,
     check_series,
     check_storage_group,
     is_prefix,
@@ -26,6 +25,7 @@ from iotdb_cluster.types.paths import (
     series_path,
     split_series,
 )
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
 from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties, TimeseriesSchema
 

@@ -19,7 +19,7 @@ from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.services.convert import status
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.identity import Node
-from iotdb_cluster.types.paths import Pattern
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES, WriteRules

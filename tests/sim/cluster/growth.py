@@ -5,7 +5,7 @@ from dataclasses import replace
 from random import Random
 from typing import Any
 
-from iotdb_cluster.controllers.move_files import MoveSettings
+from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.metagroup.member import MetaGroupMember

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from iotdb_cluster.controllers.move_files import MoveSettings
+from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.partition.moves import MoveRecord
 from iotdb_cluster.payloads.moves import MetaStep, install_in, progress_payload

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any
 from unittest.mock import Mock
 
-from iotdb_cluster.controllers.move_files import MoveSettings
+from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.moves import MoveStep

@@ -9,8 +9,9 @@ from typing import Any
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers import repair
-from iotdb_cluster.controllers.move_files import MoveSettings
+from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.errors import ClusterError, Fault
+from iotdb_cluster.logstore.settings import JournalSettings
 from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.node.process import CALLS_TIMEOUT_S, GRACE_S
 from iotdb_cluster.pending import pause
@@ -21,7 +22,6 @@ from iotdb_cluster.services.backups import BackupService
 from iotdb_cluster.services.methods import client_service, data_service, meta_service
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.settings import JournalSettings
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.wire.codec import Codec

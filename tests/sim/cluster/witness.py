@@ -11,7 +11,7 @@ from iotdb_cluster.payloads.moves import GroupStep, named_slots, read_adoption, 
 from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, Slot
-from iotdb_cluster.types.paths import Pattern
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockPlan, DeletePlan, InsertPlan, Plan
 from tests.sim.cluster.clients import Space
 from tests.sim.cluster.oracle import Attempt, Fate, Key, Oracle

@@ -11,22 +11,22 @@ import numpy as np
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
+from iotdb_cluster.datagroup.flushing import Sealer
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.datagroup.sealing import Sealer
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import OutcomeUnknown
+from iotdb_cluster.logstore.journal import Journal
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.raft import effects as fx
 from iotdb_cluster.raft.events import Compact
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.replication.raft_member import RaftMember
-from iotdb_cluster.replication.reach import Reach
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, ProposalBatch, WaitingProposals
-from iotdb_cluster.storage.journal import Journal
 from iotdb_cluster.timeseries.jobs.choice import Choice, _Candidates
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob
-from iotdb_cluster.timeseries.jobs.seal import SealJob
+from iotdb_cluster.timeseries.jobs.flush import SealJob
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, DeletionList
 from iotdb_cluster.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from iotdb_cluster.controllers import moves
-from iotdb_cluster.controllers.copies import CopyController
+from iotdb_cluster.controllers.moves import controller as move_controller
+from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.datagroup.member import DataGroupMember
@@ -72,13 +72,13 @@ def _one_step_early(original: Any, role: Role, last: MoveStep, early: MoveStep) 
     return due
 
 
-@bug(moves, "due_steps", budget=40)
+@bug(move_controller, "due_steps", budget=40)
 def released_before_the_flip(original: Any) -> Any:
     """The old group deletes a slot as soon as it is fenced."""
     return _one_step_early(original, Role.SOURCE, MoveStep.FENCE, MoveStep.RELEASE)
 
 
-@bug(moves, "due_steps", budget=40)
+@bug(move_controller, "due_steps", budget=40)
 def opened_before_the_flip(original: Any) -> Any:
     """The new group serves a slot as soon as it is installed."""
     return _one_step_early(original, Role.TARGET, MoveStep.INSTALL, MoveStep.OPEN)

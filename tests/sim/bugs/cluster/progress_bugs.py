@@ -2,7 +2,7 @@
 
 from iotdb_cluster.controllers import membership
 from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.replication.reach import Reach
+from iotdb_cluster.replication.group_client import Reach
 from iotdb_cluster.types.identity import Node, NodeId
 from tests.sim.bugs.group.bugs import Bug
 

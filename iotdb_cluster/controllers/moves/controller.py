@@ -1,0 +1,164 @@
+"""Starts moves of slots, aborts those without progress, and enters their next steps (docs/internals/life-cycle.md).
+
+The leader of the meta group proposes the intent and the decision. The leaders of the data groups propose the steps.
+Each leader only looks at applied entries, so a new leader continues where the last one stopped.
+"""
+
+import structlog
+
+from iotdb_cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.controllers.reports import MetaReports, RepeatLimit
+from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.metagroup.placement import Planned, placement_payload
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.partition.moves import (
+    Adoption,
+    Move,
+    MoveBook,
+    MoveRecord,
+    MoveStep,
+    Report,
+    Role,
+    due_reports,
+    due_steps,
+)
+from iotdb_cluster.partition.placement import Placement
+from iotdb_cluster.partition.rebalancing import missing_transfers, next_moves
+from iotdb_cluster.partition.roster import Roster
+from iotdb_cluster.partition.table import PartitionTable, SlotTransfer
+from iotdb_cluster.payloads.moves import (
+    GroupStep,
+    MetaStep,
+    adoption_payload,
+    intend_payload,
+    progress_payload,
+    step_payload,
+)
+from iotdb_cluster.replication.context import Context
+from iotdb_cluster.replication.waiting import Proposal
+from iotdb_cluster.types.entries import Payload
+from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
+
+log = structlog.get_logger()
+
+LEAST_BYTES_PER_MS = 1_000
+"""A move gets more time for its bulk, as if it were divided and copied at 1 MB/s."""
+
+
+class MoveController:
+    """Without settings it starts no move."""
+
+    def __init__(
+        self, context: Context, copies: CopyController, reports: MetaReports, settings: MoveSettings | None
+    ) -> None:
+        self._context = context
+        self._copies = copies
+        self._reports = reports
+        self._settings = settings
+        self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
+        self._unchanged_since: dict[int, tuple[bool, int]] = {}
+        """For each undecided move: whether it is copied, and when this leader first saw that."""
+        self._planned_for: tuple[PartitionTable, frozenset[NodeId], MoveBook, Placement] | None = None
+        self._plan: tuple[tuple[SlotTransfer, ...], frozenset[NodeId]] = (), frozenset()
+
+    def moving_headers(self, meta: MetaGroupMember, roster: Roster) -> frozenset[NodeId]:
+        return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state)[1]
+
+    def _current_plan(self, roster: Roster, state: MetaState) -> tuple[tuple[SlotTransfer, ...], frozenset[NodeId]]:
+        """The next moves, and the headers that have slots to give or to get.
+
+        Planning looks at every slot, so the plan is kept until something that it depends on changes.
+        """
+        if self._settings is None:
+            return (), frozenset()
+        book, placement = state.moves, state.placement
+        if placement.due:
+            return (), roster.table.identifiers
+        if self._planned_for != (roster.table, roster.leaving, book, placement):
+            self._planned_for = (roster.table, roster.leaving, book, placement)
+            transfers = missing_transfers(roster.table, roster.staying, book, placement.wanted)
+            headers = frozenset(header for transfer in transfers for header in (transfer.source, transfer.target))
+            self._plan = next_moves(transfers, book), headers
+        return self._plan
+
+    def check_meta_group(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> None:
+        """As leader of the meta group, plan, start the next moves and abort those that are stuck or useless."""
+        book, placement = meta.state.moves, meta.state.placement
+        undecided = {record.move.number: record for record in book.records if record.decision is None}
+        self._unchanged_since = {number: seen for number, seen in self._unchanged_since.items() if number in undecided}
+        for number, record in undecided.items():
+            was_copied, since_ms = self._unchanged_since.get(number, (None, 0))
+            if NodeId(record.move.target) in roster.leaving:
+                # The slots would have to move again, and the removal would wait for both copies.
+                self._abort(number, now_ms)
+            elif was_copied != record.copied:
+                self._unchanged_since[number] = (record.copied, now_ms)
+            elif now_ms - since_ms >= self._timeout_ms(record, placement):
+                log.warning("move_without_progress", move=number)
+                self._abort(number, now_ms)
+        if not all(map(roster.is_settled_group, roster.groups)):
+            return
+        may_plan = placement.due and not any(map(placement.awaits_sizes, placement.due))
+        if may_plan and self._repeats.allows(("plan", placement.round), now_ms):
+            plan = Planned(placement.round, placement.plan(roster.table, roster.staying, book))
+            self._context.runtime.propose(META_GROUP, Proposal((placement_payload(plan),), (None,)))
+        for transfer in self._current_plan(roster, meta.state)[0]:
+            payload = intend_payload(GroupId(transfer.source), GroupId(transfer.target), transfer.slots)
+            self._propose(META_GROUP, ("intend", book.newest, transfer), payload, now_ms)
+
+    def _abort(self, move: int, now_ms: int) -> None:
+        self._propose(META_GROUP, ("abort", move), progress_payload(MetaStep.ABORT, move), now_ms)
+
+    def _timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
+        """All files of a database are divided before any of its buckets is copied."""
+        slots = set(() if record.copied else record.move.slots)
+        size = sum(sum(sizes.values()) for sizes in placement.sizes.values() if not slots.isdisjoint(sizes))
+        return 1_000 * (self._settings or MoveSettings()).timeout_s + size // LEAST_BYTES_PER_MS
+
+    def check_data_group(self, meta: MetaGroupMember, member: DataGroupMember, now_ms: int) -> None:
+        """As leader of a data group, enter the next step of each of its moves, and report the applied ones."""
+        group, book, table = member.group, meta.state.moves, meta.state.table
+        if table is None or not member.raft.is_leader or not member.raft.has_committed_own_term:
+            return
+        known = member.slots.states.names
+        if new := table.names.spread[len(known.spread) :]:
+            # This comes before any step. Otherwise the slot of a name would take a spread database along.
+            own = tuple(
+                slot for slot, owner in enumerate(table.owners) if slot >= known.slot_count and GroupId(owner) == group
+            )
+            self._propose(group, (group, new), adoption_payload(Adoption(len(known.spread), new, own)), now_ms)
+            return
+        for step, move in due_steps(member.slots.states, book, group):
+            payload = self._payload_of(step, move, member)
+            if payload is not None:
+                self._propose(group, (group, step, move.number), payload, now_ms)
+        for report, move in due_reports(member.slots.states, book, group):
+            self._report(MetaStep.FLIP if report is Report.FLIP else MetaStep.ENDED, move, group, now_ms)
+        for record in book.records:
+            is_target = record.move.role_of(group) is Role.TARGET and record.decision is None
+            if is_target and not record.copied and self._copies.is_copied(member, record.move.number):
+                self._report(MetaStep.COPIED, record.move, group, now_ms)
+
+    def _payload_of(self, step: MoveStep, move: Move, member: DataGroupMember) -> Payload | None:
+        """The entry of a step; None for an install that must wait.
+
+        Its files must be durable here. And the copy of an earlier move must be dropped, because an install only adds.
+        An install in the log is not repeated: it is large, and a follower would need its files even without an effect.
+        """
+        if step is not MoveStep.INSTALL:
+            return step_payload(GroupStep(step, move.number, move.slots))
+        content, slots = self._copies.content_to_install(move.number), member.slots.states
+        if content is None or member.installs.has_move(move.number):
+            return None
+        if any(slots.state_of(slot).is_held for slot in move.slots):
+            return None
+        return step_payload(GroupStep(step, move.number, move.slots, content.covered.index, content.encode()))
+
+    def _report(self, step: MetaStep, move: Move, group: GroupId, now_ms: int) -> None:
+        self._reports.report((group, step, move.number), progress_payload(step, move.number, group), now_ms)
+
+    def _propose(self, group: GroupId, key: object, payload: Payload, now_ms: int) -> None:
+        if self._repeats.allows(key, now_ms):
+            self._context.runtime.propose(group, Proposal((payload,), (None,)))

@@ -1,0 +1,322 @@
+"""Seals and compacts the store of a data group in the background, and shortens its log."""
+
+from collections.abc import Callable, Mapping
+from typing import Protocol
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.datagroup import snapshots
+from iotdb_cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.datagroup.installs import LoggedInstalls
+from iotdb_cluster.datagroup.moves import GroupMoveState
+from iotdb_cluster.datagroup.room import DiskRoom
+from iotdb_cluster.errors import Fault, OutcomeUnknown, RequestError
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.raft.events import Compact, Event
+from iotdb_cluster.replication.context import Context
+from iotdb_cluster.settings import MIB
+from iotdb_cluster.timeseries.jobs.flush import Job, SealJob
+from iotdb_cluster.types.buckets import Cut
+from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
+
+AWAITED_FACTOR = 10
+"""A leader keeps so many times `log_keep_entries` for a follower that is off."""
+
+AWAITED_MS = 4 * 3_600_000
+"""After this time, a follower that is off counts as dead."""
+
+QUICK_SEAL_BYTES = 4 * MIB
+
+WORTH_SEAL_BYTES = MIB
+"""A seal is worth it if it removes so many bytes of files, such as those of an expired partition."""
+
+FOLD_DELAY_MS = 2_000
+"""Folds begin this long after a seal. So they do not slow down an import, and take a burst of late points at once."""
+
+FOLD_SHARE, FOLD_BURST_MS = 20, 600_000
+"""Folds may run for ten minutes without a pause, but on average for a 20th of the time."""
+
+PHASES = 3
+"""The replicas of a group seal at this many different times."""
+
+
+class Member(snapshots.Member, Protocol):
+    context: Context
+    slots: HeldSlots
+    moves: GroupMoveState
+    installs: LoggedInstalls
+    room: DiskRoom
+    applied: EntryId
+
+    def step(self, event: Event) -> None:
+        """Step one event now."""
+
+    async def wait_applied(self, index: LogIndex, deadline: Deadline) -> None:
+        """Return once everything up to `index` is applied."""
+
+
+class Sealer:
+    """Runs one job at a time. Its methods are called in a turn, unless they say otherwise."""
+
+    def __init__(
+        self,
+        member: Member,
+        sender: snapshots.SnapshotSender,
+        is_fence_up: Callable[[], bool],
+        cluster_format: Callable[[], int],
+        cuts: Callable[[GroupId], Mapping[str, Cut]],
+    ) -> None:
+        """`is_fence_up` returns True while writers wait behind a fence. Then the seal that they need comes first."""
+        self._member = member
+        self._sender = sender
+        self._is_fence_up = is_fence_up
+        self._cluster_format = cluster_format
+        self._cuts = cuts
+        self._job: Job | None = None
+        self._is_requested = False
+        self._is_in_step = True
+        """True if the other replicas probably began their last seal at the same time, or if none has sealed yet."""
+        self._filling_since_ms: int | None = None
+        self._waiters: list[tuple[LogIndex, Pending[None]]] = []
+        self._may_compact = self._may_fold = True
+        """False after a check found nothing to compact, until the next job ends. A check reads the list of files."""
+        self._checked_room = 0
+        """The bytes that a compaction could use at the last check."""
+        self._sealed_at_ms = self._folds_paid_at_ms = member.context.clock.now_ms()
+        """When the last seal ended, and when all folds so far will be within their share of the time."""
+        self.needed_from: LogIndex | None = None
+        """The entry up to which a repair of this replica pulls files. It needs the log from there on."""
+
+    @property
+    def is_busy(self) -> bool:
+        """True while a job runs in the background."""
+        return self._job is not None
+
+    @property
+    def awaits_follower(self) -> bool:
+        """True if this leader keeps log entries for a follower that is off. Others may not have them any more."""
+        covered = self._member.store.covered.index
+        return self._awaited_by_followers(covered) < covered
+
+    def after_turn(self) -> None:
+        if self._job is not None:
+            return
+        member = self._member
+        settings, store = member.context.settings, member.store
+        self._may_fold |= store.use_format(self._cluster_format())
+        self._may_compact |= store.use_cuts(self._cuts(member.group))
+        # A file that was too large to be cut may fit now.
+        self._may_compact |= store.needs_cut and member.room.spare_bytes() > self._checked_room
+        log_bytes = member.raft.log.bytes_behind(store.covered.index)
+        too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
+        # The log also holds the points in memory. They alone must not cause a seal before memory is full.
+        is_due = too_long or log_bytes >= (settings.memtable_limit_mb + settings.log_keep_mb) * MIB
+        worth_bytes = self._worth()
+        is_early = self._is_in_step and worth_bytes is not None and self._has_filled_own_share()
+        if (
+            self._is_requested
+            or is_due
+            or is_early
+            or (self._is_memory_old() and worth_bytes is not None)
+            or store.wants_seal(has_time=self._has_time_to_seal(), worth_bytes=worth_bytes)
+        ):
+            self._is_in_step = not is_early and store.memory_bytes <= store.memtable_limit_bytes
+            # Writers may wait for this seal, so it must not wait for that of another group.
+            is_urgent = self._is_requested and self._is_fence_up()
+            job = store.begin_seal(member.applied, self._context_bytes())
+            self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
+            self._is_requested, self._filling_since_ms = False, None
+        elif not self._is_fence_up():
+            # A follower may still pull the files that an install in the log names, so they must not be merged.
+            if not member.installs:
+                self._compact()
+        elif self._may_compact and store.has_cuts and member.moves.has_fence:
+            # The move waits for these files, so they cannot wait for its end.
+            cut = store.begin_compaction(self._check_room(), only_cuts=True)
+            self._may_compact = cut is not None
+            if cut is not None:
+                self.run(cut, lambda: self._finish(cut))
+
+    def _has_time_to_seal(self) -> bool:
+        """False while writers wait behind a fence, unless that fence is here and its move waits for a cut.
+
+        The cut may need a seal that was put off. A move takes the files of the manifest, but compaction skips a storage
+        group that was dropped, or got files by an install, since the last seal.
+        """
+        member = self._member
+        return not self._is_fence_up() or (member.store.needs_cut and member.moves.has_fence)
+
+    def _check_room(self) -> int:
+        """Return the bytes that a compaction may use, and remember them."""
+        self._checked_room = max(0, self._member.room.spare_bytes())
+        return self._checked_room
+
+    def _compact(self) -> None:
+        member, clock = self._member, self._member.context.clock
+        now_ms = clock.now_ms()
+        due_ms = max(self._sealed_at_ms + FOLD_DELAY_MS, self._folds_paid_at_ms - FOLD_SHARE * FOLD_BURST_MS)
+        may_fold = self._may_fold and now_ms >= due_ms
+        if not (self._may_compact or may_fold):
+            return
+        job = member.store.begin_compaction(self._check_room(), self._is_fence_up, may_fold=may_fold)
+        if job is None:
+            self._may_compact, self._may_fold = False, self._may_fold and not may_fold
+            return
+
+        def finish() -> None:
+            if may_fold:
+                self._folds_paid_at_ms = max(self._folds_paid_at_ms, now_ms) + FOLD_SHARE * (clock.now_ms() - now_ms)
+            self._finish(job)
+
+        self.run(job, finish)
+
+    def request(self) -> None:
+        """Seal after this turn, even if no limit is reached."""
+        self._is_requested = True
+
+    async def seal_up_to(self, index: LogIndex, deadline: Deadline) -> None:
+        """Seal, and wait until the files contain everything up to `index`. For any thread."""
+        await self._member.wait_applied(index, deadline)
+        sealed: Pending[None] = Pending()
+
+        def ask() -> None:
+            if self._member.store.covered.index >= index:
+                sealed.resolve(None)
+            else:
+                self._waiters.append((index, sealed))
+                self._is_requested = True
+
+        self._member.context.runtime.call_soon(ask)
+        await sealed.within(deadline, OutcomeUnknown(f"the files did not reach entry {index} in time"))
+
+    def run(self, job: Job, finish: Callable[[], None], *, is_urgent: bool = False) -> None:
+        """Run a job in the background, then call `finish` in a turn. A fault stops the node."""
+        self._job = job
+        runtime = self._member.context.runtime
+
+        def done() -> None:
+            self._job = None
+            self._may_compact = self._may_fold = True
+            finish()
+
+        def work() -> None:
+            try:
+                job.run()
+            except Fault as fault:
+                runtime.call_soon(raising(fault))
+            except RequestError:
+                runtime.call_soon(done)  # `finish` handles the error
+            else:
+                runtime.call_soon(done)
+
+        self._member.context.submit(work, is_urgent=is_urgent)
+
+    def _is_memory_old(self) -> bool:
+        """True if points have waited in memory for `flush_interval_s`."""
+        context = self._member.context
+        if not (context.settings.flush_interval_s and self._member.store.memory_bytes):
+            return False
+        if self._filling_since_ms is None:
+            self._filling_since_ms = context.clock.now_ms()
+        return context.clock.now_ms() - self._filling_since_ms >= context.settings.flush_interval_s * 1_000
+
+    @property
+    def is_quick_to_seal(self) -> bool:
+        """True if a seal is useful, takes only a moment, and has room on the disk."""
+        return (
+            not self.is_busy and 0 < self._member.store.memory_bytes <= QUICK_SEAL_BYTES and self._worth() is not None
+        )
+
+    def _has_filled_own_share(self) -> bool:
+        """True if this replica should seal now, to get out of step with the others.
+
+        A seal slows a node down. All replicas get the same points, so their memories would be full at the same time.
+        """
+        member, store = self._member, self._member.store
+        filled = PHASES * store.memory_bytes // store.memtable_limit_bytes
+        membership = member.raft.membership
+        if not filled or membership is None:
+            return False
+        rank = sum([other < member.context.me.identifier for other in membership.members])
+        return filled >= PHASES - rank % PHASES
+
+    def _worth(self) -> int | None:
+        """How much disk a seal must free to be worth it. None if it might fill the disk, which would stop the node."""
+        room, store = self._member.room, self._member.store
+        if room.free_bytes() < 2 * store.memory_bytes + MIB:
+            return None
+        return 0 if room.is_short else min(WORTH_SEAL_BYTES, store.memtable_limit_bytes)
+
+    def _finish(self, job: Job) -> None:
+        if isinstance(job, SealJob):
+            self._sealed_at_ms = self._member.context.clock.now_ms()
+        job.finish()
+        self._shorten_log()
+        self._sender.send_waiting(self._member)
+        waiters, self._waiters = self._waiters, []
+        for index, sealed in waiters:
+            if self._member.store.covered.index >= index:
+                sealed.resolve(None)
+            else:
+                self._waiters.append((index, sealed))
+                self._is_requested = True
+
+    def _shorten_log(self) -> None:
+        """Drop log entries that the files cover, but keep some for followers that are a little behind.
+
+        Keep more while a follower or a repair here pulls files. Otherwise it would need newer ones right afterwards.
+        Never keep an install that the files cover (`installs.py`).
+        """
+        member, log = self._member, self._member.raft.log
+        settings = member.context.settings
+        covered = member.store.covered.index
+        keep = settings.log_keep_entries // 2
+        upto = min(covered, log.last_index - keep)
+        keep_bytes = settings.log_keep_mb * MIB // 2
+        pulled = min(
+            (index for index in (self._sender.oldest_under_way(member.group), self.needed_from) if index is not None),
+            default=None,
+        )
+        if pulled is not None:
+            upto, keep_bytes = min(upto, pulled), settings.catch_up_keep_mb * MIB
+        membership = member.raft.membership
+        is_alone = membership is not None and len(membership.members) == 1
+        if is_alone or log.bytes_behind(max(upto, log.snapshot.index)) > keep_bytes:
+            upto = covered
+        upto = min(upto, self._awaited_by_followers(upto))
+        upto = max(upto, member.installs.last_up_to(covered))
+        if upto > log.snapshot.index:
+            member.step(Compact(upto))
+
+    def _awaited_by_followers(self, upto: LogIndex) -> LogIndex:
+        """The last entry that a follower has which was off for a while, if the log can wait for it; `upto` otherwise.
+
+        Without the entries behind it, the follower would have to copy all files. That can take hours.
+        """
+        log, settings = self._member.raft.log, self._member.context.settings
+        least = max(
+            log.snapshot.index,
+            log.last_index - AWAITED_FACTOR * settings.log_keep_entries,
+            log.index_before(settings.log_keep_mb * MIB),
+        )
+        heard_after_ms = self._member.context.clock.now_ms() - AWAITED_MS
+        # A new leader does not know yet what a follower has that is off. It may have everything that the log lacks.
+        found = (
+            seen.match_index or log.snapshot.index
+            for seen in self._member.raft.progress.values()
+            if not seen.has_regressed and seen.last_contact_ms > heard_after_ms
+        )
+        return min((index for index in found if index >= least), default=upto)
+
+    def _context_bytes(self) -> bytes:
+        membership = self._member.raft.log.membership_at(self._member.applied.index)
+        assert membership is not None, "the first entry of a data group is its membership"
+        return self._member.slots.context(membership)
+
+
+def raising(fault: Fault) -> Callable[[], None]:
+    """A function for `call_soon` that raises the fault of another thread, which stops the node."""
+
+    def act() -> None:
+        raise fault
+
+    return act

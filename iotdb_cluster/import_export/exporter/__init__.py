@@ -1,0 +1,1 @@
+"""Writes results and series to files."""

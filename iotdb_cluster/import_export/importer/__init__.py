@@ -1,0 +1,1 @@
+"""Finds the layout of a file, and writes its rows to a cluster."""

@@ -1,0 +1,120 @@
+"""Opens a file as the table that its content calls for, and fills in that part of its layout."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pyarrow as pa
+
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.import_export.guard import unguarded
+from iotdb_cluster.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed
+from iotdb_cluster.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool, chunks_of
+from iotdb_cluster.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
+from iotdb_cluster.import_export.importer.sources.documents import JSON_BEGIN, json_as_csv, sheet_as_csv
+from iotdb_cluster.import_export.importer.sources.header import Header, find_header
+from iotdb_cluster.import_export.importer.sources.parquet_table import ParquetTable
+from iotdb_cluster.import_export.importer.sources.table import Table
+from iotdb_cluster.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
+
+CSV, JSON = "CSV", "JSON"
+HEAD_LINES = 400
+
+_IOTDB_HEADINGS = re.compile(r"Time,(?:Device,|root\.)")
+_IOTDB_ESCAPE = re.compile(rb'\\(?:([\\,])|"(?!,|\r?$))', re.MULTILINE)
+_LINE_PROTOCOL = re.compile(r'\s*(?:[^ \\{]|\\.)++ +(?:[^,= \\]|\\.)++=(?:"|[-+.\dtTfF][\w.+-]*(?:,|\s))')
+_BLANKS = re.compile(rb'("[^"\n]*")|(?<![^\n])[ \t]+|[ \t]+(?![^\r\n])|([ \t]+)')
+
+
+def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
+    """Line protocol is no table, so it gives the path of its text. Raises `ValueRefused` or `MalformedInput`."""
+
+    def found(kind: str) -> None:
+        layout.format = " in ".join([kind, *source.archives])
+
+    if source.kind == PARQUET:
+        found(PARQUET)
+        if layout.form == TOOL:
+            raise ValueRefused(f"{source.name}: --form tool is for CSV, not for Parquet")
+        table = ParquetTable(source)
+        layout.guard = False
+        _name_columns(layout, table.headings)
+        return table
+    path = source.path
+    if source.kind == WORKBOOK:
+        path, layout.member = sheet_as_csv(source, "" if "zip" in source.archives else layout.member, spool)
+        layout.encoding, layout.separator, layout.guard = "utf-8", ",", False
+    path = as_utf_8(path, layout, spool)
+    head = _head_of(path)
+    if not layout.separator and _is_line_protocol(head):
+        found("line protocol")
+        return path
+    declared: dict[int, str] = {}
+    if is_json := bool(JSON_BEGIN.match("".join(head[:10]))):
+        path, declared = json_as_csv(source.name, path, spool)
+        head, layout.separator, layout.header_line, layout.guard = _head_of(path), ",", 1, False
+    found(JSON if is_json else WORKBOOK if source.kind == WORKBOOK else CSV)
+    if layout.format.startswith(CSV):
+        layout.form = layout.form or (
+            IOTDB if head and _IOTDB_HEADINGS.match(head[0]) and _has_escapes(path) else PLAIN
+        )
+    if layout.form == IOTDB:
+        path = rewritten(path, spool, lambda lines: _IOTDB_ESCAPE.sub(lambda found: found[1] or b'""', lines))
+        head = _head_of(path)
+    header = find_header(head, layout)
+    if is_json:
+        header = Header(",", 1, header.headings, 2, has_comments=False)
+    layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line - is_json
+    if header.separator == " ":
+        path = rewritten(
+            path, spool, lambda lines: _BLANKS.sub(lambda found: found[1] or b"\t" * bool(found[2]), lines)
+        )
+        header = replace(header, separator="\t", is_padded=False)
+    headings = pa.array([each.encode(errors="replace") for each in header.headings], pa.string())
+    if headings.to_pylist() != list(header.headings):
+        raise ValueRefused(f"{source.name}, line {header.line}: is not UTF-8; pass its --encoding, such as cp1252")
+    _name_columns(layout, (unguarded(headings) if layout.guard else headings).to_pylist())
+    return CsvTable(path, header, layout, declared, "row" if is_json or source.kind == WORKBOOK else "line")
+
+
+def _name_columns(layout: Layout, headings: list[str]) -> None:
+    layout.headings = headings
+    if layout.names:
+        if len(layout.names) > len(headings) or any(headings[len(layout.names) :]):
+            raise ValueRefused(f"--names: {layout.file} has {len(headings)} columns, not these: {listed(layout.names)}")
+        layout.headings = [*layout.names, *headings[len(layout.names) :]]
+
+
+def _head_of(path: Path) -> list[str]:
+    """The first lines. A very wide file gives only a few."""
+    lines: list[str] = []
+    with path.open("rb") as file:
+        size = filled = 0
+        while filled < HEAD_LINES and (size < HEAD_BYTES or filled < 8) and size < RECORD_MAX_BYTES:
+            line = file.readline(RECORD_MAX_BYTES)
+            if not line:
+                break
+            size, filled = size + len(line), filled + bool(line.strip())
+            # The csv module refuses a carriage return inside a line.
+            lines.append(line.decode("utf-8-sig", "surrogateescape").rstrip("\r\n").replace("\r", " ") + "\n")
+    return lines
+
+
+def _is_line_protocol(head: list[str]) -> bool:
+    """True if half of the first lines look like `name field=value`. A table would have a line of headings."""
+    lines = [line for line in head if line.strip() and not line.lstrip().startswith(("#", "CREATE DATABASE"))]
+    found = [_LINE_PROTOCOL.match(line) is not None for line in lines[:50]]
+    return any(found) and 2 * sum(found) >= len(found) and "=" in lines[0]
+
+
+def _has_escapes(path: Path) -> bool:
+    """True if a file has backslashes, and all of them can be escapes."""
+    has_some = False
+    with path.open("rb") as file:
+        for chunk in chunks_of(file):
+            lines = chunk + file.readline(RECORD_MAX_BYTES)
+            if b"\\" in lines:
+                if b"\\" in _IOTDB_ESCAPE.sub(b"", lines):
+                    return False
+                has_some = True
+    return has_some

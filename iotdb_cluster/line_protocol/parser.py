@@ -1,0 +1,263 @@
+"""Parses InfluxDB's line protocol.
+
+A line is `measurement,tag=value field=1.5,other=2i 1600000000000000000`. This module finds the three parts of each
+line, and `values` parses the fields of all lines together. Only unusual lines need regular expressions.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.client.tables.mixed_rows import MixedRows
+from iotdb_cluster.line_protocol.values import HIDDEN, INT64, LineRefused, shown, values_of
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.precision import Precision, wrong_unit
+
+PRECISIONS = {
+    "ns": 1, "n": 1, "us": 10**3, "u": 10**3, "µ": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3_600 * 10**9,
+    "nanosecond": 1, "microsecond": 10**3, "millisecond": 10**6, "second": 10**9, "auto": 1,
+}  # fmt: skip
+"""The units of times, in nanoseconds. For `auto`, `_guessed_ns` converts each time to nanoseconds first."""
+
+BATCH_CHARACTERS = 2 * 1024 * 1024
+"""Parsing takes many times the memory of the lines. So a large body becomes several batches."""
+_TIME_MAX_DIGITS = 30
+
+# A backslash escapes a comma, a space and an equals sign. Before any other character it is a plain backslash.
+# `++` is possessive: backtracking in a line of megabytes would need gigabytes of memory.
+_WORD = r"(?:[^,= \n\\]++|\\[,= ]?+)++"
+_ESCAPED = re.compile(r"\\([,= ])")
+_ESCAPED_IN_TEXT = re.compile(r'\\(["\\])')
+_TAG = re.compile(rf",({_WORD})=({_WORD})")
+_MEASUREMENT = re.compile(r"(?:[^, \n\\]++|\\[,= ]?+)++")
+_HEAD = re.compile(r"(?:[^ \n\\]++|\\[,= ]?+)++")
+_FIELD = re.compile(rf'({_WORD})=("(?:[^"\\]++|\\.)*+"|[^",= \r\n]++)', re.DOTALL)
+_SPACES = re.compile(" *")
+_TIME = re.compile(r"(?: +(-?[0-9]+))? *\r?(?=\n|\Z)")
+_NOT_UTF8 = re.compile("[\udc80-\udcff]")
+
+
+class Head(NamedTuple):
+    """The first part of a line: its measurement and its tags, sorted by key."""
+
+    measurement: str
+    tag_keys: tuple[str, ...]
+    tag_values: tuple[str, ...]
+
+
+_HEADS: BoundedCache[str, Head] = BoundedCache(64 * 1024 * 1024)
+"""A collector sends the same heads in each batch. The limit is in bytes."""
+_BYTES_PER_TAG = 130
+
+
+@dataclass(frozen=True, slots=True)
+class Batch:
+    """Consecutive lines of a body. Line numbers count from 1."""
+
+    rows: MixedRows
+    """The lines that have values. In place of its device, each row has its head as written: see `head_of`."""
+    line_numbers: Sequence[int]
+    """Of each row."""
+    refused: dict[int, str]
+    """Why a line, or a field of it, can never be written, by line number."""
+    line_count: int
+    """Without comments and empty lines."""
+
+
+_Line = tuple[int, str, str, str]
+"""Number, head, fields and time. The fields have a single `"` for each string, and `HIDDEN` separators in names."""
+
+
+@dataclass(slots=True)
+class _Split:
+    end: int
+    next_number: int
+    lines: list[_Line] = field(default_factory=list)
+    texts: list[str] = field(default_factory=list)
+    refused: dict[int, str] = field(default_factory=dict)
+
+
+def parse(body: bytes, precision: str, now_ns: int, cluster: Precision = Precision.MS) -> Iterator[Batch]:
+    """Parse all lines of `body`. A malformed line does not affect the others.
+
+    `precision` is the unit of their times, one of `PRECISIONS`. The result has times in the unit of the `cluster`.
+    """
+    # Bytes that are not UTF-8 become surrogates. `_split` refuses only the lines that contain them.
+    text = body.decode(errors="surrogateescape")
+    is_utf8 = text.isascii() or not _NOT_UTF8.search(text)
+    at, number = 0, 1
+    while at < len(text):
+        split = _split(text, at, number, is_utf8=is_utf8, careful=False)
+        batch = _batch(split, precision, now_ns, cluster)
+        if batch is None:
+            split = _split(text, at, number, is_utf8=is_utf8, careful=True)
+            batch = _batch(split, precision, now_ns, cluster)
+            assert batch is not None, "the full parser passes on only lists of name=value"
+        yield batch
+        at, number = split.end, split.next_number
+
+
+def _batch(split: _Split, precision: str, now_ns: int, cluster: Precision) -> Batch | None:
+    """None if a line that seemed simple is malformed."""
+    count, refused = len(split.lines) + len(split.refused), split.refused
+    if not split.lines:
+        nothing = np.empty(0, np.int64)
+        return Batch(MixedRows((), nothing, (), nothing, nothing, nothing, ()), (), refused, count)
+    numbers, heads, fields, time_texts = zip(*split.lines, strict=True)
+    values = values_of(fields, cluster)
+    if values is None:
+        return None
+    refused |= {numbers[row]: reason for row, reason in values.refused.items()}
+    is_written = np.array(list(map(bool, values.shapes)))[values.shape_of]
+    times_ns = _times_ns(time_texts, precision, now_ns)
+    if min(times_ns) not in INT64 or max(times_ns) not in INT64:
+        for row in [row for row, time in enumerate(times_ns) if time not in INT64]:
+            advice = wrong_unit(int(time_texts[row]), f"precision={precision}")
+            refused[numbers[row]] = f"{advice}: set the parameter precision to the unit of your times"
+            times_ns[row], is_written[row] = 0, False
+    times = np.array(times_ns, np.int64) // (10**9 // cluster.per_second)
+    texts = [text.encode() for text in split.texts]
+    rows = MixedRows(heads, times, values.shapes, values.shape_of, values.starts, values.numbers, texts)
+    if not is_written.all():
+        kept = is_written.nonzero()[0]
+        return Batch(rows.take(kept), [numbers[row] for row in kept.tolist()], refused, count)
+    return Batch(rows, numbers, refused, count)
+
+
+def _split(text: str, at: int, number: int, *, is_utf8: bool, careful: bool) -> _Split:
+    """Split the lines of one batch, from `at` on. Without `careful`, the fields of simple lines are not checked."""
+    stop = text.find("\n", at + BATCH_CHARACTERS)
+    found = _Split(at, number)
+    begin = at
+    for line in text[at : None if stop < 0 else stop].split("\n"):
+        begun_at, begin = begin, begin + len(line) + 1
+        if begun_at < found.end:
+            continue  # The line before has a string with line breaks.
+        number = found.next_number
+        found.end, found.next_number = begin, number + 1
+        if (line[:1] <= "#" or line[0].isspace()) and line.lstrip()[:1] in ("", "#"):
+            continue
+        try:
+            if not is_utf8 and _NOT_UTF8.search(line):
+                raise LineRefused("is not UTF-8")
+            if careful or not _add_simple(found, line.removesuffix("\r"), number):
+                _add_full(found, text, begun_at, number)
+        except LineRefused as refusal:
+            found.refused[number] = f"'{shown(line.rstrip())}': {refusal}"
+    return found
+
+
+def _add_simple(found: _Split, line: str, number: int) -> bool:
+    """Add a line without escapes. This is the fast path for nearly all lines; False means that it does not apply."""
+    if "\\" in line or "\r" in line:
+        return False
+    texts: Sequence[str] = ()
+    if '"' in line:
+        parts = line.split('"')
+        if not len(parts) % 2:
+            return False
+        line, texts = '"'.join(parts[::2]), parts[1::2]
+    head, _, rest = line.partition(" ")
+    fields, _, time = rest.partition(" ")
+    if not fields or (texts and fields.count('="') != len(texts)):
+        return False
+    if time and not (time.isdecimal() and time.isascii() and len(time) <= _TIME_MAX_DIGITS):
+        return False
+    if _HEADS.get(head) is None:
+        head_of(head)
+    found.lines.append((number, head, fields, time))
+    found.texts += texts
+    return True
+
+
+def _add_full(found: _Split, text: str, at: int, number: int) -> None:
+    """Add any valid line that begins at `at`. A string may contain line breaks, so only this finds the line's end."""
+    begun_at = at
+    head = _HEAD.match(text, _after_spaces(text, at))
+    if head is None:
+        raise LineRefused("does not begin with a measurement")
+    at = head.end()
+    if text[at : at + 1] != " ":
+        raise LineRefused("has no fields: after measurement and tags come a space and name=value")
+    at = _after_spaces(text, at)
+    fields, texts = [], []
+    while True:
+        pair = _FIELD.match(text, at)
+        if pair is None:
+            raise LineRefused(f"a field is name=value, not '{_rest(text, at)}'")
+        value, at = pair[2], pair.end()
+        if value[0] == '"':
+            texts.append(_ESCAPED_IN_TEXT.sub(r"\1", value[1:-1]))
+            value = '"'
+        fields.append(f"{_unescaped(pair[1]).translate(HIDDEN)}={value}")
+        if text[at : at + 1] != ",":
+            break
+        at += 1
+    time = _TIME.match(text, at)
+    if time is None and text[at] != " ":
+        raise LineRefused(f"'{_rest(text, at)}' follows a value: separate fields by commas")
+    if time is None or len(time[1] or "") > _TIME_MAX_DIGITS:
+        raise LineRefused(f"'{_rest(text, at + 1)}' is not a time: a time is a whole number of 64 bits")
+    if texts and _NOT_UTF8.search(text, begun_at, at):
+        raise LineRefused("is not UTF-8")
+    head_of(head[0])
+    found.lines.append((number, head[0], ",".join(fields), time[1] or ""))
+    found.texts += texts
+    found.end = time.end() + 1
+    found.next_number += text.count("\n", begun_at, time.end())
+
+
+def _after_spaces(text: str, at: int) -> int:
+    spaces = _SPACES.match(text, at)
+    return at if spaces is None else spaces.end()
+
+
+def _rest(text: str, at: int) -> str:
+    """The rest of the line, shortened for a message. The slice avoids a copy of a long body."""
+    return shown(text[at : at + 1_000].partition("\n")[0])
+
+
+def head_of(text: str) -> Head:
+    """Parse measurement and tags; raises `LineRefused`."""
+    if (known := _HEADS.get(text)) is not None:
+        return known
+    measurement = _MEASUREMENT.match(text)
+    if measurement is None:
+        raise LineRefused("does not begin with a measurement")
+    at = measurement.end()
+    tags: dict[str, str] = {}
+    while at < len(text):
+        tag = _TAG.match(text, at)
+        if tag is None:
+            raise LineRefused(f"a tag is ,key=value, not '{shown(text[at:])}'")
+        key = _unescaped(tag[1])
+        if key in tags:
+            raise LineRefused(f"has the tag '{shown(key)}' twice")
+        tags[key] = _unescaped(tag[2])
+        at = tag.end()
+    keys = tuple(sorted(tags))
+    head = Head(_unescaped(measurement[0]), keys, tuple(tags[key] for key in keys))
+    return _HEADS.put(text, head, 2 * text.__sizeof__() + _BYTES_PER_TAG * (2 + len(keys)))
+
+
+def _unescaped(text: str) -> str:
+    return _ESCAPED.sub(r"\1", text) if "\\" in text else text
+
+
+def _times_ns(texts: Sequence[str], precision: str, now_ns: int) -> list[int]:
+    """A line without a time has that of its arrival."""
+    if precision == "auto":
+        return [_guessed_ns(int(text)) if text else now_ns for text in texts]
+    unit_ns = PRECISIONS[precision]
+    return [int(text) * unit_ns if text else now_ns for text in texts]
+
+
+def _guessed_ns(time: int) -> int:
+    """Convert a time to nanoseconds. Its size tells its unit, as in InfluxDB 3: below 5e9, it is in seconds."""
+    for unit_ns in (10**9, 10**6, 10**3):
+        if abs(time) * unit_ns < 5 * 10**18:
+            return time * unit_ns
+    return time

@@ -1,0 +1,108 @@
+"""Writes line protocol to a cluster, and says which lines and fields can never be written."""
+
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.client.tables.mixed_rows import MixedRows
+from iotdb_cluster.errors import RequestError, RowsRefused, StatusCode
+from iotdb_cluster.line_protocol.parser import Batch, parse
+from iotdb_cluster.line_protocol.paths import DevicePaths
+from iotdb_cluster.line_protocol.values import add_reason
+from iotdb_cluster.types.paths import name_of
+
+_OF_WHOLE_LINES = (StatusCode.NO_PERMISSION_ERROR, StatusCode.OUT_OF_TTL_ERROR, StatusCode.STORAGE_GROUP_ERROR)
+"""Other errors may concern only one field."""
+
+
+@dataclass(slots=True)
+class Outcome:
+    line_count: int = 0
+    points: int = 0
+    refused: dict[int, str] = field(default_factory=dict)
+    """Why a line, or a field of it, can never be written, by line number."""
+
+
+class LineWriter:
+    """Keep one for many writes, because it caches paths. Any thread may use it."""
+
+    def __init__(self) -> None:
+        self.paths = DevicePaths()
+
+    def write(self, session: Session, database: str, data: bytes, precision: str = "ns", policy: str = "") -> Outcome:
+        """Write whole lines. For each series and time, the last value counts.
+
+        Raises `RequestError` if the user may write none of the lines, or if they should be sent again. That is harmless
+        even if some were written.
+        """
+        path = self.paths.database_path(session, database, policy)
+        outcome = Outcome()
+        denied: list[RequestError] = []
+        row_count = 0
+        for batch in parse(data, precision, time.time_ns(), session.precision):
+            outcome.line_count += batch.line_count
+            outcome.refused |= batch.refused
+            row_count += len(batch.rows)
+            errors = self._write(session, path, batch, outcome)
+            outcome.refused |= {batch.line_numbers[row]: error.message for row, error in errors.items()}
+            denied += [error for error in errors.values() if error.code == StatusCode.NO_PERMISSION_ERROR]
+        if denied and len(denied) == row_count:
+            raise denied[0]
+        return outcome
+
+    def _write(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:
+        """Returns the errors of whole rows. Refused fields go to `outcome`."""
+        heads = batch.rows.devices
+        devices, of_heads = self.paths.devices(session, path, heads)
+        rows, places = replace(batch.rows, devices=devices), np.arange(len(heads))
+        errors = {row: of_heads[head] for row, head in enumerate(heads) if head in of_heads} if of_heads else {}
+        if errors:
+            places = np.delete(places, list(errors))
+            rows = rows.take(places)
+        refused = _refused(session, rows)
+        # The cluster refuses a whole row for one value. So the values are sent again, one in a row. That includes the
+        # other rows of these devices, or an earlier line would overwrite a later one.
+        doubtful = {rows.devices[row] for row, error in refused.items() if error.code not in _OF_WHOLE_LINES}
+        is_done = np.array([device not in doubtful for device in rows.devices], np.bool_)
+        errors |= {int(places[row]): error for row, error in refused.items() if is_done[row]}
+        widths = np.array([len(shape) - shape.count(None) for shape in rows.shapes], np.intp)[rows.shape_of]
+        widths[list(refused)] = 0
+        outcome.points += int(widths[is_done].sum())
+        if doubtful:
+            values, origins = rows.take((~is_done).nonzero()[0]).single_values()
+            self._write_values(session, path, values, places[~is_done][origins].tolist(), batch, outcome)
+        return errors
+
+    def _write_values(
+        self, session: Session, path: str, values: MixedRows, origins: Sequence[int], batch: Batch, outcome: Outcome
+    ) -> None:
+        """Write rows of one value each. `origins` are their rows in the batch."""
+        refused = _refused(session, values)
+        outcome.points += len(values) - len(refused)
+        moved: dict[int, str] = {}
+        for row, error in refused.items():
+            is_taken = error.code == StatusCode.PATH_ALREADY_EXIST_ERROR
+            head = batch.rows.devices[origins[row]]
+            if is_taken and (device := self.paths.next_device(path, head, values.devices[row])):
+                moved[row] = device
+            else:
+                (only,) = filter(None, values.shapes[values.shape_of[row]])
+                add_reason(outcome.refused, batch.line_numbers[origins[row]], name_of(only.name), error.message)
+        if moved:
+            values = replace(values.take(np.array(list(moved))), devices=list(moved.values()))
+            self._write_values(session, path, values, [origins[row] for row in moved], batch, outcome)
+
+
+def _refused(session: Session, rows: MixedRows) -> dict[int, RequestError]:
+    """Write rows, and return the errors of the refused ones in their order. Raises an error that may pass."""
+    try:
+        session.insert_columns(rows)
+    except RowsRefused as refusal:
+        for error in filter(is_transient, refusal.errors.values()):
+            raise error from refusal
+        return refusal.errors
+    return {}

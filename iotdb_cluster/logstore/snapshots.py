@@ -1,0 +1,55 @@
+"""The snapshot file of the meta group, always replaced as a whole."""
+
+import struct
+import zlib
+from dataclasses import dataclass
+
+from iotdb_cluster.errors import Corruption
+from iotdb_cluster.logstore.identity import REJOIN_HINT
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.identity import EntryId
+
+FORMAT_VERSION = 1
+META_SNAPSHOT_FILE = "raft/meta-snapshot"
+_MAGIC = b"METASNAP"
+_HEADER = struct.Struct(">8sIqqQI")
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSnapshot:
+    """State of the meta group up to `last`."""
+
+    last: EntryId
+    data: bytes
+
+
+class MetaSnapshotFile:
+    """Holds the newest snapshot. It is durable when `save` returns; only then may the log drop its entries."""
+
+    def __init__(self, disk: Disk, path: str = META_SNAPSHOT_FILE) -> None:
+        self._disk = disk
+        self._path = path
+
+    def save(self, last: EntryId, data: bytes) -> None:
+        fields = _HEADER.pack(_MAGIC, FORMAT_VERSION, last.term, last.index, len(data), 0)[:-4]
+        checksum = zlib.crc32(data, zlib.crc32(fields))
+        self._disk.write_durably(self._path, b"".join((fields, checksum.to_bytes(4, "big"), data)))
+
+    def load(self) -> StoredSnapshot | None:
+        if not self._disk.exists(self._path):
+            return None
+        content = self._disk.read(self._path)
+        if len(content) < _HEADER.size:
+            raise Corruption(self._path, len(content), "the snapshot's header is cut off", REJOIN_HINT)
+        magic, version, term, index, length, checksum = _HEADER.unpack_from(content)
+        if magic != _MAGIC:
+            raise Corruption(self._path, 0, "this is not a snapshot of the meta group", REJOIN_HINT)
+        data = content[_HEADER.size :]
+        if checksum != zlib.crc32(data, zlib.crc32(content[: _HEADER.size - 4])):
+            raise Corruption(self._path, 0, "the snapshot's checksum is wrong", REJOIN_HINT)
+        if length != len(data):
+            raise Corruption(self._path, len(content), f"the snapshot has {len(data)} bytes of {length}", REJOIN_HINT)
+        if version != FORMAT_VERSION:
+            raise release_too_old(f"{self._path} has version {version}")
+        return StoredSnapshot(EntryId(term, index), data)

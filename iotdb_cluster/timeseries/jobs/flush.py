@@ -1,0 +1,251 @@
+"""Sealing, and the common parts of all background jobs.
+
+The runtime's thread begins and finishes a job; any thread may run it. A job reads values that no longer change, and
+writes new files. It takes effect when its manifest is durable. If the node crashes before, a start removes the files.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
+from iotdb_cluster.timeseries.marks import Marks
+from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, without_deleted
+from iotdb_cluster.timeseries.memory.memtable import MemoryTable
+from iotdb_cluster.timeseries.parquet.file_health import FileHealth
+from iotdb_cluster.timeseries.parquet.file_layout import (
+    Layout,
+    columns_by_device,
+    cut_layout,
+    devices_by_file,
+    fits_one_file,
+    joined_by_kind,
+    select_devices,
+)
+from iotdb_cluster.timeseries.parquet.format import Signature
+from iotdb_cluster.timeseries.parquet.manifest import Manifest, StorageGroupContent, save_manifest
+from iotdb_cluster.timeseries.parquet.merging import rows_within
+from iotdb_cluster.timeseries.parquet.writer import FilePlan, row_groups, write_sealed
+from iotdb_cluster.timeseries.read.database import Indexed
+from iotdb_cluster.timeseries.read.deleted_rows import checked
+from iotdb_cluster.timeseries.schema.file import (
+    Change,
+    SchemaMark,
+    append_changes,
+    load_schema,
+    runs_in,
+    whole_schema,
+    write_schema,
+)
+from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.types.buckets import Cut
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.generations import Generation
+
+
+@dataclass(frozen=True, slots=True)
+class StoreFolder:
+    """The folder of a store, as its jobs use it."""
+
+    disk: Disk
+    folder: str
+    settings: StoreSettings
+    health: FileHealth = field(default_factory=FileHealth)
+    cuts: Mapping[str, Cut] = field(default_factory=dict)
+    """For the storage groups of which some buckets are about to move."""
+
+    def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
+        """A new file of a storage group. It will be written without the points that `base` has deleted."""
+        group, covered = self.folder.rpartition("/")[2], base.covered
+        return FilePlan(
+            folder=self.folder,
+            storage_group=path,
+            name=file_name(number),
+            version=version,
+            clean=base.next_deletion - 1,
+            signature=signature,
+            precision=self.settings.precision,
+            # Files with equal rows must differ by their version, because moves and backups name them by their digest.
+            origin={"group": group, "covered_term": covered.term, "covered_index": covered.index, "version": version},
+            format=self.settings.format,
+            statistics_rows=self.settings.statistics_rows,
+        )
+
+
+class Job:
+    """A background job of a store. Call `run` once, in any thread, then `finish` in the runtime's thread.
+
+    `on_end` allows the next job. It is not called after a fault: the node is about to stop, and the data of the job
+    must not count as written.
+    """
+
+    def __init__(self, on_finish: Callable[[], None], on_end: Callable[[], None]) -> None:
+        self._on_finish = on_finish
+        self._on_end = on_end
+        self._error: BaseException | None = None
+        self._done = False
+
+    def run(self) -> None:
+        """Do the work and make it durable. Raise the error that stops it, usually `StorageFailure`."""
+        try:
+            self._work()
+            self._done = True
+        except BaseException as error:
+            self._error = error
+            raise
+
+    def finish(self) -> None:
+        """Give the result to the store, or raise the error of `run`."""
+        if self._error is not None:
+            if isinstance(self._error, RequestError):
+                self._on_end()
+            raise self._error
+        assert self._done, "`run` must end before `finish`"
+        self._on_finish()
+        self._on_end()
+
+    def _work(self) -> None:
+        raise NotImplementedError
+
+
+@dataclass(frozen=True, slots=True)
+class GroupToSeal:
+    """A storage group when the seal began. `memory` no longer changes."""
+
+    path: str
+    files: tuple[Indexed, ...]
+    memory: MemoryTable
+    expired: int
+    marks: Marks
+    generation: Generation
+
+
+@dataclass(slots=True)
+class SealTask:
+    """Input and result of a seal. `base` is the new manifest without its files and the schema changes.
+
+    `files` holds the files of each storage group after the seal.
+    """
+
+    base: Manifest
+    groups: tuple[GroupToSeal, ...]
+    schema_changes: Sequence[Change]
+    version: int
+    files: dict[str, tuple[Indexed, ...]] = field(default_factory=dict)
+    manifest: Manifest | None = None
+
+    def forget_memory(self) -> None:
+        """Free the sealed points block by block. Freeing all at once would block the other threads for long."""
+        for group in self.groups:
+            while group.memory.blocks:
+                group.memory.blocks.pop()
+
+
+class SealJob(Job):
+    """Writes the frozen memory tables to files, then the manifest that covers everything up to an entry.
+
+    It also finds out how much of the older files is deleted. The manifest no longer names those without points.
+    """
+
+    def __init__(
+        self, place: StoreFolder, task: SealTask, on_finish: Callable[[], None], on_end: Callable[[], None]
+    ) -> None:
+        super().__init__(on_finish, on_end)
+        self._place = place
+        self._task = task
+        self._next_file = task.base.next_file
+
+    def _work(self) -> None:
+        task, clean = self._task, self._task.base.next_deletion - 1
+        contents: list[StorageGroupContent] = []
+        for group in task.groups:
+            deletions = [each for each in task.base.deletions if concerns(each, group.path)]
+            old = [found for each in group.files if (found := checked(each, deletions, clean)) is not None]
+            files = task.files[group.path] = (*old, *(self._write(group) if group.memory else ()))
+            sealed = tuple(file for file, _ in files)
+            contents.append(StorageGroupContent(group.path, (), sealed, group.expired, group.marks, group.generation))
+        schema, self._next_file = save_changes(self._place, task.base.schema, task.schema_changes, self._next_file)
+        manifest = replace(
+            task.base,
+            storage_groups=tuple(contents),
+            deletions=needed_deletions(task.base.deletions, contents),
+            next_file=self._next_file,
+            schema=schema,
+        )
+        save_manifest(self._place.disk, self._place.folder, manifest)
+        task.manifest = manifest
+
+    def _write(self, group: GroupToSeal) -> Iterator[Indexed]:
+        blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in group.memory.parts()]
+        by_kind = joined_by_kind([rows for rows in blocks if len(rows)])
+        for parts in _by_partition(by_kind, group.files, self._place.settings):
+            keys = sorted({key for part in parts for key in part.columns})
+            files: Layout = [(tuple(keys), None)] if fits_one_file(keys) else devices_by_file(columns_by_device(parts))
+            cut = self._place.cuts.get(group.path)
+            for signature, devices in cut_layout(files, [part.devices for part in parts], cut):
+                own = parts if devices is None else [select_devices(part, devices) for part in parts]
+                yield from self._write_file(group.path, signature, own)
+
+    def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[Indexed]:
+        plan = self._place.plan(path, self._next_file, self._task.version, self._task.base, signature)
+        self._next_file += 1
+        order = MergedOrder(parts)
+        row_target = self._place.settings.rows_per_row_group_with(len(signature))
+
+        def rows() -> Iterator[DeviceRows]:
+            for low, high in row_groups(order.ends, row_target):
+                yield order.rows(low, high, signature)
+
+        found = write_sealed(self._place.disk, plan, rows)
+        if found is not None:
+            yield found
+
+
+def _by_partition(
+    blocks: Sequence[DeviceRows], files: Iterable[Indexed], settings: StoreSettings
+) -> Iterator[list[DeviceRows]]:
+    """The rows of blocks, for each partition that has some."""
+    loads = [(int(rows.times.min()), int(rows.times.max()), rows.points) for rows in blocks]
+    partitions = Partitions([*map(load_of, files), *loads], settings)
+    found: dict[int, list[DeviceRows]] = {}
+    for rows, (first, last, _) in zip(blocks, loads, strict=True):
+        numbers = partitions.numbers(first, last)
+        for number in numbers:
+            if len(part := rows if len(numbers) == 1 else rows_within(rows, partitions.span(number))):
+                found.setdefault(number, []).append(part)
+    return (found.pop(number) for number in sorted(found))
+
+
+def save_changes(
+    place: StoreFolder, mark: SchemaMark | None, changes: Sequence[Change], next_file: int
+) -> tuple[SchemaMark | None, int]:
+    """Append changes to the schema file, and rewrite it if it has grown much. Also return the next file number."""
+    if not changes:
+        return mark, next_file
+    if mark is None:
+        return write_schema(place.disk, place.folder, next_file, changes), next_file + 1
+    mark = append_changes(place.disk, place.folder, mark, changes)
+    if not mark.wants_rewrite:
+        return mark, next_file
+    tree = load_schema(place.disk, place.folder, mark)
+    series = {path: runs_in(tree, path) for path in tree.storage_groups}
+    return write_schema(place.disk, place.folder, next_file, whole_schema(series)), next_file + 1
+
+
+def file_name(number: int) -> str:
+    """The name of a sealed file. No number is used twice in a group's folder."""
+    return f"{number:010d}.parquet"
+
+
+def needed_deletions(deletions: Iterable[Deletion], groups: Sequence[StorageGroupContent]) -> tuple[Deletion, ...]:
+    """The deletions that still affect one of the files."""
+    return tuple(
+        deletion
+        for deletion in deletions
+        if any(
+            concerns(deletion, group.path)
+            for group in groups
+            if any(deletion.hides_in(file.clean, file.min_time, file.max_time) for file in group.files)
+        )
+    )

@@ -1,0 +1,242 @@
+"""Reads many series of one storage group together: whole row groups and blocks, without a loop over series or points.
+
+Sources are never merged. Each one is read by itself, without the points that are deleted or that a newer one replaces.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import repeat
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, joined
+from iotdb_cluster.columns.frames import Mask, ranges
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.values import Times
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, without_deleted
+from iotdb_cluster.timeseries.memory.memtable import arrays_of_rows
+from iotdb_cluster.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.timeseries.read.chunks import (
+    BEGIN,
+    CHUNK,
+    DEVICE,
+    END,
+    FIRST,
+    LAST,
+    NO_PARTS,
+    NUMBER,
+    SOURCE,
+    WHOLE,
+    BlockSource,
+    Chunk,
+    FileSource,
+    Source,
+    chunks_of,
+    searched,
+)
+from iotdb_cluster.timeseries.read.database import GroupView
+from iotdb_cluster.timeseries.read.deleted_rows import matches
+from iotdb_cluster.types.paths import WILDCARD
+from iotdb_cluster.types.patterns import Pattern
+
+VALUE_BYTES = 8
+
+
+class GroupReader:
+    """Some devices of one storage group as they were when the reader was opened. Choose its parts once."""
+
+    def __init__(self, view: GroupView, access: FileAccess) -> None:
+        self.storage_group = view.storage_group
+        self.devices = tuple(sorted(view.devices))
+        self.cache = access.cache
+        self._deletions = view.deletions
+        self._files = [FileSource(access, file, index) for file, index in view.files]
+        self._blocks = [
+            BlockSource(rows if isinstance(rows, DeviceRows) else arrays_of_rows(rows), clean)
+            for rows, clean in view.memory
+        ]
+        self._sources: list[Source] = [*self._files, *self._blocks]
+        """The oldest comes first."""
+        self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
+        """Pairs, sorted: the key of a part, and the rows of a newer part between its first and last time."""
+        self._on_close: Callable[[], None] | None = None
+
+    def when_closed(self, action: Callable[[], None]) -> None:
+        """Call `action` once, when the reader is closed."""
+        self._on_close = action
+
+    def close(self) -> None:
+        """Release files and memory. A second call does nothing."""
+        self._sources, self._blocks = [], []
+        action, self._on_close = self._on_close, None
+        if action is not None:
+            action()
+
+    def parts(self, first: int, last: int) -> Positions:
+        """The parts with times between two times, both included.
+
+        `FIRST` and `LAST` are the bounds of what counts. So a part may begin with earlier rows and end with later ones.
+        """
+        every = np.arange(len(self.devices))
+        tables = [self._parts_in(number, every, first, last) for number in range(len(self._sources))]
+        return self._with_covers(self._with_sorted_memory(np.concatenate([NO_PARTS, *tables]), first, last))
+
+    def last_parts(self, first: int, last: int) -> Positions:
+        """Like `parts`, but for each device only from the time at which its last part begins.
+
+        After years there are many files, and the newest ones usually have the last rows of all devices.
+        """
+        begins = np.full(len(self.devices), LEAST_TIME)
+        """Where the last part of each device begins, as far as it is known."""
+        tables = [NO_PARTS]
+        for number in sorted(range(len(self._sources)), key=lambda at: self._sources[at].max_time, reverse=True):
+            wanted = np.flatnonzero(begins <= self._sources[number].max_time)
+            if not len(wanted):
+                break
+            tables.append(found := self._parts_in(number, wanted, first, last))
+            np.maximum.at(begins, found[:, DEVICE], found[:, FIRST])
+        table = self._with_sorted_memory(np.concatenate(tables), first, last)
+        return self._with_covers(_between(table, begins[table[:, DEVICE]], last))
+
+    def _parts_in(self, number: int, places: Positions, first: int, last: int) -> Positions:
+        """The parts of some devices in one source, without those that a deletion removes whole."""
+        source = self._sources[number]
+        if source.min_time > last or source.max_time < first or first > last:
+            return NO_PARTS
+        is_every = len(places) == len(self.devices)
+        parts = source.parts_of(self.devices if is_every else tuple([self.devices[at] for at in places.tolist()]))
+        if first > source.min_time or last < source.max_time:
+            parts = _between(parts, first, last)
+        parts[:, SOURCE] = number
+        parts[:, DEVICE] = places[parts[:, DEVICE]]
+        for deletion, is_matching, measurement in self._deletions_in(source):
+            is_hit = is_matching[parts[:, DEVICE]] & (parts[:, FIRST] <= deletion.until)
+            parts[is_hit & (parts[:, LAST] >= deletion.since), WHOLE] = 0
+            if measurement == WILDCARD:
+                parts = parts[~is_hit | (parts[:, FIRST] < deletion.since) | (parts[:, LAST] > deletion.until)]
+        return parts
+
+    def _deletions_in(self, source: Source) -> Iterator[tuple[Deletion, Mask, str]]:
+        """The deletions that may affect a source, each with a mask of the devices, and their measurement."""
+        for deletion in self._deletions:
+            if deletion.hides_in(source.clean, source.min_time, source.max_time):
+                for is_matching, measurement in matches(self.devices, Pattern.parse(deletion.path), deletion.buckets):
+                    yield deletion, is_matching, measurement
+
+    def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:
+        """Join the rows in memory of the devices that are not in order there. Hundreds of blocks may overlap."""
+        in_memory = table[:, SOURCE] >= len(self._files)
+        ordered, is_overlapped = _by_device(table[in_memory])
+        is_mixed = np.zeros(len(self.devices), np.bool_)
+        is_mixed[table[in_memory][ordered[is_overlapped], DEVICE]] = True
+        for number in set(table[in_memory, SOURCE].tolist()):
+            is_mixed[self._blocks[number - len(self._files)].unsorted(self.devices)] = True
+        if not is_mixed.any():
+            return table
+        table, places = table[~(in_memory & is_mixed[table[:, DEVICE]])], np.flatnonzero(is_mixed)
+        names = frozenset([self.devices[at] for at in places.tolist()])
+        blocks = [(select_devices(each.block, names), each.clean) for each in self._blocks]
+        rows = joined([without_deleted(rows, clean, self._deletions) for rows, clean in blocks])
+        if not len(rows):
+            return table
+        self._sources.append(BlockSource(rows, max([each.number for each in self._deletions], default=0)))
+        return np.concatenate((table, self._parts_in(len(self._sources) - 1, places, first, last)))
+
+    def _with_covers(self, table: Positions) -> Positions:
+        """Find the parts between whose first and last time a newer source has rows. Only its times are read."""
+        order, is_overlapped = _by_device(table)
+        if not is_overlapped.any():
+            return table
+        device, first, last = table[order][:, (DEVICE, FIRST, LAST)].T
+        (at,) = is_overlapped.nonzero()
+        counts = searched(first, at, device.searchsorted(device[at], "right"), last[at], "right") - at - 1
+        one, other = order[at.repeat(counts)], order[ranges(at + 1, counts)]
+        is_older = table[one, SOURCE] < table[other, SOURCE]
+        older, newer = np.where(is_older, one, other), np.where(is_older, other, one)
+        older, covers = older[np.argsort(newer)], table[np.sort(newer)]
+        covers[:, FIRST:] = table[older, FIRST:]
+        for chunk in self.chunks(covers):
+            chunk.parts[:, BEGIN], chunk.parts[:, END] = chunk.rows_between(*chunk.parts[:, FIRST:].T)
+        has_rows = covers[:, BEGIN] < covers[:, END]
+        table[older[has_rows], WHOLE] = 0
+        keys = _keys(table[older[has_rows]])
+        order = np.argsort(keys, kind="stable")
+        self._covered, self._covers = keys[order], covers[has_rows][order]
+        return table
+
+    def chunks(self, parts: Positions) -> Iterator[Chunk]:
+        """The parts of a table, divided by the chunks in which they are."""
+        return chunks_of(parts, self._sources)
+
+    def files(self, parts: Positions) -> Iterator[tuple[FileSource, Positions]]:
+        """The parts of a table, divided by the files in which they are."""
+        for chunk in chunks_of(parts, self._sources, 1):
+            if isinstance(chunk.source, FileSource):
+                yield chunk.source, chunk.parts
+
+    def hidden(self, chunk: Chunk, keys: Sequence[ColumnKey]) -> Iterator[Mask | None]:
+        """For each column, the rows of a chunk whose value is deleted or replaced; None if there are none."""
+        parts = chunk.parts[chunk.parts[:, WHOLE] == 0]
+        if not len(parts):
+            yield from repeat(None, len(keys))
+            return
+        deleted: list[tuple[str, Positions]] = []
+        for deletion, is_matching, measurement in self._deletions_in(chunk.source):
+            own = Chunk(chunk.source, chunk.number, parts[is_matching[parts[:, DEVICE]]])
+            begins, ends = own.rows_between(deletion.since, deletion.until)
+            deleted.append((measurement, ranges(begins, ends - begins)))
+        times = chunk.source.times(chunk.number)
+        repeated = list(self._repeated(parts, times))
+        for key in keys:
+            is_hidden = np.zeros(len(times), np.bool_)
+            for measurement, rows in deleted:
+                if measurement in (WILDCARD, key[0]):
+                    is_hidden[rows] = True
+            # Deletions of the newer rows do not matter here. They are later than the older rows, too. Only moved files
+            # are older than rows that were deleted before they came. A release has deleted those parts whole.
+            for newer, rows, theirs in repeated:
+                if newer.source.is_filled(newer.parts, key):
+                    is_hidden[rows] = True
+                elif (column := newer.source.columns(newer.number, [key], keep=True)[0]) is not None:
+                    is_hidden[rows if column.valid is None else rows[column.valid[theirs]]] = True
+            yield is_hidden if is_hidden.any() else None
+
+    def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
+        """Newer chunks that have rows with the device and time of a row in these parts, and the rows in both."""
+        low, high = (self._covered.searchsorted(_keys(parts), side) for side in ("left", "right"))
+        covers = self._covers[ranges(low, high - low)]
+        for newer in self.chunks(covers[np.lexsort((covers[:, CHUNK], covers[:, SOURCE]))]):
+            counts = newer.parts[:, END] - newer.parts[:, BEGIN]
+            theirs = ranges(newer.parts[:, BEGIN], counts)
+            wanted = newer.source.times(newer.number)[theirs]
+            begins, ends = parts[parts[:, DEVICE].searchsorted(newer.parts[:, DEVICE]), BEGIN : END + 1].T
+            rows = searched(times, begins.repeat(counts), (ends - 1).repeat(counts), wanted, "left")
+            if (is_same := times[rows] == wanted).any():
+                yield newer, rows[is_same], theirs[is_same]
+
+    def fits_cache(self, parts: Positions, columns: int) -> bool:
+        """True if the next query may find everything in the cache that must be decoded for these parts."""
+        rows = sum(chunk.source.rows(chunk.number) for chunk in self.chunks(parts))
+        return VALUE_BYTES * rows * (columns + 1) <= self.cache.limit_bytes
+
+
+def _between(parts: Positions, first: int | Times, last: int) -> Positions:
+    """Restrict parts to the times from `first` to `last`. Those with other times are no longer whole."""
+    parts[(parts[:, FIRST] < first) | (parts[:, LAST] > last), WHOLE] = 0
+    parts[:, FIRST], parts[:, LAST] = np.maximum(parts[:, FIRST], first), np.minimum(parts[:, LAST], last)
+    found: Positions = parts[parts[:, FIRST] <= parts[:, LAST]]
+    return found
+
+
+def _by_device(parts: Positions) -> tuple[Positions, Mask]:
+    """The order of parts by device and first time. In this order, true for those that overlap with the next one."""
+    order = np.lexsort((parts[:, FIRST], parts[:, DEVICE]))
+    device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
+    is_overlapped = np.zeros(len(parts), np.bool_)
+    is_overlapped[:-1] = (device[1:] == device[:-1]) & (first[1:] <= last[:-1])
+    return order, is_overlapped
+
+
+def _keys(parts: Positions) -> Positions:
+    """A number for each part that no other one has."""
+    return parts[:, SOURCE] << 32 | parts[:, NUMBER]

@@ -1,0 +1,35 @@
+"""The names of format 1, and their stored form.
+
+Format 1 kept names as clients wrote them. Only the last node of a path could be in quotes, `"` or `'`, which were part
+of its name. A backtick was an ordinary character. Such a name becomes what the same text of a client means now, so
+programs find their series again. A name in stored form stays as it is.
+"""
+
+from iotdb_cluster.errors import PathIllegal
+from iotdb_cluster.types.paths import WILDCARD, stored_node, stored_path
+from iotdb_cluster.types.patterns import Pattern
+
+
+def old_nodes(path: str) -> tuple[str, ...]:
+    opening = path.find("." + path[-1]) if path.endswith(('"', "'")) else -1
+    return tuple(path.split(".")) if opening < 0 else (*path[:opening].split("."), path[opening + 1 :])
+
+
+def old_split(series: str) -> tuple[str, str]:
+    """Device and measurement of a series of format 1."""
+    *device, measurement = old_nodes(series)
+    return ".".join(device), measurement
+
+
+def old_pattern(path: str) -> Pattern:
+    """A pattern of format 1. Compare it with `old_nodes` only."""
+    return Pattern(path, old_nodes(path))
+
+
+def respelled(path: str) -> str:
+    """The stored form of a path or pattern of any format."""
+    try:
+        return stored_path(path)
+    except PathIllegal:
+        # Its backticks do not pair up, so they belong to the names.
+        return ".".join([node if node == WILDCARD else stored_node(node) for node in old_nodes(path)])

@@ -1,0 +1,176 @@
+"""The two kinds of path pattern.
+
+`NodePattern` is that of clients since IoTDB 0.13. `*` matches one node, `**` one or more, and `a*` a name that begins
+with `a`. It must match the whole path.
+
+`Pattern` is that of the 2020 interface. It knows only `*`, and also matches everything below a match.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import NamedTuple
+
+from iotdb_cluster.types.paths import WILDCARD, check_pattern, name_of, nodes_of
+
+ANY_NODES = "**"
+WILDCARDS = frozenset({WILDCARD, ANY_NODES})
+BELOW = f".{ANY_NODES}"
+
+
+@dataclass(frozen=True, slots=True)
+class NodePattern:
+    """A checked pattern."""
+
+    nodes: tuple[str, ...]
+
+    @classmethod
+    def parse(cls, text: str) -> "NodePattern":
+        """Parse a stored path with wildcards. Raise `PathIllegal` if it can match nothing."""
+        nodes = nodes_of(text)
+        check_pattern(".".join([WILDCARD if is_wildcard(node) else node for node in nodes]) if "*" in text else text)
+        return cls(nodes)
+
+    @property
+    def wide(self) -> str:
+        """A pattern of the 2020 interface that matches at least the same paths."""
+        nodes: list[str] = []
+        for node in self.nodes:
+            if node == ANY_NODES:
+                break
+            nodes.append(WILDCARD if is_wildcard(node) else node)
+        return ".".join(nodes)
+
+    def matches(self, path: str) -> bool:
+        """True if the pattern matches the whole path."""
+        wanted, nodes = self.nodes, nodes_of(path)
+        at = place = 0
+        # The position of the last `**`, and the end of the nodes it matches. After a mismatch, it takes one more node.
+        again: tuple[int, int] | None = None
+        while place < len(nodes):
+            if at < len(wanted) and wanted[at] == ANY_NODES:
+                again = (at, place + 1)
+            elif at == len(wanted) or not _agree(wanted[at], nodes[place]):
+                if again is None:
+                    return False
+                at, place = again
+                again = (at, place + 1)
+            at += 1
+            place += 1
+        return at == len(wanted)
+
+    def start(self, *, matches_below: bool) -> "Places":
+        """For a walk through the tree, before its root. With `matches_below`, all paths below a match match, too."""
+        return Places((*self.nodes, ANY_NODES) if matches_below else self.nodes, len(self.nodes), frozenset({0}))
+
+
+class Places(NamedTuple):
+    """How far a pattern has come at a node of the tree."""
+
+    nodes: tuple[str, ...]
+    needed: int
+    """A path matches if it has used so many of the nodes."""
+    counts: frozenset[int]
+    """How many of them the path may have used. Empty if nothing at or below it matches."""
+
+    def after(self, node: str) -> "Places":
+        """The places at a child."""
+        nodes = self.nodes
+        counts = {at + 1 for at in self.counts if at < len(nodes) and _agree(nodes[at], node)}
+        counts.update([at for at in self.counts if at and nodes[at - 1] == ANY_NODES])
+        return Places(nodes, self.needed, frozenset(counts))
+
+    @property
+    def is_match(self) -> bool:
+        return max(self.counts, default=0) >= self.needed
+
+    @property
+    def matches_all_below(self) -> bool:
+        return self.nodes[-1] == ANY_NODES and max(self.counts, default=0) >= len(self.nodes) - 1
+
+    @property
+    def last_name(self) -> str:
+        return self.nodes[self.needed - 1]
+
+    @property
+    def only_names(self) -> tuple[str, ...] | None:
+        """The children that can lead to a match, one or none. None if a wildcard allows any."""
+        at = max(self.counts)
+        names = self.nodes[at : at + 1]
+        return None if ANY_NODES in self.nodes[:at] or any(map(is_wildcard, names)) else names
+
+
+def overlap(patterns: Sequence[str], others: Sequence[str]) -> bool:
+    """True if a path may match one of the patterns and one of the others."""
+    return any(_may_meet(nodes_of(one), nodes_of(other)) for one in patterns for other in others)
+
+
+@lru_cache(8_192)
+def _may_meet(one: tuple[str, ...], other: tuple[str, ...]) -> bool:
+    if not (one and other):
+        return one == other
+    if not (_agree(one[0], other[0]) or _agree(other[0], one[0]) or (is_wildcard(one[0]) and is_wildcard(other[0]))):
+        return False
+    return (
+        _may_meet(one[1:], other[1:])
+        or (one[0] == ANY_NODES and _may_meet(one, other[1:]))
+        or (other[0] == ANY_NODES and _may_meet(one[1:], other))
+    )
+
+
+def is_wildcard(node: str) -> bool:
+    return "*" in node and node[:1] != "`"
+
+
+def _agree(wanted: str, node: str) -> bool:
+    if wanted in (WILDCARD, ANY_NODES, node):
+        return True
+    if not is_wildcard(wanted):
+        return False
+    first, *middle, last = wanted.split("*")
+    name = name_of(node)
+    at, end = len(first), len(name) - len(last)
+    if not (name.startswith(first) and name.endswith(last)):
+        return False
+    for part in middle:
+        at = name.find(part, at)
+        if at < 0:
+            return False
+        at += len(part)
+    return at <= end
+
+
+@dataclass(frozen=True, slots=True)
+class Pattern:
+    """A checked pattern. It is compared with a path node by node."""
+
+    path: str
+    nodes: tuple[str, ...]
+
+    @staticmethod
+    @lru_cache(1024)
+    def parse(path: str) -> "Pattern":
+        """Raise `PathIllegal` if the pattern can match nothing. Cached, because clients repeat their patterns."""
+        return Pattern(path, check_pattern(path))
+
+    @property
+    def has_wildcard(self) -> bool:
+        return WILDCARD in self.nodes
+
+    def matches(self, path: str) -> bool:
+        """True if the pattern matches a series or a path above it."""
+        return self.matches_nodes(nodes_of(path))
+
+    def matches_nodes(self, nodes: tuple[str, ...]) -> bool:
+        return len(self.nodes) <= len(nodes) and self.may_match_below(nodes)
+
+    def may_match_below(self, nodes: tuple[str, ...]) -> bool:
+        """True if the pattern can match something at or below the path with these nodes."""
+        return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
+
+    def measurement_of(self, device_nodes: tuple[str, ...]) -> str | None:
+        """The matching measurements of a device: one name, `*` for all, or None."""
+        levels = len(device_nodes)
+        if len(self.nodes) > levels + 1 or not self.may_match_below(device_nodes):
+            return None
+        return self.nodes[levels] if len(self.nodes) == levels + 1 else WILDCARD

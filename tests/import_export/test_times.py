@@ -1,0 +1,231 @@
+"""Times as people and machines write them."""
+
+from datetime import UTC, datetime, tzinfo
+from zoneinfo import ZoneInfo
+
+import pyarrow as pa
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.import_export.importer.cells.times import TimeReader, parse_time, unit_of
+from iotdb_cluster.import_export.importer.sources import csv_table
+from iotdb_cluster.types.precision import Precision
+from tests.import_export.rig import ms, steps
+
+BERLIN = ZoneInfo("Europe/Berlin")
+TEN = int(datetime(2024, 2, 1, 9, tzinfo=UTC).timestamp()) * 1000
+"""10:00 in Berlin."""
+
+
+def times_of(*texts: str, zone: tzinfo = BERLIN, **rules: object) -> list[int | None]:
+    times, bad = TimeReader(zone, **rules).read(pa.array(texts, pa.string()))  # type: ignore[arg-type]
+    return [None if is_bad else at for at, is_bad in zip(times.tolist(), bad.tolist(), strict=True)]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "2024-02-01 10:00", "2024-02-01T10:00:00", "2024-02-01 10:00:00.000", "2024/02/01 10:00", "2024-02-01T09:00Z",
+        "2024-02-01T10:00:00+01:00", "2024-02-01T10:00:00+0100", "2024-02-01T18:00:00.000+09:00[Asia/Tokyo]",
+        "01.02.2024 10:00", "1.2.2024 10:00:00", "01.02.24 10:00", "01.02.2024, 10:00:00,000", " 01.02.2024  10:00 ",
+        "01.02.2024 10:00 AM", "2024-02-01 10", "1706778000000",
+    ],
+)  # fmt: skip
+def test_one_moment_has_many_texts(text: str) -> None:
+    # Alone, and in a column that is not all alike.
+    assert [TEN] == times_of(text)
+    assert [TEN, 5, None, None] == times_of(text, "5", "", "x")
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("0", 0),
+        ("-5", -5),
+        ("1970-01-01T00:00:00Z", 0),
+        ("1988-01-01T01:00:00-05:00", 568_015_200_000),
+        ("2020-02-03T04:05:06.789+08:00", 1_580_673_906_789),
+        ("2020-02-03T04:05:06.789123456+08:00", 1_580_673_906_789),
+        ("1969-12-31T23:59:59.999+00:00", -1),
+    ],
+)
+def test_times_are_milliseconds(text: str, expected: int) -> None:
+    assert expected == parse_time(text, UTC)
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["", "yesterday", "2024-02-30", "2024-13-01", "31.04.2024", "2024-02-01 25:00", "2024-02-01 10:60", "2024-02/01",
+     "10:00", "1e5", "01.02.2024 10:00 +", "9999999999999999999999"],
+)  # fmt: skip
+def test_what_is_no_time_is_refused(text: str) -> None:
+    with pytest.raises(ValueError, match="is not a time, such as 2024-02-01 10:00"):
+        parse_time(text, UTC)
+
+
+def test_midnight_at_the_end_of_a_day_may_be_24_00() -> None:
+    assert times_of("02.02.2024 00:00") == times_of("01.02.2024 24:00")
+    assert [None] == times_of("01.02.2024 24:01")
+
+
+@pytest.mark.parametrize(
+    ("first", "unit"),
+    [("1706778000", "s"), ("1706778000.25", "s"), ("1706778000000", "ms"), ("1706778000000000", "us"),
+     ("1706778000000000000", "ns"), ("5", "ms"), ("0", "ms")],
+)  # fmt: skip
+def test_the_size_of_a_number_tells_its_unit(first: str, unit: str) -> None:
+    assert unit == unit_of(float(first))
+    if len(first) >= 10:
+        assert [TEN + (250 if "." in first else 0)] == times_of(first, form=unit)
+
+
+def test_a_format_can_be_named() -> None:
+    assert [TEN, None] == times_of("Thu 01 Feb 2024 10h00", "x", form="%a %d %b %Y %Hh%M")
+    assert [TEN] == times_of("20240201100000+0100", form="%Y%m%d%H%M%S%z", zone=UTC)
+
+
+def test_local_times_follow_the_change_of_clocks() -> None:
+    hour = 3_600_000
+    winter, summer = times_of("2024-03-31 01:30", "2024-03-31 03:30")
+    assert hour == summer - winter  # type: ignore[operator]
+    # 02:30 does not exist: it is half an hour behind the change.
+    assert [summer] == times_of("2024-03-31 02:30")
+
+
+def test_an_hour_that_comes_twice_is_two_hours_in_a_file_that_goes_forward() -> None:
+    hour = 3_600_000
+    texts = ["2024-10-27 01:30", "2024-10-27 02:00", "2024-10-27 02:30", "2024-10-27 02:00", "2024-10-27 02:30",
+             "2024-10-27 03:00"]  # fmt: skip
+    begin = times_of(texts[0])[0] or 0
+    assert [begin + n * hour // 2 for n in range(6)] == times_of(*texts)
+
+
+def test_each_device_has_its_own_second_hour() -> None:
+    texts = [f"2024-10-27 02:{minute:02}" for _ in range(2) for minute in (0, 30) for _ in "ab"]
+    reader = TimeReader(BERLIN)
+    times, _ = reader.read(pa.array(texts), pa.array(["a", "b"] * 4))
+    assert [0, 0, 30, 30, 60, 60, 90, 90] == [(at - times[0]) // 60_000 for at in times.tolist()]
+
+
+@given(
+    st.datetimes(datetime(1900, 1, 1), datetime(2100, 1, 1)),  # noqa: DTZ001
+    st.sampled_from(["UTC", "Europe/Berlin", "Australia/Lord_Howe", "America/St_Johns"]),
+    st.sampled_from(["%Y-%m-%d %H:%M:%S", "%d.%m.%Y %H:%M:%S", "%Y/%m/%d %H:%M:%S", "%m/%d/%Y %I:%M:%S %p"]),
+)
+def test_every_way_to_read_a_local_time_gives_what_python_gives(moment: datetime, zone: str, form: str) -> None:
+    moment = moment.replace(microsecond=0)
+    expected = int(moment.replace(tzinfo=ZoneInfo(zone)).timestamp()) * 1000
+    text = moment.strftime(form)
+    assert [expected] == times_of(text, zone=ZoneInfo(zone), form="mdy" if "/" in form else "dmy")
+    assert [expected] == times_of(text, zone=ZoneInfo(zone), form=form)
+
+
+@pytest.mark.parametrize(
+    ("text", "form"),
+    [("2024-02-01T10:00:00.123456789+01:00", ""), ("2024-02-01 10:00:00,123456789", ""), ("1706778000.123456789", "s"),
+     ("1706778000123456.789", "us"), ("1706778000123456789", "ns")],
+)  # fmt: skip
+@pytest.mark.parametrize("precision", Precision)
+def test_each_unit_keeps_all_its_digits(text: str, form: str, precision: Precision) -> None:
+    expected = precision.from_ns(TEN * 10**6 + 123_456_789)
+    # Alone, and in a column that is not all alike.
+    assert [expected] == times_of(text, form=form, precision=precision)
+    assert [expected, None] == times_of(text, "x", form=form, precision=precision)
+
+
+@pytest.mark.parametrize("text", ["2400-01-01", "01.01.2400 10:00", "1600-01-01T00:00Z", "13569465600000"])
+def test_a_time_that_nanoseconds_cannot_hold_is_refused(text: str) -> None:
+    assert [None] == times_of(text, precision=Precision.NS)
+    assert [None] != times_of(text, precision=Precision.US)
+    assert [None] == times_of("2400-01-01", form="%Y-%m-%d", precision=Precision.NS)
+
+
+# -- finding the times of a file ---------------------------------------------------------------------------------------
+
+
+def file_of(heading, *times):
+    return f"{heading};x\n" + "".join(f"{time};{number}\n" for number, time in enumerate(times))
+
+
+@pytest.mark.parametrize(
+    ("heading", "time"),
+    [
+        *(("when", text) for text in (
+            "3/14/24 10:00 a.m.", "14/3/2024 10:00", "03.14.2024 10:00", "14.3.2024 10.00", "14-Mar-24 10:00",
+            "14 March 2024 10:00", "14. März 2024 10:00", "Mar 14, 2024 @ 10:00:00.000",
+            "March 14th, 2024 10:00\u202fAM",
+            "Thu, 14 Mar 2024 10:00:00 GMT", "Thu Mar 14 10:00:00 2024", "14MAR2024:10:00:00", "2024-Mar-14 10:00",
+            "20240314T100000Z", "20240314_1000", "20240314100000000", "2024年3月14日 10:00", "2024-03-14 11:00:00 CET",
+            "2024-03-14 11:00:00 +0100 CET", "2024-03-14 05:00 UTC-5", "2024/3/14 10:0:0", "1710410400",
+        )),
+        ("Date", "45365,4166667"),
+        ("Time [GMT+1]", "2024-03-14 11:00"),
+        ("time (America/New_York)", "2024-03-14 06:00"),
+        ("UTC_DATE;UTC_TIME", "20240314;1000"),
+        ("Year;Month;Day;Hour;Minute", "2024;3;14;10;0"),
+    ],
+)  # fmt: skip
+def test_a_file_shows_how_it_writes_times(read, heading, time):
+    assert ms("2024-03-14 10:00") == read(file_of(heading, time)).times
+
+
+@pytest.mark.parametrize(
+    ("times", "expected"),
+    [
+        (["3/4/2024", "13/4/2024"], "2024-04-03"),
+        (["3/4/2024", "3/14/2024"], "2024-03-04"),
+        (["3/4/99", "3/14/99"], "1999-03-04"),
+        (["20.03.19", "21.03.19"], "2019-03-20"),
+        (["01.01.22", "01.01.23"], "2022-01-01"),
+        (["99-03-14"], "1999-03-14"),
+    ],
+)
+def test_the_whole_column_shows_the_order_of_a_date(read, monkeypatch, times, expected):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 12)
+    assert ms(expected) == read(file_of("date", *times)).times[:1]
+
+
+@pytest.mark.parametrize(
+    ("heading", "times", "message", "options", "expected"),
+    [
+        ("time", ["3/4/2024"], "the day or the month comes first", {"time_format": "mdy"}, "2024-03-04"),
+        ("time", ["24.03.14", "24.03.15"], "the day or the year comes first", {"time_format": "ymd"}, "2024-03-14"),
+        ("time", ["0", "10"], "implausible time 1970.* --time-format", {"time_format": "s"}, "1970-01-01"),
+        ("time", ["45365"], "implausible time 1970", {"time_format": "excel"}, "2024-03-14"),
+        ("time", ["1601-01-01", "2024-03-14"], "implausible time 1601", {"skip_lines": "2-2"}, "2024-03-14"),
+        ("id", ["150000001"], "no column has times", {"time_format": "s"}, "1974-10-03 02:40:01"),
+        ("Time (CST)", ["2024-03-14"], "pass --time-zone", {"time_zone": "+08:00"}, "2024-03-13 16:00"),
+        ("year;day", ["2024;74"], "no column has times", {"time_format": "%Y %j"}, "2024-03-14"),
+    ],
+)  # fmt: skip
+def test_times_in_doubt_are_refused_until_an_option_decides(read, heading, times, message, options, expected):
+    with pytest.raises(ValueRefused, match=message):
+        read(file_of(heading, *times))
+    assert ms(expected) == read(file_of(heading, *times), **options).times[:1]
+
+
+def test_a_clock_beside_a_date_that_repeats_belongs_to_it(read):
+    expected = steps("2024-03-14 10:00", 2)
+    assert expected == read(file_of("DATE (MM/DD/YYYY);MST", "03/14/2024;03:00", "03/14/2024;03:10")).times
+    assert expected == read(file_of("Uhr;Tag", "10:00;14.03.2024", "10:10;14.03.2024")).times
+
+
+def test_times_of_day_need_a_date(read):
+    with pytest.raises(ValueRefused, match="has times of day but no date"):
+        read(file_of("time", "10:00", "10:10"))
+
+
+def test_a_daily_table_keeps_its_other_times_as_values(read):
+    store = read(file_of("date;sunrise;peak", "2024-03-14;06:30;2024-03-14 14:00", "2024-03-15;06:28;2024-03-15 15:00"))
+    assert (ms("2024-03-14", "2024-03-15"), ["06:30", "06:28"]) == (store.times, store.values["sunrise"])
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_both_clock_changes_are_read_in_either_order_for_each_tag(read, monkeypatch, step):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 100)
+    times = [*steps("2024-03-31 00:00", 5, 30), *steps("2024-10-26 23:00", 8, 30)]
+    rows = [f"{tag},{datetime.fromtimestamp(at / 1000, BERLIN):%d.%m.%Y %H:%M},{at}\n" for at in times for tag in "ab"]
+    store = read("tag,time,value\n" + "".join(rows[::step]), zone="Europe/Berlin")
+    assert {f"{tag}.value": {at: at for at in times} for tag in "ab"} == store.points

@@ -1,0 +1,72 @@
+"""A backlog never forgets a change, and continuous queries are whole in a snapshot."""
+
+import numpy as np
+from hypothesis import given
+from hypothesis import strategies as st
+
+from iotdb_cluster.metagroup.continuous_queries import PointsChanged, Rollup, RollupAdvanced, Rollups, RulesAdded
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.timeseries.marks import Marks
+from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, Span
+from iotdb_cluster.types.patterns import NodePattern, Pattern, overlap
+
+TIMES = st.integers(ALL_TIMES.first, ALL_TIMES.last)
+QUERY = Rollup("c", "text", "anna", b"id", "Z", 5, 10, ("root.a.**.s",), ("root.b.d.s",))
+
+
+def covers(spans, time, deleted=""):
+    paths = [path for first, last, path in spans if first <= time <= last]
+    return any(Pattern.parse(path).matches(deleted) for path in paths if path) if deleted else "" in paths
+
+
+@given(st.lists(st.lists(TIMES, min_size=1, max_size=40), max_size=8))
+def test_marks_cover_every_written_time(batches):
+    marks = Marks(Backlog(1))
+    for times in batches:
+        marks = marks.after_rows(np.array(times, np.int64)) if len(times) > 1 else marks.after_row(times[0])
+    assert len(marks.changes.waiting) <= SPANS_MAX
+    assert all(covers(marks.changes.waiting, time) for times in batches for time in times)
+
+
+def test_many_deletes_and_writes_stay_covered_and_apart():
+    spans = [Span(10 * at, 10 * at, f"root.a.d{at}" if at % 2 else "") for at in range(400)]
+    found = Backlog().with_changes(spans).waiting
+    assert SPANS_MAX == len(found)
+    assert all(covers(found, time, deleted) for time, _, deleted in spans)
+
+
+def test_deletes_of_one_measurement_in_many_devices_spare_the_others():
+    found = Backlog().with_changes(Span(1, 2, f"root.a.d{at}.s") for at in range(100)).waiting
+    assert all(covers(found, 1, f"root.a.d{at}.s") and not covers(found, 1, f"root.a.d{at}.t") for at in range(100))
+
+
+def test_one_late_row_does_not_mark_the_time_since():
+    marks = Marks(Backlog(1)).after_rows(np.array([0, *range(10**9, 10**9 + 500)]))
+    assert (Span(0, 0), Span(10**9, 10**9 + 499)) == marks.changes.waiting
+
+
+def test_a_repeated_or_late_step_has_no_effect():
+    step = RollupAdvanced(*QUERY.step, 100, True, "")
+    rollups = Rollups((QUERY,)).after(step).after(PointsChanged("root.a", (Span(50, 60),)))
+    assert Backlog(1, (Span(100, ALL_TIMES.last),), (Span(40, 60),)) == rollups.queries[0].backlog
+    assert rollups == rollups.after(step) == rollups.after(step._replace(round=1, created=4))
+    assert rollups == rollups.after(PointsChanged("root.other", (Span(1, 2),)))
+    marks = Marks().after_take(0).after_change(Span(1, 2))
+    assert marks == marks.after_take(0)
+
+
+def test_a_snapshot_has_everything():
+    query = QUERY._replace(backlog=Backlog(3, (ALL_TIMES,), (Span(1, 2, "root.a.d"),)), error="why")
+    state = MetaState(rollups=Rollups().after(RulesAdded((query,), (("root.a.**", 7),))), ttls=(("root.**", 5),))
+    assert state == MetaState.from_snapshot(state.to_snapshot())
+
+
+PATTERNS = st.lists(st.sampled_from(["a", "b", "ab", "a*", "*b", "*", "**"]), min_size=1, max_size=3)
+
+
+@given(PATTERNS, PATTERNS, st.lists(st.sampled_from(["a", "b", "ab"]), min_size=1, max_size=4))
+def test_patterns_with_a_common_path_overlap(one, other, nodes):
+    one, other, path = (".".join(["root", *each]) for each in (one, other, nodes))
+    matches = NodePattern.parse(one).matches(path)
+    assert matches == overlap([one], [path])
+    assert overlap([one], [other]) or not (matches and NodePattern.parse(other).matches(path))
