@@ -43,14 +43,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
         metavar=("IP", "META_PORT"),
         help="remove a node, by asking the seed nodes in turn; exit status 0 when it is gone",
     )
-    mode.add_argument("--folder", action="store_true", help="only print the data directory")
+    mode.add_argument("--folder", dest="directory", action="store_true", help="only print the data directory")
     parser.add_argument("-c", "--conf", type=Path, default=Path("conf"), metavar="CONF_DIR", help="default: conf")
     parser.add_argument(
         "--show-address", action="store_true", help="with -s: print the configuration in use, and the console's address"
     )
     options = parser.parse_args(arguments)
     try:
-        if options.folder:
+        if options.directory:
             print(load(options.conf, to_start=False).settings.data_dir)
             return 0
         if options.remove is not None:
@@ -140,7 +140,7 @@ def _write_pid(path: Path) -> None:
 
 
 def _remove_own(path: Path) -> None:
-    # The folder may be another node's, whose presence was why this start was refused.
+    # The directory may be another node's, whose presence was why this start was refused.
     if path.exists() and path.read_text(encoding="ascii").strip() == str(os.getpid()):
         path.unlink()
 

@@ -410,7 +410,7 @@ class EntriesContradicted(UnfitReplica):
 
 
 class StartRefused(ClusterError):
-    """The user must fix something before the node can start: a bad setting, a port in use, a folder of another node."""
+    """The user must fix something before the node can start, such as a bad setting or a port in use."""
 
 
 class DirectoryUnfit(Fault, StartRefused):

@@ -7,15 +7,15 @@ from iotdb_cluster.node.certificates import expiry_meter
 from iotdb_cluster.settings import Settings
 
 
-def issued(folder: Path, name: str, *hosts: str, by: str = "ours", days: float = 100) -> dict[str, str]:
+def issued(directory: Path, name: str, *hosts: str, by: str = "ours", days: float = 100) -> dict[str, str]:
     """The files of a node with these names, or of a client without any, as arguments of `Session`.
 
     Whoever has signed the certificate, its owner trusts our authority.
     """
-    Authority(folder / by).issue(folder / name, hosts=hosts, client=name, days=days)
+    Authority(directory / by).issue(directory / name, hosts=hosts, client=name, days=days)
     kind = "node" if hosts else "client"
-    own = {"cert_file": str(folder / name / f"{kind}.pem"), "key_file": str(folder / name / f"{kind}.key")}
-    return {"ca_file": str(Authority(folder / "ours").ca_file), **own}
+    own = {"cert_file": str(directory / name / f"{kind}.pem"), "key_file": str(directory / name / f"{kind}.key")}
+    return {"ca_file": str(Authority(directory / "ours").ca_file), **own}
 
 
 def as_settings(files: dict[str, str], mode: str = "require") -> dict[str, str]:

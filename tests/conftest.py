@@ -34,7 +34,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def state_home(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """No test finds, or leaves behind, a local cluster of whoever runs it. pytest removes the folders of old runs."""
+    """No test finds, or leaves behind, a local cluster of whoever runs it. pytest cleans up after old runs."""
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
 
 
@@ -90,7 +90,10 @@ LONGEST_FIRST = (
     "sim",
     "nodes",
 )
-"""Files and folders that take longest. Begun last, one of them would keep a worker busy when the others are done."""
+"""Files and directories that take longest.
+
+Begun last, one of them would keep a worker busy when the others are done.
+"""
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -104,7 +107,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def shuffled_place(seed: int, item: pytest.Item) -> list[bytes]:
-    """Folders and files stay together, or their fixtures would start again and again.
+    """Directories and files stay together, or their fixtures would start again and again.
 
     A place depends only on seed and name. So a selection of the tests keeps its order, which helps to find a culprit.
     """

@@ -11,7 +11,7 @@ namespace go iotdb_cluster_extension
 namespace js IotdbClusterExtension
 namespace cpp iotdb.cluster.extension
 
-// One start of a node's process: the count goes up by one each time, the random number tells copies of a folder apart.
+// One start of a node's process: the count goes up by one each time, the random number tells copies of a directory apart.
 struct StartId {
   1: required i64 count
   2: required i64 random
@@ -186,7 +186,7 @@ struct RunningQuery {
 
 // What moves between two data groups, as one of their members has it.
 struct PullMoveAnswer {
-  1: required binary content  // storage groups, series, files and deletions, as in an install entry
+  1: required binary content  // databases, series, files and deletions, as in an install entry
   2: required list<string> paths  // of each file, for `readFile` at the node that answers
 }
 
@@ -302,7 +302,7 @@ struct QueryAnswer {
 // Rows of many devices by column, with typed values. Rows of one device keep their order within a block only.
 struct InsertBlocksRequest {
   1: required i64 sessionId
-  2: required list<binary> blocks  // BLOCK plans (payloads.md) of the storage group `root`: their devices may be of any
+  2: required list<binary> blocks  // BLOCK plans (payloads.md) of the database `root`: their devices may be of any
 }
 
 struct InsertBlocksAnswer {
@@ -344,7 +344,7 @@ service ClientExtension extends rpc.TSIService {
   // Lets a client that knows one client port find the cluster's other ports; needs a session.
   NodeReport report(1: i64 sessionId)
 
-  // The report without names of storage groups, for monitoring; needs no session. With `confirm` the node first asks the
+  // The report without names of databases, for monitoring; needs no session. With `confirm` the node first asks the
   // leader of the meta group to confirm that it leads, which takes a majority.
   NodeReport health(1: bool confirm)
 

@@ -134,7 +134,9 @@ class Cluster(System):
 
     def data_bytes(self) -> int:
         """The size of one node's data files and schemas, without its log."""
-        return sum(path.stat().st_size for path in (self.local.nodes[0].folder / "data").rglob("*") if path.is_file())
+        return sum(
+            path.stat().st_size for path in (self.local.nodes[0].directory / "data").rglob("*") if path.is_file()
+        )
 
 
 class EarlierRelease(Cluster):

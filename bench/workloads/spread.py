@@ -98,7 +98,7 @@ def _add_shares(run: Run, cluster: Cluster, prefix: str) -> None:
     """The values are random, so bytes stand for points."""
     cluster.flush()
     sizes = [
-        sum(file.stat().st_size for file in node.folder.glob("data/*/root.plant/*")) for node in cluster.local.nodes
+        sum(file.stat().st_size for file in node.directory.glob("data/*/root.plant/*")) for node in cluster.local.nodes
     ]
     run.add(f"{prefix}least share of a node", cluster, REPLICAS * min(sizes) / sum(sizes))
     run.add(f"{prefix}greatest share of a node", cluster, REPLICAS * max(sizes) / sum(sizes))

@@ -22,7 +22,7 @@ from iotdb_cluster.backup.places import Place, open_place
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, UnknownVersion
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import release_too_old
@@ -44,7 +44,7 @@ class Generation:
     databases: Mapping[str, Sequence[Part]]
 
     @property
-    def files(self) -> list[SealedFile]:
+    def files(self) -> list[DataFile]:
         return [file for parts in self.databases.values() for part in parts for file in part.content.files]
 
     @property
@@ -56,7 +56,7 @@ class Generation:
     @property
     def missing(self) -> list[str]:
         """The databases and regions that were not found, in words."""
-        found = [path for path in self.state.storage_groups if path not in self.databases]
+        found = [path for path in self.state.databases if path not in self.databases]
         for path, parts in self.databases.items():
             left = Counter(self.state.group_of_bucket(path, bucket) for bucket in sorted(uncovered(parts)))
             for group, count in left.items():
@@ -125,13 +125,13 @@ def archived(content: MoveContent) -> MoveContent:
     """A content with the names that its files have in a backup: equal files get equal names."""
     groups = [
         replace(group, files=tuple(replace(file, name=f"{file.digest.hex()}.parquet") for file in group.files))
-        for group in content.storage_groups
+        for group in content.databases
     ]
-    return replace(content, storage_groups=tuple(groups))
+    return replace(content, databases=tuple(groups))
 
 
-def path_of(file: SealedFile) -> str:
-    return f"{FILES}/{file.folder_path}"
+def path_of(file: DataFile) -> str:
+    return f"{FILES}/{file.directory_path}"
 
 
 class Archive:
@@ -163,7 +163,7 @@ class Archive:
     def save(self, generation: Generation) -> None:
         self.place.write(f"{GENERATIONS}/{generation.name}", generation.encode())
 
-    def fetch(self, file: SealedFile) -> None:
+    def fetch(self, file: DataFile) -> None:
         """Bring a file to the place's disk. Raises `Corruption` unless it has its checksums."""
         self.place.fetch(path_of(file))
         try:

@@ -9,7 +9,7 @@ from iotdb_cluster.backup.parts import OfferedPart, Part
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.sources import Source
 from iotdb_cluster.errors import CommandRefused, Corruption
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.transfer.pull import discard_if_damaged
 
 
@@ -22,7 +22,7 @@ def back_up(
             f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
         )
     state, found = source.state, dict[str, list[Part]]()
-    for path in state.storage_groups:
+    for path in state.databases:
         if offered := source.use(path, partial(_copy, archive, progress, path)):
             found[path] = [Part(part.node, archived(part.content), part.buckets) for part in offered]
     for path in sorted(source.lost_to_drops()):
@@ -38,7 +38,7 @@ def back_up(
     return generation
 
 
-def _lacking(archive: Archive, database: str, files: tuple[SealedFile, ...]) -> set[SealedFile]:
+def _lacking(archive: Archive, database: str, files: tuple[DataFile, ...]) -> set[DataFile]:
     stored = archive.place.sizes(f"{FILES}/{database}")
     return {file for file in files if stored.get(file.name) != file.size}
 
@@ -64,7 +64,7 @@ def _copy(archive: Archive, progress: Progress, database: str, part: OfferedPart
 
 def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption, list[str]]]:
     """Read everything once. Yields each damaged file with the generations that need it."""
-    users: dict[str, tuple[SealedFile, list[str]]] = {}
+    users: dict[str, tuple[DataFile, list[str]]] = {}
     for name in archive.names():
         try:
             for file in archive.load(name).files:

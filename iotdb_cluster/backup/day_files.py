@@ -16,7 +16,7 @@ from iotdb_cluster.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow, 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.paths import name_of, split_series
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
@@ -28,7 +28,7 @@ CELLS_IN_MEMORY = 1 << 21
 ROW_GROUP_ROWS = 1 << 17
 
 
-def folder_of(day: int) -> str:
+def directory_of(day: int) -> str:
     return f"date={_EPOCH + timedelta(days=day)}"
 
 
@@ -47,7 +47,7 @@ class DayFormat:
         self.schema = pa.schema([("device", pa.string()), ("time", time_type(precision)), *measurements])
         self.rows_in_memory = max(1, CELLS_IN_MEMORY // len(self.schema))
 
-    def days_of(self, file: SealedFile) -> Span:
+    def days_of(self, file: DataFile) -> Span:
         first, last = file.min_time // self.precision.per_day, file.max_time // self.precision.per_day
         return min(max(first, FIRST_DAY), LAST_DAY), min(max(last, FIRST_DAY), LAST_DAY)
 

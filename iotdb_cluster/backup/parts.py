@@ -10,7 +10,7 @@ from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.transfer.pull import pull_file
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.disk import Disk
@@ -32,12 +32,10 @@ class Part:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class OfferedPart(Part):
-    read: Callable[[SealedFile, int], bytes]
+    read: Callable[[DataFile, int], bytes]
     """Returns some bytes of a file from an offset on."""
 
-    def pull(
-        self, file: SealedFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None
-    ) -> None:
+    def pull(self, file: DataFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None) -> None:
         """Make a verified copy of one of its files."""
 
         async def read(offset: int) -> bytes:
@@ -51,7 +49,7 @@ class OfferedPart(Part):
 def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buckets) -> MoveContent:
     """What a store has of some buckets of a database. Another generation than that of `state` does not count."""
     generation = state.generation_of(database)
-    held = [each.path for each in manifest.storage_groups if (each.path, each.generation) == (database, generation)]
+    held = [each.path for each in manifest.databases if (each.path, each.generation) == (database, generation)]
     return of_buckets(move_content_of(manifest, held), {database: None if buckets == ALL_BUCKETS else buckets})
 
 

@@ -23,14 +23,14 @@ class Place:
         self.name = name
         self.disk = disk
 
-    def sizes(self, folder: str) -> dict[str, int]:
+    def sizes(self, directory: str) -> dict[str, int]:
         """The files and directories in a directory, by name."""
-        prefix = f"{folder}/" if folder else ""
-        return {name: self.disk.size(prefix + name) for name in self.disk.list_folder(folder)}
+        prefix = f"{directory}/" if directory else ""
+        return {name: self.disk.size(prefix + name) for name in self.disk.list_directory(directory)}
 
-    def files_below(self, folder: str) -> set[str]:
+    def files_below(self, directory: str) -> set[str]:
         root = self.disk.root
-        return {path.relative_to(root).as_posix() for path in (root / folder).rglob("*") if path.is_file()}
+        return {path.relative_to(root).as_posix() for path in (root / directory).rglob("*") if path.is_file()}
 
     def fetch(self, path: str) -> None:
         """Bring a file to `disk`, if it exists."""
@@ -44,8 +44,8 @@ class Place:
     def remove(self, path: str) -> None:
         self.disk.remove(path)
 
-    def remove_folder(self, path: str) -> None:
-        self.disk.remove_folder(path)
+    def remove_directory(self, path: str) -> None:
+        self.disk.remove_directory(path)
 
     def read(self, path: str) -> bytes:
         self.fetch(path)
@@ -70,13 +70,13 @@ class Bucket(Place):
             self._remote, root = fs.FileSystem.from_uri(uri)
         self._root: str = root.rstrip("/")
 
-    def sizes(self, folder: str) -> dict[str, int]:
-        selector = self._fs.FileSelector(f"{self._root}/{folder}".rstrip("/"), allow_not_found=True)
+    def sizes(self, directory: str) -> dict[str, int]:
+        selector = self._fs.FileSelector(f"{self._root}/{directory}".rstrip("/"), allow_not_found=True)
         with self._errors():
             return {info.base_name: info.size or 0 for info in self._remote.get_file_info(selector)}
 
-    def files_below(self, folder: str) -> set[str]:
-        selector = self._fs.FileSelector(f"{self._root}/{folder}", allow_not_found=True, recursive=True)
+    def files_below(self, directory: str) -> set[str]:
+        selector = self._fs.FileSelector(f"{self._root}/{directory}", allow_not_found=True, recursive=True)
         with self._errors():
             found = self._remote.get_file_info(selector)
         return {info.path.removeprefix(f"{self._root}/") for info in found if info.is_file}
@@ -109,7 +109,7 @@ class Bucket(Place):
             self._remote.delete_file(f"{self._root}/{path}")
         self.release(path)
 
-    def remove_folder(self, path: str) -> None:
+    def remove_directory(self, path: str) -> None:
         with self._errors():
             self._remote.delete_dir(f"{self._root}/{path}")
 

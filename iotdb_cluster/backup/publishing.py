@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from iotdb_cluster.backup.day_files import FIRST_DAY, LAST_DAY, DayFormat, by_day, folder_of
+from iotdb_cluster.backup.day_files import FIRST_DAY, LAST_DAY, DayFormat, by_day, directory_of
 from iotdb_cluster.backup.parts import OfferedPart, Part
 from iotdb_cluster.backup.places import Place
 from iotdb_cluster.backup.progress import Progress
@@ -26,7 +26,7 @@ from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 
 RECORDS = ".published"
 DAY_FILE = "data.parquet"
@@ -34,7 +34,7 @@ WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""
 _PART = f"{RECORDS}/part"
 _ALL_DAYS = (FIRST_DAY, LAST_DAY)
-_Input = tuple[OfferedPart, SealedFile]
+_Input = tuple[OfferedPart, DataFile]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,9 +84,9 @@ class Publisher:
     def remove_dropped(self) -> Iterator[str]:
         """Remove the copies of the databases that this cluster no longer has."""
         for path, record in self.records.items():
-            if record.cluster == self._cluster and path not in self.source.state.storage_groups:
+            if record.cluster == self._cluster and path not in self.source.state.databases:
                 if self.place.sizes(path):
-                    self.place.remove_folder(path)
+                    self.place.remove_directory(path)
                 self.place.remove(f"{RECORDS}/{path}.json")
                 yield path
 
@@ -96,13 +96,13 @@ class Publisher:
 
     def _update(self, changed: set[str], path: str, parts: Sequence[OfferedPart]) -> None:
         before = self.records.get(path, Record())
-        series = (one.schema for part in parts for group in part.content.storage_groups for one in group.series)
+        series = (one.schema for part in parts for group in part.content.databases for one in group.series)
         form = DayFormat(series, self.source.state.precision)
         days_of = {(part, file): form.days_of(file) for part in parts for file in part.content.files}
         inputs = {_input_digest(*each, form): days for each, days in days_of.items()}
-        folders = {name for name in self.place.sizes(path) if name.startswith("date=")}
+        directories = {name for name in self.place.sizes(path) if name.startswith("date=")}
         present = self.place.files_below(path)
-        lost = [(day, day) for day in before.days if f"{path}/{folder_of(day)}/{DAY_FILE}" not in present]
+        lost = [(day, day) for day in before.days if f"{path}/{directory_of(day)}/{DAY_FILE}" not in present]
         differing = [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
         stale = spans_without(spans_without((first, last) for first, last in [*before.stale, *lost, *differing]))
         self._save(path, replace(before, cluster=self._cluster, stale=stale))
@@ -110,7 +110,7 @@ class Publisher:
         windows = _windows(stale, days_of)
         self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
         made: set[int] = set()
-        self.scratch.remove_folder("files")  # another replica has other files under the same names
+        self.scratch.remove_directory("files")  # another replica has other files under the same names
         for days, files in windows:
             streams = [
                 self._rows(part, f"files/{number}", path, files, form.times_of(days))
@@ -119,13 +119,13 @@ class Publisher:
             rows = streams[0] if len(streams) == 1 else interleaved(streams, form.rows_in_memory)
             for day, tables in by_day(rows, form, self.scratch.root / "spill"):
                 made.add(day)
-                if self._replace(f"{path}/{folder_of(day)}/{DAY_FILE}", form, tables):
-                    changed.add(folder_of(day))
+                if self._replace(f"{path}/{directory_of(day)}/{DAY_FILE}", form, tables):
+                    changed.add(directory_of(day))
             self.progress.advance(sum(file.rows for _, file in files))
 
         kept = made | {day for day in before.days if not any(first <= day <= last for first, last in stale)}
-        for name in sorted(folders - set(map(folder_of, kept))):
-            self.place.remove_folder(f"{path}/{name}")
+        for name in sorted(directories - set(map(directory_of, kept))):
+            self.place.remove_directory(f"{path}/{name}")
             changed.add(name)
         self._save(path, Record(self._cluster, sorted(self.source.preferred.items()), inputs, sorted(kept), []))
 
@@ -135,11 +135,11 @@ class Publisher:
 
     def _rows(self, part: OfferedPart, root: str, path: str, inputs: list[_Input], span: Span) -> Iterator[DeviceRows]:
         """Pull the files of one part among `inputs`, and remove its other ones."""
-        folder, files = f"{root}/{path}", [file for owner, file in inputs if owner is part]
-        for name in set(self.scratch.list_folder(folder)) - {file.name for file in files}:
-            self.scratch.remove(f"{folder}/{name}")
+        directory, files = f"{root}/{path}", [file for owner, file in inputs if owner is part]
+        for name in set(self.scratch.list_directory(directory)) - {file.name for file in files}:
+            self.scratch.remove(f"{directory}/{name}")
         for file in files:
-            part.pull(file, self.scratch, f"{folder}/{file.name}")
+            part.pull(file, self.scratch, f"{directory}/{file.name}")
         return final_rows(self.scratch, root, files, part.content.deletions, span, part.buckets)
 
     def _replace(self, path: str, form: DayFormat, tables: Iterable[Any]) -> bool:
@@ -159,7 +159,7 @@ class Publisher:
         return True
 
 
-def _input_digest(part: Part, file: SealedFile, form: DayFormat) -> str:
+def _input_digest(part: Part, file: DataFile, form: DayFormat) -> str:
     """The version is part of it, because a later file may repeat an earlier one, and overwrite others."""
     hiding = [
         (each.path, each.since, each.until, sorted(each.buckets or ()))

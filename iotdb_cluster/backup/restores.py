@@ -28,7 +28,7 @@ from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.schema.tree import measurement_of
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.buckets import bucket_of
-from iotdb_cluster.types.paths import ROOT, check_storage_group, is_prefix, nodes_of, series_path, split_series
+from iotdb_cluster.types.paths import ROOT, check_database, is_prefix, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER, BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
@@ -63,13 +63,13 @@ class Restorer:
 
     def _is_to_do(self, state: MetaState, path: str) -> bool:
         target = self.targets[path]
-        check_storage_group(target)
+        check_database(target)
         known = state.backups.restore_of(target)
         is_same = known is not None and known.origin == self._origin(path)
         if known is not None and is_same and known.is_done:
             self.progress.say(f"{target} was restored from this generation before, and stays as it is")
             return False
-        if target in state.storage_groups:
+        if target in state.databases:
             raise CommandRefused(
                 f"the database {target} exists, and is never overwritten. Restore beside it with --database {path} "
                 f"--as {target}_old, choose others with --database, or drop it first"
@@ -80,7 +80,7 @@ class Restorer:
                 f"{target} is half restored from {original} of generation {number_of(name)}. Continue that with "
                 f"--at {number_of(name)}, or give it up with DROP DATABASE {target}"
             )
-        refusal = None if is_same else state.storage_group_error(target)
+        refusal = None if is_same else state.database_error(target)
         if refusal is not None:
             raise CommandRefused(refusal.message)
         for pair in _twins(self.generation.databases[path]) if target != path else ():
@@ -122,8 +122,8 @@ class Restorer:
             tuple((renamed(each), keys) for each, keys in saved.tag_keys.entries if is_prefix(path, each))
         )
         # Continuous queries must know which points had expired, even if the times to live are not restored.
-        expired = dict(saved.rollups.expired)
-        for group in (group for part in parts for group in part.content.storage_groups):
+        expired = dict(saved.continuous_queries.expired)
+        for group in (group for part in parts for group in part.content.databases):
             last = group.marks.expired or {ROOT + BELOW: max(group.expired, LEAST_TIME)}
             expired = latest_expiry(expired, last)
         times = tuple((renamed(rule), time) for rule, time in expiry_in(path, expired).items())
@@ -146,13 +146,15 @@ class Restorer:
         state, saved, ttls = state_of(self.calls), self.generation.state, []
         for rule, ttl_ms in saved.ttls if with_ttl else ():
             above = rule.removesuffix(BELOW)
-            others = {*state.storage_groups_below(above), state.storage_group_of(above)} - {None, *self.targets}
-            if saved.storage_group_of(rule) is None and others:
+            others = {*state.databases_below(above), state.database_of(above)} - {None, *self.targets}
+            if saved.database_of(rule) is None and others:
                 self.progress.say(f"the TTL of {rule} is not restored, since it would apply to other databases, too")
-            elif saved.storage_group_of(rule) is None:
+            elif saved.database_of(rule) is None:
                 ttls.append((rule, ttl_ms))
         # The databases were copied one after the other, so results may be older than their points.
-        queries = tuple(one._replace(backlog=one.backlog.with_changes([ALL_TIMES])) for one in saved.rollups.queries)
+        queries = tuple(
+            one._replace(backlog=one.backlog.with_changes([ALL_TIMES])) for one in saved.continuous_queries.queries
+        )
         if queries or ttls:
             self.calls.call("backupStep", RulesAdded(queries, (), tuple(ttls), is_restore=True).encode(), None)
 
@@ -176,7 +178,7 @@ def _renamed(database: str, target: str, path: str) -> str:
 
 def _twins(parts: Sequence[Part]) -> Iterator[tuple[str, str]]:
     """Pairs of a series and a device at or below its path. Only different buckets keep them independent."""
-    runs = [run for part in parts for group in part.content.storage_groups for run in group.runs]
+    runs = [run for part in parts for group in part.content.databases for run in group.runs]
     series = {series_path(device, each.name) for run in runs for device in run.devices for each in run.measurements}
     for device in sorted({device for run in runs for device in run.devices}):
         yield from ((above, device) for above in accumulate(nodes_of(device), series_path) if above in series)
@@ -184,7 +186,7 @@ def _twins(parts: Sequence[Part]) -> Iterator[tuple[str, str]]:
 
 def _creations(content: MoveContent) -> Iterator[list[tuple[str, tuple[Measurement, ...]]]]:
     """Devices with their new series, in the order of creation, a call's worth at a time."""
-    series = sorted((one for group in content.storage_groups for one in group.series), key=lambda one: one.created)
+    series = sorted((one for group in content.databases for one in group.series), key=lambda one: one.created)
     for low in range(0, len(series), SERIES_PER_CALL):
         runs = groupby(series[low : low + SERIES_PER_CALL], lambda one: split_series(one.schema.path)[0])
         yield [(device, tuple(measurement_of(one.schema) for one in run)) for device, run in runs]

@@ -9,7 +9,7 @@ from iotdb_cluster.timeseries.jobs.compaction import pieces_of
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Deletion
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.timeseries.parquet.file_layout import select_devices
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.parquet.merging import Piece, merged
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import load_index
@@ -18,9 +18,9 @@ from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.disk import Disk
 
 
-def overlapping(files: Iterable[SealedFile]) -> list[list[SealedFile]]:
+def overlapping(files: Iterable[DataFile]) -> list[list[DataFile]]:
     """Divide files into runs, by time, so that no file overlaps one of another run."""
-    runs: list[list[SealedFile]] = []
+    runs: list[list[DataFile]] = []
     end = LEAST_TIME - 1
     for file in sorted(files, key=lambda file: file.min_time):
         if file.min_time > end:
@@ -32,15 +32,15 @@ def overlapping(files: Iterable[SealedFile]) -> list[list[SealedFile]]:
 
 def final_rows(
     disk: Disk,
-    folder: str,
-    files: Sequence[SealedFile],
+    directory: str,
+    files: Sequence[DataFile],
     deletions: Sequence[Deletion],
     span: tuple[int, int] = (LEAST_TIME, GREATEST_TIME),
     buckets: Buckets = ALL_BUCKETS,
 ) -> Iterator[DeviceRows]:
     """The rows of verified files in a span of time and some buckets, by device and time. Each column has a value."""
-    opened = OpenedFiles(disk, folder, 0, FileHealth())
-    sources = [(file, load_index(disk, folder, file)) for file in sorted(files, key=lambda file: file.version)]
+    opened = OpenedFiles(disk, directory, 0, FileHealth())
+    sources = [(file, load_index(disk, directory, file)) for file in sorted(files, key=lambda file: file.version)]
     widest = len({name for _, index in sources for name in index.columns})
     devices = frozenset(device for _, index in sources for device in index.devices if is_in(device, buckets))
     own = [source for source in sources if not devices.isdisjoint(source[1].devices)]

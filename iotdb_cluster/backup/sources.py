@@ -17,7 +17,7 @@ from iotdb_cluster.partition.moves import GroupSlots
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot
 from iotdb_cluster.requests import old_drop
 from iotdb_cluster.timeseries.jobs.snapshots import decode_snapshot
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.buckets import Buckets
 
 T = TypeVar("T")
@@ -135,8 +135,8 @@ class RunningCluster:
         catalog = self._calls.call("backupCatalog")
         now = MetaState.from_snapshot(catalog.state)
         created = old_drop.created_since(self.state, catalog.createdAt or {})
-        living = {path for path in now.storage_groups if now.generation_of(path) == self.state.generation_of(path)}
-        return set(self.state.storage_groups) - (living - created)
+        living = {path for path in now.databases if now.generation_of(path) == self.state.generation_of(path)}
+        return set(self.state.databases) - (living - created)
 
     def _retried(self, action: Callable[[], T]) -> T:
         for attempt in range(1, ATTEMPTS):
@@ -164,7 +164,7 @@ class RunningCluster:
             raise SlotMoving(f"{path} moves to other nodes")
         content = content_in(offer.manifest, self.state, path, buckets)
         # A purge follows its DROP. So if the database still lived after the offer was made, the offer has all of it.
-        if path in offer.dropped or (old_drop.may_be_emptied(self.state) and not content.storage_groups):
+        if path in offer.dropped or (old_drop.may_be_emptied(self.state) and not content.databases):
             self._doubtful.add(path)
         return OfferedPart(offer.node, content, buckets, partial(self._read, offer))
 
@@ -185,7 +185,7 @@ class RunningCluster:
         self._offers.append(_Offer(group, answer.node, manifest, slots_in(manifest.context), paths, self._dropped()))
         return self._offers[-1]
 
-    def _read(self, offer: _Offer, file: SealedFile, offset: int) -> bytes:
-        path, self._in_use = offer.paths[file.folder_path], offer
+    def _read(self, offer: _Offer, file: DataFile, offset: int) -> bytes:
+        path, self._in_use = offer.paths[file.directory_path], offer
         chunk: bytes = self._calls.call("backupRead", offer.node, path, offset, timeout_ms=READ_TIMEOUT_MS)
         return chunk

@@ -7,7 +7,7 @@ from iotdb_cluster.datagroup.entries import RoutedPlan, decode_entry
 from iotdb_cluster.metagroup.generations import Dropped
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.raft.log import RaftLog
-from iotdb_cluster.timeseries.parquet.manifest import StorageGroupContent
+from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
@@ -15,7 +15,7 @@ from iotdb_cluster.types.plans import DeleteStorageGroupPlan
 
 
 def with_databases_of_groups(
-    state: MetaState, held: Iterable[StorageGroupContent], logs: Iterable[RaftLog], say: Callable[[str], None]
+    state: MetaState, held: Iterable[DatabaseContent], logs: Iterable[RaftLog], say: Callable[[str], None]
 ) -> MetaState:
     """The state with the creations and DROPs that only the data groups show. `held` is what their stores have."""
     found = {Dropped(each.path, each.generation) for each in held}
@@ -33,9 +33,9 @@ def with_databases_of_groups(
             left_out.add(each)
         elif generation != OLD_GENERATION:
             state = _with_newer(state, each)
-        elif state.storage_group_error(path) is None:
-            state = replace(state, storage_groups=tuple(sorted({*state.storage_groups, path})))
-    for path in sorted({path for path, _ in left_out}.difference(state.storage_groups)):
+        elif state.database_error(path) is None:
+            state = replace(state, databases=tuple(sorted({*state.databases, path})))
+    for path in sorted({path for path, _ in left_out}.difference(state.databases)):
         say(f"{path} had been dropped, so what is left of it is not saved")
     return state
 
@@ -57,7 +57,7 @@ def _has_seen_creation(state: MetaState, database: Dropped) -> bool:
 def _with_newer(state: MetaState, database: Dropped) -> MetaState:
     """Add a database that was created after the state. All that was in its way had been dropped before."""
     path, generation = database
-    for older in filter(None, (state.claimed_group_of(path), *state.storage_groups_below(path))):
+    for older in filter(None, (state.claimed_group_of(path), *state.databases_below(path))):
         state = state.without_database(older)
-    paths = tuple(sorted({*state.storage_groups, path}))
-    return replace(state, storage_groups=paths, generations=state.generations.after_creation(path, generation))
+    paths = tuple(sorted({*state.databases, path}))
+    return replace(state, databases=paths, generations=state.generations.after_creation(path, generation))

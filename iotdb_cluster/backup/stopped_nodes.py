@@ -16,7 +16,7 @@ from iotdb_cluster.backup.parts import OfferedPart, content_in, uncovered
 from iotdb_cluster.backup.sources import Work
 from iotdb_cluster.backup.stopped_databases import with_databases_of_groups
 from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
-from iotdb_cluster.controllers.startup.group_maker import FOUNDING_ID, log_of, store_folder, stored_image
+from iotdb_cluster.controllers.startup.group_maker import BOOTSTRAP_ID, log_of, store_directory, stored_image
 from iotdb_cluster.datagroup.entries import apply_change, decode_entry
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError
@@ -28,7 +28,7 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.moves import Rank
 from iotdb_cluster.raft.log import RaftLog
 from iotdb_cluster.timeseries.jobs.move_content import move_content_of
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, load_manifest
+from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest, load_manifest
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.pull import PULL_BYTES
@@ -64,7 +64,7 @@ class _Replica:
         return max(self.log.last_id, self.covered)
 
     def unapplied(self) -> Sequence[Entry]:
-        if self.covered.index < self.log.snapshot.index and self.log.snapshot != FOUNDING_ID:
+        if self.covered.index < self.log.snapshot.index and self.log.snapshot != BOOTSTRAP_ID:
             raise Corruption(
                 str(self.disk.root), 0, f"a log begins after entry {self.covered.index}, where its files end"
             )
@@ -78,7 +78,7 @@ class _Group:
     """A replica after its whole log, with everything in files."""
 
     node: NodeId
-    folder: str
+    directory: str
     slots: HeldSlots
     manifest: Manifest
 
@@ -92,12 +92,12 @@ class StoppedNodes:
         self._replicas = _replicas_in(directories, say)
         meta = self._replicas.pop(META_GROUP, None)
         self.state = MetaState() if meta is None else _meta_state(meta[0])
-        if not self.state.is_founded:
+        if not self.state.is_bootstrapped:
             raise CommandRefused(f"{directories[0]}: this node never belonged to a cluster, so it has no data")
         self._replayed: dict[_Replica, _Group | None] = {}
         self._newest = {group: each for group in sorted(self._replicas) for each in islice(self._readable(group), 1)}
         self._names = [self.state.names, *(each.slots.states.names for each in self._newest.values())]
-        held = [each for group in self._newest.values() for each in group.manifest.storage_groups]
+        held = [each for group in self._newest.values() for each in group.manifest.databases]
         logs = [replica.log for replicas in self._replicas.values() for replica in replicas]
         self.state = with_databases_of_groups(self.state, held, logs, say)
 
@@ -117,7 +117,7 @@ class StoppedNodes:
                 buckets = uncovered(parts).intersection(region, self._ranks(each, path))
                 content = content_in(each.manifest, self.state, path, buckets)
                 # An older replica that lacks the database must not make it look empty.
-                if buckets and (each is self._newest[group] or content.storage_groups):
+                if buckets and (each is self._newest[group] or content.databases):
                     try:
                         work(part := OfferedPart(each.node, content, buckets, partial(self._read, each)))
                         parts.append(part)
@@ -134,15 +134,15 @@ class StoppedNodes:
         if slots.names.is_spread(path):
             return {bucket: state.rank for bucket, state in enumerate(states) if state.is_held}
         # It stopped before the database was spread. So it has the oldest points of all buckets, or nothing at all.
-        if not states[0].is_held or (is_spread and not move_content_of(replica.manifest, [path]).storage_groups):
+        if not states[0].is_held or (is_spread and not move_content_of(replica.manifest, [path]).databases):
             return {}
         return dict.fromkeys(range(BUCKETS), (-1, states[0].move) if is_spread else states[0].rank)
 
     def lost_to_drops(self) -> set[str]:
         return set()
 
-    def _read(self, group: _Group, file: SealedFile, offset: int) -> bytes:
-        return self._scratch.read(f"{group.folder}/{file.folder_path}", offset, PULL_BYTES)
+    def _read(self, group: _Group, file: DataFile, offset: int) -> bytes:
+        return self._scratch.read(f"{group.directory}/{file.directory_path}", offset, PULL_BYTES)
 
     def _readable(self, group: GroupId) -> Iterator[_Group]:
         """The replicas of a group, newest first. Each log is applied when it is first needed."""
@@ -154,16 +154,16 @@ class StoppedNodes:
             if found := self._replayed[replica]:
                 yield found
 
-    def _replay(self, header: NodeId, replica: _Replica, folder: str) -> _Group:
+    def _replay(self, header: NodeId, replica: _Replica, directory: str) -> _Group:
         entries = replica.unapplied()
         self._say(f"{replica.disk.root}: applying {len(entries)} log entries of data group {header}")
-        _link_files(replica.disk.root / store_folder(header), self._scratch.root / folder)
+        _link_files(replica.disk.root / store_directory(header), self._scratch.root / directory)
         settings = StoreSettings(precision=self.state.precision, format=self.state.format)
-        store = GroupStore.open(self._scratch, folder, settings, lambda work: work())
-        assert self.state.founding is not None, "a founded cluster has a founding"
-        first = self.state.founding.table
-        founded = first.slots_of(header) if header in first.identifiers else ()
-        slots = HeldSlots(founded, store.has_storage_group, store.storage_groups)
+        store = GroupStore.open(self._scratch, directory, settings, lambda work: work())
+        assert self.state.bootstrap is not None, "a bootstrapped cluster has a bootstrap"
+        first = self.state.bootstrap.table
+        bootstrapped = first.slots_of(header) if header in first.identifiers else ()
+        slots = HeldSlots(bootstrapped, store.has_database, store.databases)
         if store.context:
             slots.restore(store.context)
         for entry in entries:
@@ -172,7 +172,7 @@ class StoppedNodes:
             if store.memory_bytes > settings.memtable_limit_bytes:
                 _flush(store)
         _flush(store)
-        return _Group(replica.node, folder, slots, store.snapshot().manifest)
+        return _Group(replica.node, directory, slots, store.snapshot().manifest)
 
 
 @contextmanager
@@ -234,7 +234,7 @@ def _covered(disk: RealDisk, group: GroupId) -> EntryId:
     if group == META_GROUP:
         image = stored_image(MetaSnapshotFile(disk))
         return BEFORE_FIRST if image is None else image.last
-    return (load_manifest(disk, store_folder(NodeId(group))) or Manifest()).covered
+    return (load_manifest(disk, store_directory(NodeId(group))) or Manifest()).covered
 
 
 def _meta_state(replica: _Replica) -> MetaState:
@@ -257,6 +257,6 @@ def _link_files(original: Path, copy: Path) -> None:
 
 
 def _flush(store: GroupStore) -> None:
-    job = store.begin_seal(store.applied, store.context)
+    job = store.begin_flush(store.applied, store.context)
     job.run()
     job.finish()

@@ -186,7 +186,7 @@ def publish(
         records = read_records(place)
         source = RunningCluster(calls, {group: node for record in records.values() for group, node in record.nodes})
         publisher = Publisher(source, place, records, scratch, bar)
-        for path in _chosen(databases, source.state.storage_groups, "the cluster"):
+        for path in _chosen(databases, source.state.databases, "the cluster"):
             changed, days = publisher.publish(path)
             bar.stop()
             say(f"{path}: {counted(days, 'day')}, {changed:,} changed")

@@ -18,7 +18,7 @@ from iotdb_cluster.cli.local.running_clusters import check_ports
 from iotdb_cluster.cli.local.single_node import CONFIGURED, conf_to_start, single_conf
 from iotdb_cluster.cli.local.stop_node import stop_node
 from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
-from iotdb_cluster.cli.target import CONF_FOLDERS
+from iotdb_cluster.cli.target import CONF_DIRECTORIES
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.logstore.identity import IDENTITY_FILE
@@ -42,7 +42,7 @@ def init(
     hosts: Annotated[
         list[str] | None, typer.Argument(metavar="HOST", help="The address or name of each machine.")
     ] = None,
-    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Where to write.")] = Path(),
+    directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Where to write.")] = Path(),
     password: Annotated[
         str | None,
         typer.Option(metavar="TEXT", show_default="random, or root without hosts", help="First password of root."),
@@ -75,16 +75,18 @@ def init(
       iotdb-cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --tls --systemd
       iotdb-cluster init 10.0.0.4 --join --authority authority
     """
-    authority = authority or (folder / "authority" if tls else None)
+    authority = authority or (directory / "authority" if tls else None)
     if join:
         if password is not None:
             raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
         existing = conf or _existing_conf()
-        lines = write_joining_configurations(existing, folder, hosts or [], systemd=systemd, authority_folder=authority)
+        lines = write_joining_configurations(
+            existing, directory, hosts or [], systemd=systemd, authority_directory=authority
+        )
     elif conf is not None:
         raise CommandRefused("-c names the existing node for --join; to choose where init writes, pass --dir")
     else:
-        lines = write_configurations(folder, hosts or [], password, systemd=systemd, authority_folder=authority)
+        lines = write_configurations(directory, hosts or [], password, systemd=systemd, authority_directory=authority)
         if hosts and _has_started(single_conf()):
             lines.append(
                 f"note: this is a new, empty cluster. To keep the data and the passwords of {single_conf().parent}, "
@@ -95,7 +97,7 @@ def init(
 
 def _existing_conf() -> Path:
     """The configuration of this machine's node. A clone has a `conf` that may never have been started."""
-    found = [each for each in (*reversed(CONF_FOLDERS), single_conf()) if files_in(each)]
+    found = [each for each in (*reversed(CONF_DIRECTORIES), single_conf()) if files_in(each)]
     if not found:
         raise CommandRefused("--join needs an existing node: run it in the directory that holds conf/, or pass -c")
     return next(filter(_has_started, found), found[0])
@@ -113,7 +115,7 @@ def cert(
         list[str] | None, typer.Argument(metavar="HOST[,HOST...]", help="A node's local_ip, and its other names.")
     ] = None,
     client: Annotated[list[str] | None, typer.Option(metavar="NAME", help="A client; repeat for others.")] = None,
-    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Holds the authority.")] = Path("authority"),
+    directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Holds the authority.")] = Path("authority"),
     days: Annotated[int, typer.Option(metavar="N", min=1, max=36_500, help="How long they are valid.")] = VALID_DAYS,
 ) -> None:
     """Issue or renew certificates for nodes and clients.
@@ -134,12 +136,12 @@ def cert(
             raise CommandRefused(f"{name!r}: must be letters, digits and ._@-")
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
-    authority = Authority(folder)
+    authority = Authority(directory)
     say(authority.advice)
     for hosts in names:
-        say(authority.issue(folder / hosts[0], hosts=hosts, days=days))
+        say(authority.issue(directory / hosts[0], hosts=hosts, days=days))
     for name in client or ():
-        say(authority.issue(folder / f"client-{name}", client=name, days=days))
+        say(authority.issue(directory / f"client-{name}", client=name, days=days))
 
 
 def start(conf: AnyConfOption = None, single: SingleOption = False, background: BackgroundOption = False) -> None:
@@ -206,7 +208,7 @@ def rejoin(conf: ConfOption = CONFIGURED, timeout_s: TimeoutOption = 3_600.0) ->
 
 
 def check(
-    folder: Annotated[Path, typer.Argument(metavar="DIR", help="The data directory of a stopped node.")],
+    directory: Annotated[Path, typer.Argument(metavar="DIR", help="The data directory of a stopped node.")],
     without_damaged: Annotated[
         bool, typer.Option("--set-aside", help="Quarantine damaged data files (single node only).")
     ] = False,
@@ -220,26 +222,28 @@ def check(
     from iotdb_cluster.cli.check import check_node, set_damaged_aside
 
     try:
-        findings = check_node(folder)
+        findings = check_node(directory)
     except StartRefused as refusal:
-        say(f"{folder}: {refusal}")
+        say(f"{directory}: {refusal}")
         raise typer.Exit(2) from refusal
     if without_damaged:
-        for file in set_damaged_aside(folder):
-            say(f"set aside: {file.folder_path} with {file.rows} rows of {file.storage_group}, now in {folder}/damaged")
-        findings = check_node(folder)
+        for file in set_damaged_aside(directory):
+            say(
+                f"set aside: {file.directory_path} with {file.rows} rows of {file.database}, now in {directory}/damaged"
+            )
+        findings = check_node(directory)
     for finding in findings:
         kind = "damaged" if finding.is_damage else "note"
-        say(f"{kind}: {finding.path or folder}, offset {finding.offset}: {finding.what}")
+        say(f"{kind}: {finding.path or directory}, offset {finding.offset}: {finding.what}")
     damaged = sum(finding.is_damage for finding in findings)
-    say(f"{folder}: {damaged} damaged" if damaged else f"{folder}: nothing is damaged")
+    say(f"{directory}: {damaged} damaged" if damaged else f"{directory}: nothing is damaged")
     if damaged:
         raise typer.Exit(1)
 
 
 def local(
     nodes: Annotated[int, typer.Option(metavar="N", help="Number of nodes.")],
-    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Directory of the cluster, new or existing.")],
+    directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Directory of the cluster, new or existing.")],
     client_port: Annotated[
         int | None,
         typer.Option(metavar="PORT", show_default="free ports", help="Client port of the first node; others count up."),
@@ -257,7 +261,7 @@ def local(
     Example:
       iotdb-cluster local --nodes 3 --dir my-cluster --client-port 55560
     """
-    run_local(nodes, folder, client_port, with_tls=tls)
+    run_local(nodes, directory, client_port, with_tls=tls)
 
 
 def demo(context: typer.Context) -> None:
@@ -271,18 +275,18 @@ def gateway(context: typer.Context) -> None:
 
 
 def examples(
-    folder: Annotated[Path, typer.Argument(metavar="DIR", help="Where to write.")] = Path("examples"),
+    directory: Annotated[Path, typer.Argument(metavar="DIR", help="Where to write.")] = Path("examples"),
 ) -> None:
     """Write sample data, Grafana dashboards and alert rules.
 
     Existing files are kept.
     """
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     for file in sorted(EXAMPLES.glob("[!_]*")):
-        if (folder / file.name).exists():
-            say(f"kept {folder / file.name}")
+        if (directory / file.name).exists():
+            say(f"kept {directory / file.name}")
         else:
-            say(f"wrote {shutil.copyfile(file, folder / file.name)}")
+            say(f"wrote {shutil.copyfile(file, directory / file.name)}")
 
 
 def secret() -> None:

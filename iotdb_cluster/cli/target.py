@@ -34,7 +34,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.wire.codec import ApplicationError
 
-CONF_FOLDERS = (Path("/etc/iotdb-cluster"), Path("conf"))
+CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), Path("conf"))
 """Where this machine's node may have its configuration. The systemd unit uses the first one."""
 
 LOGIN_MS = 3_000
@@ -144,10 +144,10 @@ def _this_machine() -> tuple[Settings, list[LocalNode]]:
 
 def configured_node() -> Settings:
     """The settings of this machine's node, or the defaults if it has none. Raises `StartRefused` for a bad file."""
-    folder = next((each for each in (*CONF_FOLDERS, single_conf()) if files_in(each)), None)
-    if folder is None:
+    directory = next((each for each in (*CONF_DIRECTORIES, single_conf()) if files_in(each)), None)
+    if directory is None:
         return Settings()
-    settings = load(folder, to_start=False).settings
+    settings = load(directory, to_start=False).settings
     remember_configuration(settings)
     return settings
 

@@ -50,7 +50,7 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
             series, message = schema.count(patterns), f"This deletes {points} of {{:,}} series."
         case sql.DeleteTimeseries(patterns):
             series, message = schema.count(patterns), "This deletes {:,} series, including all points."
-        case sql.DeleteStorageGroups(patterns):
+        case sql.DropDatabases(patterns):
             databases = schema.databases(patterns)
             series = sum(schema.count([schema.below(each)]) for each in databases)
             message = f"This deletes {counted(len(databases), 'database')} with {{:,}} series, including all points."

@@ -75,7 +75,7 @@ class DropCheck:
     def _ask(self, group: GroupId, witnesses: Collection[NodeId]) -> _Round:
         context = self._context
         others = sorted(set(witnesses) - {context.me.identifier})
-        nodes = [node for node in map(context.directory.find, others) if node is not None]
+        nodes = [node for node in map(context.address_book.find, others) if node is not None]
         current = self._rounds[group] = _Round(len(nodes), context.clock.now_ms())
         for node in nodes:
             context.peers.ask_history(node, group, current.answers.append)

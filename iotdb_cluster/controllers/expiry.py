@@ -1,6 +1,6 @@
-"""Expires points by the time to live of their storage group, device or pattern.
+"""Expires points by the time to live of their database, device or pattern.
 
-Only the leader of a group looks at the time. It proposes entries that say up to which time a storage group has
+Only the leader of a group looks at the time. It proposes entries that say up to which time a database has
 expired, so all members drop the same points. Expired points never return, even if the time to live is extended. So the
 leader does not rely on its own clock alone: it asks the other nodes for the time.
 """
@@ -45,15 +45,15 @@ def expiry_of(state: MetaState, wall_ns: int) -> dict[str, int]:
     return {rule: expired_until(wall_ns, ttl_ms, state.precision) for rule, ttl_ms in state.ttl_rules.items()}
 
 
-def expiry_in(storage_group: str, expiry: Mapping[str, int]) -> dict[str, int]:
-    """The same times for the devices of one storage group, by rules that lie in it."""
-    rules = {storage_group, storage_group + BELOW, *(rule for rule in expiry if is_prefix(storage_group, rule))}
+def expiry_in(database: str, expiry: Mapping[str, int]) -> dict[str, int]:
+    """The same times for the devices of one database, by rules that lie in it."""
+    rules = {database, database + BELOW, *(rule for rule in expiry if is_prefix(database, rule))}
     return {rule: expired_for(rule, expiry) for rule in sorted(rules)}
 
 
-def expire_plan(storage_group: str, expiry: Mapping[str, int]) -> ExpirePlan:
-    times = expiry_in(storage_group, expiry)
-    return ExpirePlan(storage_group, min(times.values()), tuple(times.items()) if len({*times.values()}) > 1 else ())
+def expire_plan(database: str, expiry: Mapping[str, int]) -> ExpirePlan:
+    times = expiry_in(database, expiry)
+    return ExpirePlan(database, min(times.values()), tuple(times.items()) if len({*times.values()}) > 1 else ())
 
 
 class ExpiryController:
@@ -97,8 +97,8 @@ class ExpiryController:
 
     def _expire_in(self, member: DataGroupMember, expiry: Mapping[str, int]) -> None:
         slots, store, state = member.slots.states, member.store, self._cluster.state
-        # The points of a storage group that is being restored do not expire yet.
-        plans = [expire_plan(path, expiry) for path in store.storage_groups() if state.storage_group_of(path) == path]
+        # The points of a database that is being restored do not expire yet.
+        plans = [expire_plan(path, expiry) for path in store.databases() if state.database_of(path) == path]
         due = [
             plan
             for plan in plans

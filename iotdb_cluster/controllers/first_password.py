@@ -21,9 +21,9 @@ def has_first_password(context: Context, meta: MetaGroupMember) -> bool:
 
     Only one of the first nodes does that, because the setting of an added node may be wrong.
     """
-    founding = meta.state.founding
-    is_founder = founding is not None and meta.raft.me in founding.table.identifiers
-    if meta.state.accounts.main_secret or not is_founder:
+    bootstrap = meta.state.bootstrap
+    is_initial_member = bootstrap is not None and meta.raft.me in bootstrap.table.identifiers
+    if meta.state.accounts.main_secret or not is_initial_member:
         return True
     # With nothing else on its way, this entry can't replace the password of an ALTER USER.
     if meta.raft.last_id == meta.applied:

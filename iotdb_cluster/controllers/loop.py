@@ -206,7 +206,7 @@ class ControlLoop:
         header = self._leadership.successor(member.group, member.raft, now_ms)
         if header is None or not should_lead(header):
             return
-        if not member.room.is_full(header) and not member.sealing.awaits_follower:
+        if not member.room.is_full(header) and not member.flushing.awaits_follower:
             log.info("leadership_handed_over", group=member.group, to=header, reason="it is the header")
             member.step(TransferLeadership(header))
 

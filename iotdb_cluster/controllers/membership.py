@@ -44,13 +44,15 @@ def next_meta_membership(
 def _replaces_dead(roster: Roster, node: Node, silent: Nodes) -> bool:
     """True if a dead node can be removed only once `node` is on the ring, because too few would stay without it.
 
-    Then `node` must not wait for other changes, which may wait for the dead node. But it founds a group with the next
-    nodes on the ring, and that group could never change its members without a live majority of them.
+    Then `node` must not wait for other changes, which may wait for the dead node. But it bootstraps a group with the
+    next nodes on the ring, and that group could never change its members without a live majority of them.
     """
     if len(roster.staying) > roster.table.replica_num or silent.isdisjoint(roster.staying):
         return False
-    founders = {founder.identifier for founder in roster.table.with_node(node).group_of(node.identifier)}
-    return 2 * len(founders - silent) > len(founders)
+    initial_members = {
+        initial_member.identifier for initial_member in roster.table.with_node(node).group_of(node.identifier)
+    }
+    return 2 * len(initial_members - silent) > len(initial_members)
 
 
 def next_group_membership(current: Membership, wanted: Nodes | None, caught_up: Nodes) -> Membership | None:

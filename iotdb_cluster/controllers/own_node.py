@@ -18,7 +18,7 @@ class OwnNode(Protocol):
     def note_hello(self, peer: Introduction) -> None:
         """A caller has introduced itself. It has proved nothing yet."""
 
-    def found_cluster(self, founders: Sequence[Node]) -> None:
+    def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
         """Found the cluster with the other seed nodes, which are all known now."""
 
     def regenerate_identifier(self) -> None:

@@ -76,7 +76,7 @@ class PurgeController:
         deletable = []
         for leftover, slots in _leftovers(state, member):
             path = leftover.database
-            overlapping = filter(None, (state.claimed_group_of(path), *state.storage_groups_below(path)))
+            overlapping = filter(None, (state.claimed_group_of(path), *state.databases_below(path)))
             living = [each for each in overlapping if state.generation_of(each) == OLD_GENERATION]
             if not living:
                 deletable.append((leftover, slots))
@@ -142,7 +142,7 @@ def _leftovers(state: MetaState, member: DataGroupMember) -> list[tuple[Dropped,
     A cluster of format 5 creates no database of the old generation. So one that its meta log lacks is gone for good.
     """
     store, slots = member.store, member.slots.states
-    old = [path for path in store.storage_groups() if store.generation_of(path) == OLD_GENERATION]
+    old = [path for path in store.databases() if store.generation_of(path) == OLD_GENERATION]
     gone = [Dropped(path, OLD_GENERATION) for path in old if state.generation_of(path) != OLD_GENERATION]
     unrecorded = [one for one in gone if one not in state.generations.purges]
     return [(one, served) for one in unrecorded if (served := slots.served(one.database))]

@@ -102,6 +102,6 @@ class Reachability:
         self._rounds_to_wait = CALM_ROUNDS if self.is_cut_off else max(0, self._rounds_to_wait - 1)
         self.cut_off_from = tuple(broken) if self.is_cut_off else ()
         if self.is_cut_off and not was_cut_off:
-            log.warning("partly_cut_off", nodes=[str(self._context.directory.find(peer)) for peer in broken])
+            log.warning("partly_cut_off", nodes=[str(self._context.address_book.find(peer)) for peer in broken])
         elif was_cut_off and not self.is_cut_off:
             log.info("connected_again")

@@ -1,7 +1,7 @@
 """Finds damaged files, and repairs their data groups: the content is pulled again from another member.
 
-The log of such a group is intact, with term, vote and all acknowledged entries. Only the sealed content is missing, and
-it is the same on every member that has applied it. A replica that could be opened stays in use until everything is
+The log of such a group is intact, with term, vote and all acknowledged entries. Only the flushed content is missing,
+and it is the same on every member that has applied it. A replica that could be opened stays in use until everything is
 pulled. One that could not does not vote, acknowledge or serve until then.
 """
 
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.startup.group_maker import GroupMaker, committed_in, log_of, store_folder
+from iotdb_cluster.controllers.startup.group_maker import GroupMaker, committed_in, log_of, store_directory
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.installs import last_install
 from iotdb_cluster.datagroup.snapshots import discarding_damage, pull_snapshot
@@ -23,7 +23,7 @@ from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.raft.events import TransferLeadership
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.timeseries.jobs.snapshots import decode_snapshot
-from iotdb_cluster.timeseries.parquet.file_health import ASIDE_FOLDER
+from iotdb_cluster.timeseries.parquet.file_health import ASIDE_DIRECTORY
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
@@ -32,7 +32,7 @@ from iotdb_cluster.types.membership import Membership
 
 log = structlog.get_logger()
 
-PULLED_FOLDER = "repair"
+PULLED_DIRECTORY = "repair"
 
 BLOCK_PAUSE_MS = 30
 """The pause after each megabyte that is checked. So the checks use a small part of the disk's speed."""
@@ -106,9 +106,9 @@ class RepairController:
     async def run(self, end: Pending[None]) -> None:
         """Repair damaged groups, and read all files from time to time, until `end` is resolved."""
         clock = self._context.clock
-        for group in self._context.disk.list_folder(PULLED_FOLDER):
+        for group in self._context.disk.list_directory(PULLED_DIRECTORY):
             if group not in map(str, self._damaged):
-                self._context.disk.remove_folder(f"{PULLED_FOLDER}/{group}")
+                self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
         blocks = self._checked_blocks()
         begun_at_ms = clock.now_ms()
         while not end.done:
@@ -143,7 +143,7 @@ class RepairController:
             if clock.now_ms() < damaged.retry_at_ms:
                 continue
             if await self._repair_from_any(group, damaged):
-                self._context.disk.remove_folder(f"{PULLED_FOLDER}/{group}")
+                self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
             else:
                 damaged.retry_at_ms = clock.now_ms() + backoff_ms(damaged.attempts, REPAIR_AGAIN_MS, REPAIR_MAX_MS)
                 damaged.attempts += 1
@@ -158,7 +158,7 @@ class RepairController:
             del self._damaged[group]  # this node has left the group
             return True
         for identifier in self._other_voters(membership):
-            source = self._context.directory.find(identifier)
+            source = self._context.address_book.find(identifier)
             if source is None:
                 continue
             try:
@@ -175,10 +175,10 @@ class RepairController:
 
     def _remove_pulled(self, group: GroupId, kept: Node) -> None:
         """Remove what was pulled from other members, because it takes the room for this one's files."""
-        folder = f"{PULLED_FOLDER}/{group}"
-        for name in self._context.disk.list_folder(folder):
+        directory = f"{PULLED_DIRECTORY}/{group}"
+        for name in self._context.disk.list_directory(directory):
             if name != str(kept.identifier):
-                self._context.disk.remove_folder(f"{folder}/{name}")
+                self._context.disk.remove_directory(f"{directory}/{name}")
 
     async def _repair(self, source: Node, group: GroupId) -> None:
         """Pull and check all files before replacing the damaged ones. After a crash, the repair starts again."""
@@ -194,10 +194,10 @@ class RepairController:
         await self._check_source(source, group)
         member = self._groups.get(group)
         if member is not None:
-            member.sealing.needed_from = image.last_index
+            member.flushing.needed_from = image.last_index
         # Members have different files, so what was pulled from another one stays until the repair is over.
-        folder = f"{PULLED_FOLDER}/{group}/{source.identifier}"
-        staged = await pull_snapshot(context, group, image, manifest, folder)
+        directory = f"{PULLED_DIRECTORY}/{group}/{source.identifier}"
+        staged = await pull_snapshot(context, group, image, manifest, directory)
         await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(manifest.format))
         await self._close_replica(group, image.last_index)
         store = self._store_without_damage(group)
@@ -247,7 +247,7 @@ class RepairController:
             raise NotClosed("its log no longer has the entries behind the pulled files")
         if member.raft.is_leader:
             member.step(TransferLeadership())
-        if member.raft.is_leader or member.sealing.is_busy or self._maker.hooks.receiver.is_receiving(group):
+        if member.raft.is_leader or member.flushing.is_busy or self._maker.hooks.receiver.is_receiving(group):
             return False
         damaged = self._damaged[group]
         damaged.recovered, damaged.store = recovered, member.store
@@ -259,19 +259,19 @@ class RepairController:
         return True
 
     def _store_without_damage(self, group: GroupId) -> GroupStore:
-        """Keep the damaged file in another folder. Return the store to fill."""
-        disk, damaged, folder = self._context.disk, self._damaged[group], store_folder(NodeId(group))
+        """Keep the damaged file in another directory. Return the store to fill."""
+        disk, damaged, directory = self._context.disk, self._damaged[group], store_directory(NodeId(group))
         path = damaged.damage.path
-        # The path is the folder if no single file is damaged, for example if the files end before the log begins.
-        if path != folder and disk.exists(path):
-            disk.rename(path, f"{ASIDE_FOLDER}/{path}")
+        # The path is the directory if no single file is damaged, for example if the files end before the log begins.
+        if path != directory and disk.exists(path):
+            disk.rename(path, f"{ASIDE_DIRECTORY}/{path}")
         if damaged.store is not None:
             return damaged.store
-        disk.remove_folder(folder)
-        return self._maker.open_store(folder)
+        disk.remove_directory(directory)
+        return self._maker.open_store(directory)
 
     def _add(self, group: GroupId, store: GroupStore) -> None:
-        header = self._context.directory.find(NodeId(group)) or Node("", 0, NodeId(group), 0)
+        header = self._context.address_book.find(NodeId(group)) or Node("", 0, NodeId(group), 0)
         recovered = self._damaged.pop(group).recovered
         assert recovered is not None, "the replica was closed"
         self._groups.add(self._maker.recovered_data_group(header, recovered, store))

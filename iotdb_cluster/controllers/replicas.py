@@ -32,10 +32,10 @@ def belongs(roster: Roster, record: GroupRecord, node: NodeId) -> bool:
 def is_missing(roster: Roster, record: GroupRecord, node: NodeId, *, had_one: bool) -> bool:
     """True if a node without a replica of the group has to make one. `had_one`: it was a member before.
 
-    A founder must make its replica even if the ring has replaced it already. Until its successor is reported, the
-    group may have no majority without it.
+    An initial member must make its replica even if the ring has replaced it already. Until its successor is reported,
+    the group may have no majority without it.
     """
-    is_counted_on = node in record.founders and node in record.members and not had_one
+    is_counted_on = node in record.initial_members and node in record.members and not had_one
     return is_counted_on or belongs(roster, record, node)
 
 
@@ -115,19 +115,21 @@ class ReplicaController:
         return ContextChanged(meta.raft.last_id, meta.applied, meta.state.tombstones, targets_may_decline)
 
     def _make(self, record: GroupRecord) -> None:
-        """Make a replica; only a founder that never had one starts with the founding entry."""
+        """Make a replica; only an initial member that never had one starts with the bootstrap entry."""
         context = self._context
         group = GroupId(record.header.identifier)
-        is_founder = context.me.identifier in record.founders and context.runtime.journal.mark_of(group) is None
-        if is_founder:
-            member = self._maker.founded_data_group(record.header, Membership(record.founders))
+        is_initial_member = (
+            context.me.identifier in record.initial_members and context.runtime.journal.mark_of(group) is None
+        )
+        if is_initial_member:
+            member = self._maker.bootstrapped_data_group(record.header, Membership(record.initial_members))
         else:
             member = self._maker.joined_data_group(record.header)
         self._groups.add(member)
         meta_context = self._context_changed()
         if meta_context is not None:
             member.step(meta_context)
-        log.info("replica_made", group=group, as_founder=is_founder)
+        log.info("replica_made", group=group, as_founder=is_initial_member)
 
     def _is_settled(self, roster: Roster, member: DataGroupMember) -> bool:
         """Drop the replica if no majority needs it. False if that is not certain yet, or if it has to wait."""
@@ -136,7 +138,7 @@ class ReplicaController:
             return True
         # The leader must hand over first, unless the group has ended.
         is_needed = member.raft.is_leader and record is not None
-        is_busy = member.sealing.is_busy or self._maker.hooks.receiver.is_receiving(member.group)
+        is_busy = member.flushing.is_busy or self._maker.hooks.receiver.is_receiving(member.group)
         if is_busy or is_needed or not may_drop(roster, NodeId(member.group), member.raft):
             return False
         witnesses = [node.identifier for node in roster.nodes] if record is None else record.members

@@ -61,7 +61,7 @@ class MetaReports:
             for payload in payloads:
                 context.runtime.propose(META_GROUP, Proposal((payload,), (None,)))
             return
-        leader = None if meta.raft.leader is None else context.directory.find(meta.raft.leader)
+        leader = None if meta.raft.leader is None else context.address_book.find(meta.raft.leader)
         if leader is not None:
             context.peers.report(leader, [plan_of(payload) for payload in payloads])
 

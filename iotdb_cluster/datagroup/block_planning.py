@@ -63,7 +63,7 @@ class BlockPlanner:
     """Prepares one block. `known` holds the applied series of its devices."""
 
     def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
-        self._group = plan.storage_group
+        self._group = plan.database
         self._block = plan.block
         self._kinds, self._kind_of = known
         self._auto_create = auto_create

@@ -76,7 +76,7 @@ def apply_change(store: GroupStore, slots: HeldSlots, entry_id: EntryId, change:
         new = [slot for path in slots.adopt(change) for slot in slots.states.names.slots_of(path)]
         _release(store, slots, entry_id, [slot for slot in new if not slots.states.state_of(slot).is_held])
     elif isinstance(change, CloseFile):
-        store.close_file(entry_id, change.storage_group)
+        store.close_file(entry_id, change.database)
     elif isinstance(change, RoutedPlan):
         named, generations, plan = change
         slots.check(plan, named)
@@ -100,10 +100,10 @@ def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: Gr
 
 
 def installed_content(step: GroupStep, slots: GroupSlots, changed: Collection[Slot]) -> MoveContent:
-    """The storage groups of an install entry in the slots that it has changed."""
+    """The databases of an install entry in the slots that it has changed."""
     content, wanted = MoveContent.decode(step.content), set(changed)
-    moved = [group for group in content.storage_groups if not wanted.isdisjoint(slots.names.slots_of(group.path))]
-    return replace(content, storage_groups=tuple(moved))
+    moved = [group for group in content.databases if not wanted.isdisjoint(slots.names.slots_of(group.path))]
+    return replace(content, databases=tuple(moved))
 
 
 def _release(store: GroupStore, slots: HeldSlots, entry_id: EntryId, gone: Collection[Slot]) -> None:
@@ -111,4 +111,4 @@ def _release(store: GroupStore, slots: HeldSlots, entry_id: EntryId, gone: Colle
         if buckets and slots.states.held(path):
             store.release_buckets(entry_id, path, buckets)
         else:
-            store.release_storage_groups(entry_id, [path])
+            store.release_databases(entry_id, [path])

@@ -1,4 +1,4 @@
-"""Seals and compacts the store of a data group in the background, and shortens its log."""
+"""Flushes and compacts the store of a data group in the background, and shortens its log."""
 
 from collections.abc import Callable, Mapping
 from typing import Protocol
@@ -14,7 +14,7 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Compact, Event
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.jobs.flush import Job, SealJob
+from iotdb_cluster.timeseries.jobs.flush import FlushJob, Job
 from iotdb_cluster.types.buckets import Cut
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
 
@@ -24,19 +24,19 @@ AWAITED_FACTOR = 10
 AWAITED_MS = 4 * 3_600_000
 """After this time, a follower that is off counts as dead."""
 
-QUICK_SEAL_BYTES = 4 * MIB
+QUICK_FLUSH_BYTES = 4 * MIB
 
-WORTH_SEAL_BYTES = MIB
-"""A seal is worth it if it removes so many bytes of files, such as those of an expired partition."""
+WORTH_FLUSH_BYTES = MIB
+"""A flush is worth it if it removes so many bytes of files, such as those of an expired partition."""
 
 FOLD_DELAY_MS = 2_000
-"""Folds begin this long after a seal. So they do not slow down an import, and take a burst of late points at once."""
+"""Folds begin this long after a flush. So they do not slow down an import, and take a burst of late points at once."""
 
 FOLD_SHARE, FOLD_BURST_MS = 20, 600_000
 """Folds may run for ten minutes without a pause, but on average for a 20th of the time."""
 
 PHASES = 3
-"""The replicas of a group seal at this many different times."""
+"""The replicas of a group flush at this many different times."""
 
 
 class Member(snapshots.Member, Protocol):
@@ -54,7 +54,7 @@ class Member(snapshots.Member, Protocol):
         """Return once everything up to `index` is applied."""
 
 
-class Sealer:
+class Flusher:
     """Runs one job at a time. Its methods are called in a turn, unless they say otherwise."""
 
     def __init__(
@@ -65,7 +65,7 @@ class Sealer:
         cluster_format: Callable[[], int],
         cuts: Callable[[GroupId], Mapping[str, Cut]],
     ) -> None:
-        """`is_fence_up` returns True while writers wait behind a fence. Then the seal that they need comes first."""
+        """`is_fence_up` returns True while writers wait behind a fence. Then the flush that they need comes first."""
         self._member = member
         self._sender = sender
         self._is_fence_up = is_fence_up
@@ -74,15 +74,15 @@ class Sealer:
         self._job: Job | None = None
         self._is_requested = False
         self._is_in_step = True
-        """True if the other replicas probably began their last seal at the same time, or if none has sealed yet."""
+        """True if the other replicas probably began their last flush at the same time, or if none has flushed yet."""
         self._filling_since_ms: int | None = None
         self._waiters: list[tuple[LogIndex, Pending[None]]] = []
         self._may_compact = self._may_fold = True
         """False after a check found nothing to compact, until the next job ends. A check reads the list of files."""
         self._checked_room = 0
         """The bytes that a compaction could use at the last check."""
-        self._sealed_at_ms = self._folds_paid_at_ms = member.context.clock.now_ms()
-        """When the last seal ended, and when all folds so far will be within their share of the time."""
+        self._flushed_at_ms = self._folds_paid_at_ms = member.context.clock.now_ms()
+        """When the last flush ended, and when all folds so far will be within their share of the time."""
         self.needed_from: LogIndex | None = None
         """The entry up to which a repair of this replica pulls files. It needs the log from there on."""
 
@@ -108,7 +108,7 @@ class Sealer:
         self._may_compact |= store.needs_cut and member.room.spare_bytes() > self._checked_room
         log_bytes = member.raft.log.bytes_behind(store.covered.index)
         too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
-        # The log also holds the points in memory. They alone must not cause a seal before memory is full.
+        # The log also holds the points in memory. They alone must not cause a flush before memory is full.
         is_due = too_long or log_bytes >= (settings.memtable_limit_mb + settings.log_keep_mb) * MIB
         worth_bytes = self._worth()
         is_early = self._is_in_step and worth_bytes is not None and self._has_filled_own_share()
@@ -117,12 +117,12 @@ class Sealer:
             or is_due
             or is_early
             or (self._is_memory_old() and worth_bytes is not None)
-            or store.wants_seal(has_time=self._has_time_to_seal(), worth_bytes=worth_bytes)
+            or store.wants_flush(has_time=self._has_time_to_flush(), worth_bytes=worth_bytes)
         ):
             self._is_in_step = not is_early and store.memory_bytes <= store.memtable_limit_bytes
-            # Writers may wait for this seal, so it must not wait for that of another group.
+            # Writers may wait for this flush, so it must not wait for that of another group.
             is_urgent = self._is_requested and self._is_fence_up()
-            job = store.begin_seal(member.applied, self._context_bytes())
+            job = store.begin_flush(member.applied, self._context_bytes())
             self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
             self._is_requested, self._filling_since_ms = False, None
         elif not self._is_fence_up():
@@ -136,11 +136,11 @@ class Sealer:
             if cut is not None:
                 self.run(cut, lambda: self._finish(cut))
 
-    def _has_time_to_seal(self) -> bool:
+    def _has_time_to_flush(self) -> bool:
         """False while writers wait behind a fence, unless that fence is here and its move waits for a cut.
 
-        The cut may need a seal that was put off. A move takes the files of the manifest, but compaction skips a storage
-        group that was dropped, or got files by an install, since the last seal.
+        The cut may need a flush that was put off. A move takes the files of the manifest, but compaction skips a
+        database that was dropped, or got files by an install, since the last flush.
         """
         member = self._member
         return not self._is_fence_up() or (member.store.needs_cut and member.moves.has_fence)
@@ -153,7 +153,7 @@ class Sealer:
     def _compact(self) -> None:
         member, clock = self._member, self._member.context.clock
         now_ms = clock.now_ms()
-        due_ms = max(self._sealed_at_ms + FOLD_DELAY_MS, self._folds_paid_at_ms - FOLD_SHARE * FOLD_BURST_MS)
+        due_ms = max(self._flushed_at_ms + FOLD_DELAY_MS, self._folds_paid_at_ms - FOLD_SHARE * FOLD_BURST_MS)
         may_fold = self._may_fold and now_ms >= due_ms
         if not (self._may_compact or may_fold):
             return
@@ -170,23 +170,23 @@ class Sealer:
         self.run(job, finish)
 
     def request(self) -> None:
-        """Seal after this turn, even if no limit is reached."""
+        """Flush after this turn, even if no limit is reached."""
         self._is_requested = True
 
-    async def seal_up_to(self, index: LogIndex, deadline: Deadline) -> None:
-        """Seal, and wait until the files contain everything up to `index`. For any thread."""
+    async def flush_up_to(self, index: LogIndex, deadline: Deadline) -> None:
+        """Flush, and wait until the files contain everything up to `index`. For any thread."""
         await self._member.wait_applied(index, deadline)
-        sealed: Pending[None] = Pending()
+        flushed: Pending[None] = Pending()
 
         def ask() -> None:
             if self._member.store.covered.index >= index:
-                sealed.resolve(None)
+                flushed.resolve(None)
             else:
-                self._waiters.append((index, sealed))
+                self._waiters.append((index, flushed))
                 self._is_requested = True
 
         self._member.context.runtime.call_soon(ask)
-        await sealed.within(deadline, OutcomeUnknown(f"the files did not reach entry {index} in time"))
+        await flushed.within(deadline, OutcomeUnknown(f"the files did not reach entry {index} in time"))
 
     def run(self, job: Job, finish: Callable[[], None], *, is_urgent: bool = False) -> None:
         """Run a job in the background, then call `finish` in a turn. A fault stops the node."""
@@ -220,16 +220,16 @@ class Sealer:
         return context.clock.now_ms() - self._filling_since_ms >= context.settings.flush_interval_s * 1_000
 
     @property
-    def is_quick_to_seal(self) -> bool:
-        """True if a seal is useful, takes only a moment, and has room on the disk."""
+    def is_quick_to_flush(self) -> bool:
+        """True if a flush is useful, takes only a moment, and has room on the disk."""
         return (
-            not self.is_busy and 0 < self._member.store.memory_bytes <= QUICK_SEAL_BYTES and self._worth() is not None
+            not self.is_busy and 0 < self._member.store.memory_bytes <= QUICK_FLUSH_BYTES and self._worth() is not None
         )
 
     def _has_filled_own_share(self) -> bool:
-        """True if this replica should seal now, to get out of step with the others.
+        """True if this replica should flush now, to get out of step with the others.
 
-        A seal slows a node down. All replicas get the same points, so their memories would be full at the same time.
+        A flush slows a node down. All replicas get the same points, so their memories would be full at the same time.
         """
         member, store = self._member, self._member.store
         filled = PHASES * store.memory_bytes // store.memtable_limit_bytes
@@ -240,24 +240,24 @@ class Sealer:
         return filled >= PHASES - rank % PHASES
 
     def _worth(self) -> int | None:
-        """How much disk a seal must free to be worth it. None if it might fill the disk, which would stop the node."""
+        """How much disk a flush must free to be worth it. None if it might fill the disk, which would stop the node."""
         room, store = self._member.room, self._member.store
         if room.free_bytes() < 2 * store.memory_bytes + MIB:
             return None
-        return 0 if room.is_short else min(WORTH_SEAL_BYTES, store.memtable_limit_bytes)
+        return 0 if room.is_short else min(WORTH_FLUSH_BYTES, store.memtable_limit_bytes)
 
     def _finish(self, job: Job) -> None:
-        if isinstance(job, SealJob):
-            self._sealed_at_ms = self._member.context.clock.now_ms()
+        if isinstance(job, FlushJob):
+            self._flushed_at_ms = self._member.context.clock.now_ms()
         job.finish()
         self._shorten_log()
         self._sender.send_waiting(self._member)
         waiters, self._waiters = self._waiters, []
-        for index, sealed in waiters:
+        for index, flushed in waiters:
             if self._member.store.covered.index >= index:
-                sealed.resolve(None)
+                flushed.resolve(None)
             else:
-                self._waiters.append((index, sealed))
+                self._waiters.append((index, flushed))
                 self._is_requested = True
 
     def _shorten_log(self) -> None:

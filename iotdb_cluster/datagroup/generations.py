@@ -6,7 +6,7 @@ from typing import assert_never
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.errors import MetadataRefused, SlotMoving
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.types.block import storage_group_runs
+from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.generations import Named, named
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.plans import (
@@ -36,7 +36,7 @@ def check_generations(store: GroupStore, slots: HeldSlots, plan: Plan, generatio
         return
     if isinstance(plan, DeleteStorageGroupPlan):
         # There is nothing to purge. As in a group that never had the database, it must not be sent again.
-        raise MetadataRefused(f"this generation of {plan.path} is not a storage group here")
+        raise MetadataRefused(f"this generation of {plan.path} is not a database here")
     raise other_generation()
 
 
@@ -49,12 +49,12 @@ def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
     match plan:
         case InsertPlan() | TabletPlan():
             return (slots.owner(plan.device or "") or "",)
-        case BlockPlan() if plan.storage_group == ROOT:
-            return [owner for owner, _, _ in storage_group_runs(plan.block.devices, slots.owner) if owner]
+        case BlockPlan() if plan.database == ROOT:
+            return [owner for owner, _, _ in database_runs(plan.block.devices, slots.owner) if owner]
         case BlockPlan() | CreateSeriesPlan():
-            return (plan.storage_group,)
+            return (plan.database,)
         case DeletePlan() | DeleteTimeseriesPlan():
-            return slots.storage_groups_met(plan.path)
+            return slots.databases_met(plan.path)
         case CreateTimeseriesPlan() | ChangePropertiesPlan():
             return (slots.owner(plan.path) or "",)
         case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan() | ExpirePlan() | TakeChangesPlan():

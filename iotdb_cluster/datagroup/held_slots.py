@@ -7,7 +7,7 @@ from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.partition.moves import Adoption, GroupSlots
 from iotdb_cluster.payloads.moves import GroupStep, encode_group_slots, read_group_slots
 from iotdb_cluster.payloads.reader import PayloadReader
-from iotdb_cluster.types.block import storage_group_runs
+from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.membership import Membership
@@ -31,14 +31,14 @@ from iotdb_cluster.types.plans import (
 
 
 class HeldSlots:
-    """`states` is immutable, so any thread may read it. `founded` are the slots of a new group."""
+    """`states` is immutable, so any thread may read it. `bootstrapped` are the slots of a new group."""
 
     def __init__(
-        self, founded: Iterable[Slot], has_storage_group: Callable[[str], bool], storage_groups: Callable[[], list[str]]
+        self, bootstrapped: Iterable[Slot], has_database: Callable[[str], bool], databases: Callable[[], list[str]]
     ) -> None:
-        self.states = GroupSlots.founded(founded)
-        self._has_storage_group = has_storage_group
-        self._storage_groups = storage_groups
+        self.states = GroupSlots.bootstrapped(bootstrapped)
+        self._has_database = has_database
+        self._databases = databases
         self.is_untouched = True
         """True while no move has changed the slots of this group, and no database is spread."""
 
@@ -65,9 +65,9 @@ class HeldSlots:
         return self.states.names.spread[known:]
 
     def in_slots(self, slots: Iterable[Slot]) -> dict[str, Buckets | None]:
-        """The storage groups here that have some of these slots. Spread ones come with those buckets."""
+        """The databases here that have some of these slots. Spread ones come with those buckets."""
         wanted, names = set(slots), self.states.names
-        found = (path for path in self._storage_groups() if not wanted.isdisjoint(names.slots_of(path)))
+        found = (path for path in self._databases() if not wanted.isdisjoint(names.slots_of(path)))
         return {path: names.buckets_in(path, wanted) for path in found}
 
     def check(self, plan: Plan, named: Sequence[Slot] = ()) -> None:
@@ -77,31 +77,31 @@ class HeldSlots:
             case InsertPlan() | TabletPlan():
                 if plan.device:
                     self._check_owner(plan.device, named)
-            case BlockPlan() if plan.storage_group == ROOT:
-                for _, low, _ in storage_group_runs(plan.block.devices, self.owner):
+            case BlockPlan() if plan.database == ROOT:
+                for _, low, _ in database_runs(plan.block.devices, self.owner):
                     self._check_owner(plan.block.devices[low], named)
             case BlockPlan() | CreateSeriesPlan():
-                self.check_storage_group(plan.storage_group, named)
+                self.check_database(plan.database, named)
             case SetStorageGroupPlan():
-                self.check_storage_group(plan.path, named)
+                self.check_database(plan.path, named)
             case DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan():
                 # They change all that the group has of a database.
-                self.check_storage_group(plan.path, named)
+                self.check_database(plan.path, named)
                 check_served(self.states, None, self.states.held(plan.path))
             case CreateTimeseriesPlan() | ChangePropertiesPlan():
                 self._check_owner(plan.path, named)
             case DeletePlan() | DeleteTimeseriesPlan():
-                matching = self.storage_groups_met(plan.path)
+                matching = self.databases_met(plan.path)
                 for path in matching:
-                    self.check_storage_group(path, named)
+                    self.check_database(path, named)
                 if not matching and not self.is_untouched:
-                    # The leader found a match before it proposed this. The storage group has moved away since.
-                    raise SlotMoving(f"no storage group of this data group holds {plan.path} any more")
+                    # The leader found a match before it proposed this. The database has moved away since.
+                    raise SlotMoving(f"no database of this data group holds {plan.path} any more")
 
-    def storage_groups_met(self, pattern: str) -> list[str]:
-        """The storage groups here that can have matches."""
+    def databases_met(self, pattern: str) -> list[str]:
+        """The databases here that can have matches."""
         parsed = Pattern.parse(pattern)
-        return [path for path in self._storage_groups() if parsed.may_match_below(nodes_of(path))]
+        return [path for path in self._databases() if parsed.may_match_below(nodes_of(path))]
 
     def deleted_buckets(self, plan: Plan, named: Sequence[Slot]) -> Buckets | None:
         """The buckets that a delete is limited to. None if the group has no others."""
@@ -110,36 +110,36 @@ class HeldSlots:
             return None
         return self.states.names.buckets_in(path, named)
 
-    def check_storage_group(self, path: str, named: Sequence[Slot] = ()) -> None:
+    def check_database(self, path: str, named: Sequence[Slot] = ()) -> None:
         check_served(self.states, path, named)
 
     def _check_owner(self, path: str, named: Sequence[Slot]) -> None:
         owner = self.owner(path)
         if owner is None:
-            raise SlotMoving(f"no storage group of this data group is above {path}")
-        self.check_storage_group(owner, named)
+            raise SlotMoving(f"no database of this data group is above {path}")
+        self.check_database(owner, named)
 
     def owner(self, path: str) -> str | None:
         end = len(path)
         while end > len(ROOT):
-            if self._has_storage_group(path[:end]):
+            if self._has_database(path[:end]):
                 return path[:end]
             end = path.rfind(".", 0, end)
         return None
 
 
-def check_served(states: GroupSlots, storage_group: str | None, named: Sequence[Slot]) -> None:
-    """Raise `SlotMoving` unless a group serves the slots of a storage group, or without one all `named` slots.
+def check_served(states: GroupSlots, database: str | None, named: Sequence[Slot]) -> None:
+    """Raise `SlotMoving` unless a group serves the slots of a database, or without one all `named` slots.
 
     A plan that names no slot of a spread database needs all of them, because its sender knows of no buckets.
     """
-    slots = named if storage_group is None else states.names.slots_of(storage_group)
-    if storage_group is not None and named:
+    slots = named if database is None else states.names.slots_of(database)
+    if database is not None and named:
         at = bisect_left(named, slots[0])
         slots = () if at < len(named) and named[at] in slots else slots
     for slot in slots:
         if not states.state_of(slot).is_serving:
-            of = storage_group or "a spread database"
+            of = database or "a spread database"
             raise SlotMoving(f"slot {slot} of {of} moves or has moved: this data group does not serve it")
 
 

@@ -13,7 +13,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.blocks import chosen_rows
 from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
 from iotdb_cluster.datagroup.entries import Change, apply_change, decode_entry
-from iotdb_cluster.datagroup.flushing import Sealer
+from iotdb_cluster.datagroup.flushing import Flusher
 from iotdb_cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.datagroup.moves import GroupMoveState
@@ -55,8 +55,8 @@ from iotdb_cluster.types.plans import BlockPlan
 
 log = structlog.get_logger()
 
-MOVE_SEAL_BYTES = 8 * MIB
-"""A bulk copy seals first only if this much is in memory, because every seal creates small files."""
+MOVE_FLUSH_BYTES = 8 * MIB
+"""A bulk copy flushes first only if this much is in memory, because every flush creates small files."""
 
 OFFER_WAIT_S = 2
 
@@ -66,10 +66,10 @@ CALL_MAX_BYTES = 4_096
 
 @dataclass(frozen=True, slots=True)
 class NodeHooks:
-    storage_group_of: Callable[[str], str | None]
-    """Returns the storage group of a path, according to the applied meta log."""
+    database_of: Callable[[str], str | None]
+    """Returns the database of a path, according to the applied meta log."""
     generation_of: Callable[[str], Generation | None]
-    """Returns the generation of a storage group there, or None if it does not exist."""
+    """Returns the generation of a database there, or None if it does not exist."""
     slot_map: Callable[[], SlotMap]
     cuts: Callable[[GroupId], Mapping[str, Cut]]
     """How a group must divide its files for the planned moves."""
@@ -96,18 +96,18 @@ class DataGroupMember(RaftMember):
         raft: Raft,
         store: GroupStore,
         hooks: NodeHooks,
-        founding_slots: Sequence[Slot],
+        bootstrap_slots: Sequence[Slot],
     ) -> None:
         super().__init__(context, GroupId(header.identifier), header, raft)
         self.store = store
-        self.slots = HeldSlots(founding_slots, store.has_storage_group, store.storage_groups)
+        self.slots = HeldSlots(bootstrap_slots, store.has_database, store.databases)
         if store.context:
             self.slots.restore(store.context)
         self.applied = max(self.applied, store.covered)
         self._planner = Planner(
-            holds_storage_group=store.has_storage_group,
+            holds_database=store.has_database,
             matches=lambda pattern: bool(store.series(pattern)),
-            storage_group_of=hooks.storage_group_of,
+            database_of=hooks.database_of,
             auto_create=context.settings.enable_auto_create_schema,
             known_series=store.known_series,
             has_series=store.has_series,
@@ -118,13 +118,13 @@ class DataGroupMember(RaftMember):
         self._offering = Lock()
         self.installs = LoggedInstalls(raft.log)
         self.room = DiskRoom(context, self.group)
-        self.sealing = Sealer(self, hooks.sender, hooks.is_fence_up, self._format, hooks.cuts)
+        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, self._format, hooks.cuts)
         self.moves = GroupMoveState(
             self,
             self.slots,
             hooks.sender,
-            hooks.storage_group_of,
-            self.sealing.request,
+            hooks.database_of,
+            self.flushing.request,
             partial(hooks.install_wanted, self.group),
         )
 
@@ -142,12 +142,12 @@ class DataGroupMember(RaftMember):
             return [moving[position] if position in moving else next(served_outcomes) for position in range(len(plans))]
         prepared = self._planner.prepare(plans, self.room.refusal(self.raft), self.plan_kind)
         if prepared.may_be_behind():
-            # The node that sent the plan may know a newer storage group, and a new leader may not have applied all
+            # The node that sent the plan may know a newer database, and a new leader may not have applied all
             # acknowledged entries. So catch up with both logs, then prepare the plans again.
             await self._hooks.meta_catch_up(deadline)
             await self.wait_applied(await self.local_read_index(deadline), deadline)
             if self.moves.refusals(plans):
-                return await self.execute(plans, deadline)  # the storage group has moved away
+                return await self.execute(plans, deadline)  # the database has moved away
             prepared = self._planner.prepare(plans, self.room.refusal(self.raft), self.plan_kind)
         applied = await self._propose_prepared(prepared, deadline) if prepared.payloads else []
         outcomes = prepared.outcomes(applied)
@@ -173,7 +173,7 @@ class DataGroupMember(RaftMember):
         slots, data = named_slots(data)
         generations, offset = named_generations(data)
         plan = cast(BlockPlan, decode_plan(data, offset))
-        again = encode_plan(BlockPlan(plan.storage_group, chosen_rows(plan.block, np.array(rows))))
+        again = encode_plan(BlockPlan(plan.database, chosen_rows(plan.block, np.array(rows))))
         found: Outcome
         try:
             (found,) = await self.execute([in_slots(slots, of_generations(generations, again))], deadline)
@@ -190,14 +190,14 @@ class DataGroupMember(RaftMember):
         return RowsNotWritten(refusals) if refusals else None
 
     async def _propose_prepared(self, prepared: Prepared, deadline: Deadline) -> list[Outcome]:
-        """Propose payloads. They create and delete storage groups in the order of the meta log.
+        """Propose payloads. They create and delete databases in the order of the meta log.
 
-        The meta group deletes a storage group first. This node applies that before it proposes the deletion here, and
+        The meta group deletes a database first. This node applies that before it proposes the deletion here, and
         it proposes a creation only while its generation lives. So a creation never follows the deletion. A leader
         of an earlier term cannot append any more, and a leader of a later term asks the meta group again.
         """
-        term, created = self.raft.term, prepared.storage_groups
-        if created or prepared.deletes_storage_group:
+        term, created = self.raft.term, prepared.databases
+        if created or prepared.deletes_database:
             await self._hooks.meta_catch_up(deadline)
         if not created:
             return await self.propose(prepared.payloads, deadline, prepared.plans)
@@ -205,14 +205,14 @@ class DataGroupMember(RaftMember):
         self.context.runtime.call_soon(lambda: self._propose_creation(created, term, proposal))
         return await self.outcomes_of(proposal, deadline)
 
-    def _propose_creation(self, storage_groups: Mapping[str, Generation], term: Term, proposal: Proposal) -> None:
-        gone = sorted(path for path, created in storage_groups.items() if self._hooks.generation_of(path) != created)
+    def _propose_creation(self, databases: Mapping[str, Generation], term: Term, proposal: Proposal) -> None:
+        gone = sorted(path for path, created in databases.items() if self._hooks.generation_of(path) != created)
         spread, adopted = self._hooks.slot_map().is_spread, self.slots.states.names.is_spread
-        if any(spread(path) and not adopted(path) for path in storage_groups):
+        if any(spread(path) and not adopted(path) for path in databases):
             # The plan may come from a node that took the slot of the name for the place of all devices.
             proposal.pending.fail(NotLeader("a new database is being spread; the call had no effect", self.raft.leader))
         elif gone or not self.raft.is_leader or self.raft.term != term:
-            why = f"{gone[0]} is no longer a storage group" if gone else "this member does not lead the group any more"
+            why = f"{gone[0]} is no longer a database" if gone else "this member does not lead the group any more"
             proposal.pending.fail(NotLeader(f"{why}; the call had no effect", self.raft.leader))
         else:
             self.context.runtime.propose(self.group, proposal)
@@ -287,11 +287,11 @@ class DataGroupMember(RaftMember):
 
     def after_turn(self, now_ms: int) -> None:
         self.room.report_to(self.raft.leader, now_ms)
-        self.sealing.after_turn()
+        self.flushing.after_turn()
 
-    def seal_soon(self) -> None:
-        """Seal after this turn, even if no limit is reached. For any thread."""
-        self.context.runtime.call_soon(self.sealing.request)
+    def flush_soon(self) -> None:
+        """Flush after this turn, even if no limit is reached. For any thread."""
+        self.context.runtime.call_soon(self.flushing.request)
 
     # -- snapshots ---------------------------------------------------------------------------------------------------
 
@@ -320,14 +320,14 @@ class DataGroupMember(RaftMember):
         except RequestError as refusal:
             installed.fail(refusal)
             return
-        if self.sealing.is_busy:
-            installed.fail(Busy("the store is being sealed or compacted: send the snapshot again"))
+        if self.flushing.is_busy:
+            installed.fail(Busy("the store is being flushed or compacted: send the snapshot again"))
             return
         self.check_snapshot(manifest.covered)
         self._hooks.require_format(manifest.format)
         job = self.store.begin_install(manifest, staged)
         self.suspend()
-        self.sealing.run(job, lambda: self._finish_install(job, manifest, installed))
+        self.flushing.run(job, lambda: self._finish_install(job, manifest, installed))
 
     def _finish_install(self, job: Job, manifest: Manifest, installed: Pending[None]) -> None:
         # Queries in other threads must not take content that was replaced for series without points.
@@ -349,14 +349,14 @@ class DataGroupMember(RaftMember):
 
     async def slots_snapshot(self, slots: Sequence[int], deadline: Deadline) -> dict[int, bytes]:
         """The series and files of each of these slots, for `pullSnapshot`."""
-        await self.sealing.seal_up_to(await self.local_read_index(deadline), deadline)
+        await self.flushing.flush_up_to(await self.local_read_index(deadline), deadline)
         snapshot = self.store.snapshot(self.slots.in_slots(slots))
         self._hooks.sender.offer(self, snapshot)
         return {slot: encode_file_snapshot(files) for slot, files in file_snapshots(snapshot, self.context.me)}
 
     async def offer_store(self, at_least: LogIndex, deadline: Deadline) -> bytes:
         """Offer the files of a snapshot that reaches at least `at_least`, and return the snapshot."""
-        await self.sealing.seal_up_to(at_least, deadline)
+        await self.flushing.flush_up_to(at_least, deadline)
         snapshot = self.store.snapshot()
         self._hooks.sender.offer(self, snapshot)
         return self._hooks.sender.encoded(snapshot)
@@ -378,7 +378,7 @@ class DataGroupMember(RaftMember):
     ) -> tuple[MoveContent, tuple[str, ...]]:
         """Offer the files of a move. Return its content, and the path of each file for `readFile`.
 
-        A member of the target offers the files that it has pulled. A member of the source offers its sealed files. With
+        A member of the target offers the files that it has pulled. A member of the source offers its data files. With
         `fenced`, they contain everything up to the fence of this move. Raise `Busy` if the files are not ready.
         """
         number, slots = record.move.number, record.move.slots
@@ -393,9 +393,9 @@ class DataGroupMember(RaftMember):
             return MoveContent(self.applied), ()
         self.store.check_cut(self.slots.in_slots(slots))
         if fenced:
-            await self.sealing.seal_up_to(self.moves.fence_index(number), deadline)
-        elif self.store.memory_bytes >= MOVE_SEAL_BYTES:
-            await self.sealing.seal_up_to(self.applied.index, deadline)
+            await self.flushing.flush_up_to(self.moves.fence_index(number), deadline)
+        elif self.store.memory_bytes >= MOVE_FLUSH_BYTES:
+            await self.flushing.flush_up_to(self.applied.index, deadline)
         if not self._offering.acquire(timeout=OFFER_WAIT_S):
             # Callers give up and ask again. Their calls would pile up, and leave no time for anything else.
             raise Busy(f"the data group of header {self.group} is making another offer")
@@ -404,5 +404,5 @@ class DataGroupMember(RaftMember):
         finally:
             self._offering.release()
         self.moves.offer(record.move, offer.snapshot)
-        paths_here = {file.folder_path: file.path for file in offer.snapshot.files}
-        return offer.content, tuple(paths_here[file.folder_path] for file in offer.content.files)
+        paths_here = {file.directory_path: file.path for file in offer.snapshot.files}
+        return offer.content, tuple(paths_here[file.directory_path] for file in offer.content.files)

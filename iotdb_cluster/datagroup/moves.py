@@ -34,16 +34,16 @@ class GroupMoveState:
         member: Member,
         slots: HeldSlots,
         sender: SnapshotSender,
-        storage_group_of: Callable[[str], str | None],
-        seal: Callable[[], None],
+        database_of: Callable[[str], str | None],
+        flush: Callable[[], None],
         install_wanted: Callable[[GroupStep], None],
     ) -> None:
         """`install_wanted` is called for an install entry whose files are not here yet."""
         self._member = member
         self._slots = slots
         self._sender = sender
-        self._storage_group_of = storage_group_of
-        self._seal = seal
+        self._database_of = database_of
+        self._flush = flush
         self._install_wanted = install_wanted
         self._fences: dict[int, LogIndex] = {}
         """The log index of each fence applied since the start, by move."""
@@ -64,7 +64,7 @@ class GroupMoveState:
         try:
             named, plan = named_slots(data)
             check_served(states, None, named)
-            check_served(states, self._storage_group_of(target_of(plan)[1]), named)
+            check_served(states, self._database_of(target_of(plan)[1]), named)
         except SlotMoving as moving:
             return moving
         except RequestError:
@@ -97,20 +97,20 @@ class GroupMoveState:
             self._sender.withdraw(offer)
 
     def _note_fence(self, index: LogIndex, step: GroupStep, *, has_content: bool) -> None:
-        """Remember the index of a fence. The leader seals at once, because writers wait for the copy."""
+        """Remember the index of a fence. The leader flushes at once, because writers wait for the copy."""
         if step.kind is not MoveStep.FENCE:
             self._fences.pop(step.move, None)
             return
         self._fences.setdefault(step.move, index)
         if has_content and self._member.raft.is_leader:
-            self._seal()
+            self._flush()
 
     @property
     def has_fence(self) -> bool:
         return any(state.is_fenced for _, _, state in self._slots.states.runs)
 
     def fence_index(self, move: int) -> LogIndex:
-        """The log index that the sealed files must cover to contain everything before the fence of a move."""
+        """The log index that the data files must cover to contain everything before the fence of a move."""
         # If the fence was applied before the start, the files cover it.
         return self._fences.get(move, self._member.store.covered.index)
 

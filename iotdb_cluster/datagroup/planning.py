@@ -57,18 +57,18 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.BATCHINSERT: paths.check_device,
     PlanKind.DELETE: paths.check_pattern,
     PlanKind.DELETE_BETWEEN: paths.check_pattern,
-    PlanKind.SET_STORAGE_GROUP: paths.check_storage_group,
+    PlanKind.SET_STORAGE_GROUP: paths.check_database,
     PlanKind.CREATE_TIMESERIES: paths.check_series,
-    PlanKind.CREATE_SERIES: paths.check_storage_group,
-    PlanKind.COPY_SERIES: paths.check_storage_group,
+    PlanKind.CREATE_SERIES: paths.check_database,
+    PlanKind.COPY_SERIES: paths.check_database,
     PlanKind.CHANGE_PROPERTIES: paths.check_series,
     PlanKind.DELETE_TIMESERIES: paths.check_pattern,
-    PlanKind.DELETE_STORAGE_GROUP: paths.check_storage_group,
-    PlanKind.SET_TTL: paths.check_storage_group,
-    PlanKind.EXPIRE: paths.check_storage_group,
-    PlanKind.EXPIRE_DEVICES: paths.check_storage_group,
-    PlanKind.TAKE_CHANGES: paths.check_storage_group,
-    PlanKind.BLOCK: paths.check_storage_group,
+    PlanKind.DELETE_STORAGE_GROUP: paths.check_database,
+    PlanKind.SET_TTL: paths.check_database,
+    PlanKind.EXPIRE: paths.check_database,
+    PlanKind.EXPIRE_DEVICES: paths.check_database,
+    PlanKind.TAKE_CHANGES: paths.check_database,
+    PlanKind.BLOCK: paths.check_database,
 }
 
 
@@ -89,7 +89,7 @@ class PlannedBlock:
 class Prepared:
     """The payloads for a batch of plans. None is larger than `entry_max_bytes`.
 
-    `results[i]` is the position of the payload for plan i, or the error that refused it. `storage_groups` are those
+    `results[i]` is the position of the payload for plan i, or the error that refused it. `databases` are those
     that this batch creates, with their generations. Later plans of the batch may use them.
     """
 
@@ -98,8 +98,8 @@ class Prepared:
     payloads: list[Payload] = field(default_factory=list)
     plans: list[object | None] = field(default_factory=list)
     results: list[int | RequestError | PlannedBlock] = field(default_factory=list)
-    storage_groups: dict[str, Generation] = field(default_factory=dict)
-    deletes_storage_group: bool = False
+    databases: dict[str, Generation] = field(default_factory=dict)
+    deletes_database: bool = False
     slots: tuple[Slot, ...] = ()
     """The slots that the current plan names. The entries that it needs name them, too."""
     generations: Named = ()
@@ -160,16 +160,16 @@ _DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan
 class Planner:
     """Prepares plans of one data group according to its applied schema."""
 
-    holds_storage_group: Callable[[str], bool]
+    holds_database: Callable[[str], bool]
     matches: Callable[[str], bool]
-    storage_group_of: Callable[[str], str | None]
+    database_of: Callable[[str], str | None]
     auto_create: bool
     known_series: Callable[[tuple[str, ...]], DeviceKinds] = lambda devices: device_kinds([{}] * len(devices))
     has_series: Callable[[InsertPlan | BlockPlan], bool] = lambda _: False
     """True if each value of an insert has its series. Then there is nothing to plan."""
     entry_max_bytes: int = 1 << 31
     generation_of: Callable[[str], Generation | None] = lambda _: OLD_GENERATION
-    """The generation of a result of `storage_group_of`. Both follow the meta log."""
+    """The generation of a result of `database_of`. Both follow the meta log."""
 
     def prepare(
         self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = EntryKind.PHYSICAL_PLAN
@@ -203,9 +203,9 @@ class Planner:
 
     def _close_file(self, body: bytes, prepared: Prepared) -> int:
         """Add a CLOSE_FILE entry and return its position. Raise `StorageGroupUnknown` if there is nothing to close."""
-        storage_group = decode_close_file(body).storage_group
-        if not self.holds_storage_group(storage_group):
-            raise StorageGroupUnknown(f"{storage_group} is not a storage group of this data group")
+        database = decode_close_file(body).database
+        if not self.holds_database(database):
+            raise StorageGroupUnknown(f"{database} is not a database of this data group")
         prepared.payloads.append(Payload(EntryKind.CLOSE_FILE, body))
         prepared.plans.append(None)
         return len(prepared.payloads) - 1
@@ -213,15 +213,15 @@ class Planner:
     def _add_block(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PlannedBlock:
         """Add a block after the entries that create its series."""
         found = PreparedBlock(plan, False, (), None, ())
-        is_spanning = plan.storage_group == paths.ROOT
+        is_spanning = plan.database == paths.ROOT
         if not self.has_series(plan):
             if not is_spanning:
-                self._open_storage_group(plan.storage_group, prepared)
+                self._open_database(plan.database, prepared)
             known = self.known_series(plan.block.devices)
             with turn_of(data):
                 found = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
         if found.is_changed and found.plan is not None:
-            # `found.plan` would keep the whole request in memory until the next seal.
+            # `found.plan` would keep the whole request in memory until the next flush.
             plan, data = prepared.in_own_bytes(found.plan)
         has_format = supports(PLAN_FORMATS[prepared.plan_kind], Feature.MULTI_DATABASE_BLOCKS)
         may_span = has_format and len(data) <= self.entry_max_bytes
@@ -238,10 +238,10 @@ class Planner:
         as a whole.
         """
         block = block_of_tablet(tablet)
-        storage_group = self._open_storage_group(block.devices[0], prepared)
+        database = self._open_database(block.devices[0], prepared)
         if not block.rows:  # A block has rows. This plan changes nothing.
-            return prepared.add(CreateSeriesPlan(storage_group, block.devices, ()))
-        plan, data = prepared.in_own_bytes(BlockPlan(storage_group, block))
+            return prepared.add(CreateSeriesPlan(database, block.devices, ()))
+        plan, data = prepared.in_own_bytes(BlockPlan(database, block))
         if not self.has_series(plan):
             self._add_missing_series(plan, prepared)
         return prepared.add(plan, data)
@@ -252,28 +252,28 @@ class Planner:
             case InsertPlan() if not self.has_series(plan):
                 # The row goes into the log as it came. Its block only finds the missing series.
                 block = _block_of_row(plan)
-                storage_group = self._open_storage_group(block.devices[0], prepared)
-                self._add_missing_series(BlockPlan(storage_group, block), prepared)
+                opened = self._open_database(block.devices[0], prepared)
+                self._add_missing_series(BlockPlan(opened, block), prepared)
             case CreateTimeseriesPlan():
                 paths.check_series(plan.path)
-                self._open_storage_group(plan.path, prepared)
+                self._open_database(plan.path, prepared)
             case CreateSeriesPlan():
-                self._open_storage_group(plan.storage_group, prepared)
+                self._open_database(plan.database, prepared)
             case ChangePropertiesPlan():
                 pass  # checked when it is applied, because an entry that changes the series may not be applied yet
             case DeletePlan() | DeleteTimeseriesPlan():
                 paths.check_pattern(plan.path)
                 if not self.matches(plan.path):
-                    database = self.storage_group_of(plan.path)
+                    database = self.database_of(plan.path)
                     if database is not None and not self._is_named(database, prepared):
                         raise other_generation()  # The matches may be in another group now.
                     raise PathNotFound(f"{plan.path} matches no series here")
             case DeleteStorageGroupPlan():
-                # Checked when it is applied, because an entry that creates the storage group may not be applied yet.
-                prepared.deletes_storage_group = True
+                # Checked when it is applied, because an entry that creates the database may not be applied yet.
+                prepared.deletes_database = True
             case ExpirePlan() | TakeChangesPlan():
-                if not self.holds_storage_group(plan.path):
-                    raise StorageGroupUnknown(f"{plan.path} is not a storage group of this data group")
+                if not self.holds_database(plan.path):
+                    raise StorageGroupUnknown(f"{plan.path} is not a database of this data group")
             case SetStorageGroupPlan() | SetTtlPlan():
                 raise Unsupported(f"{type(plan).__name__} goes to the meta group, not to a data group")
 
@@ -294,17 +294,17 @@ class Planner:
         for creation in checked.creations:
             prepared.add(creation)
 
-    def _open_storage_group(self, path: str, prepared: Prepared) -> str:
-        """Return the storage group of a path. Add its entry if this data group does not hold it yet."""
-        storage_group = self.storage_group_of(path)
-        if storage_group is None:
-            raise StorageGroupUnknown(f"no storage group is a prefix of {path}: create it first")
-        if storage_group not in prepared.storage_groups and not self.holds_storage_group(storage_group):
-            if not self._is_named(storage_group, prepared):
+    def _open_database(self, path: str, prepared: Prepared) -> str:
+        """Return the database of a path. Add its entry if this data group does not hold it yet."""
+        database = self.database_of(path)
+        if database is None:
+            raise StorageGroupUnknown(f"no database is a prefix of {path}: create it first")
+        if database not in prepared.databases and not self.holds_database(database):
+            if not self._is_named(database, prepared):
                 raise StorageGroupUnknown(f"the database of {path} was dropped and created again: repeat the request")
-            prepared.storage_groups[storage_group] = max(prepared.generations, default=OLD_GENERATION)
-            prepared.add(SetStorageGroupPlan(storage_group))
-        return storage_group
+            prepared.databases[database] = max(prepared.generations, default=OLD_GENERATION)
+            prepared.add(SetStorageGroupPlan(database))
+        return database
 
     def _is_named(self, database: str, prepared: Prepared) -> bool:
         """True if the current plan names the generation that a database has in the meta log."""
@@ -312,11 +312,11 @@ class Planner:
 
 
 def check_first(data: bytes) -> None:
-    """Raise the error that would refuse a plan in an empty storage group. So no group is created for a bad plan."""
+    """Raise the error that would refuse a plan in an empty database. So no group is created for a bad plan."""
     nothing_there = Planner(
-        holds_storage_group=lambda _: True,
+        holds_database=lambda _: True,
         matches=lambda _: False,
-        storage_group_of=lambda path: path,
+        database_of=lambda path: path,
         auto_create=True,
     )
     (result,) = nothing_there.prepare((data,)).results

@@ -123,7 +123,7 @@ class DiskRoom:
         if self._reported_at_ms is not None and now_ms - self._reported_at_ms < CHECK_INTERVAL_MS:
             return
         self._reported_at_ms = now_ms
-        address = self._context.directory.find(leader)
+        address = self._context.address_book.find(leader)
         if address is not None and self.is_short:
             self._context.peers.tell_nearly_full(address, self._group)
 

@@ -24,7 +24,7 @@ from iotdb_cluster.raft.events import SnapshotSent
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot, decode_snapshot
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.offers import Offer, OfferedFiles
 from iotdb_cluster.transfer.pull import PART_SUFFIX, PULL_BYTES, RateLimit, discard_if_damaged, pull_file
@@ -41,12 +41,12 @@ REFUSED_PAUSE_MAX_TIMEOUTS = 10
 """The longest such pause, in multiples of `election_timeout_max_ms`."""
 
 STAGED_SNAPSHOT = "snapshot"
-"""The folder for the files of snapshots that are being pulled."""
+"""The directory for the files of snapshots that are being pulled."""
 
 
-def staged_name(file: SealedFile) -> str:
+def staged_name(file: DataFile) -> str:
     """The name of a pulled file until the snapshot is installed. It is the same in the next snapshot."""
-    text = f"{file.storage_group} {file.version} {file.digest.hex()}"
+    text = f"{file.database} {file.version} {file.digest.hex()}"
     # Format 2 had no suffix, and gave this name to incomplete files, too.
     return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest() + ".parquet"
 
@@ -58,8 +58,8 @@ class Member(Protocol):
     store: GroupStore
     is_closed: bool
 
-    def seal_soon(self) -> None:
-        """Seal after this turn."""
+    def flush_soon(self) -> None:
+        """Flush after this turn."""
 
     def begin_install(self, manifest: Manifest, staged: Mapping[str, str], installed: Pending[None]) -> None:
         """Replace the content of the store by a snapshot whose files are staged."""
@@ -73,8 +73,8 @@ def file_snapshots(
     With `only_files`, there are no series, and no first and last time of each device: after years, many megabytes.
     """
     by_slot: dict[int, FileSnapshot] = {}
-    for storage_group in snapshot.storage_groups:
-        slot = slot_of(storage_group)
+    for database in snapshot.databases:
+        slot = slot_of(database)
         earlier = by_slot.get(slot, FileSnapshot())
         files = tuple(
             RemoteFile(
@@ -85,9 +85,9 @@ def file_snapshots(
                 () if only_files else file.end_times,
                 file.has_deletions,
             )
-            for file in snapshot.files_of(storage_group)
+            for file in snapshot.files_of(database)
         )
-        schemas = () if only_files else snapshot.schemas(storage_group)
+        schemas = () if only_files else snapshot.schemas(database)
         by_slot[slot] = FileSnapshot(earlier.schemas + schemas, earlier.files + files)
     return tuple(sorted(by_slot.items()))
 
@@ -125,7 +125,7 @@ class SnapshotSender:
             return
         if covered.index < at_least:
             self._waiting.setdefault(member.group, {})[to] = at_least
-            member.seal_soon()
+            member.flush_soon()
             return
         self._under_way.setdefault(member.group, []).append(covered.index)
         # With many series, encoding takes so long that the other members would elect another leader.
@@ -181,7 +181,7 @@ class SnapshotSender:
         self._offered.withdraw(offer)
 
     def send_waiting(self, member: Member) -> None:
-        """Send the snapshots that waited for this seal."""
+        """Send the snapshots that waited for this flush."""
         for to, at_least in self._waiting.pop(member.group, {}).items():
             self.send(member, to, at_least)
 
@@ -196,7 +196,7 @@ class SnapshotReceiver:
         """Groups without pulled files. At a start, no group is known to be one."""
 
     def is_receiving(self, group: GroupId) -> bool:
-        """True while files are pulled into the group's folder, or removed from it."""
+        """True while files are pulled into the group's directory, or removed from it."""
         return group in self._busy
 
     def discard_pulled(self, member: Member) -> None:
@@ -251,18 +251,18 @@ class SnapshotReceiver:
                 self.discard_pulled(member)  # the missing entries may have come by the log meanwhile
 
     async def _pull(self, member: Member, image: DataSnapshot, manifest: Manifest) -> Mapping[str, str]:
-        """Pull the files, but keep those of earlier attempts. Return the path of each by storage group and name.
+        """Pull the files, but keep those of earlier attempts. Return the path of each by database and name.
 
         A large store needs more time than one attempt has. Most of its files are still the same in the next snapshot.
         """
         for other in member.store.staged():
             if other != STAGED_SNAPSHOT:
                 member.store.discard_staged(other)
-        folder = member.store.stage_folder(STAGED_SNAPSHOT)
-        return await pull_snapshot(self._context, member.group, image, manifest, folder)
+        directory = member.store.stage_directory(STAGED_SNAPSHOT)
+        return await pull_snapshot(self._context, member.group, image, manifest, directory)
 
 
-def make_room(context: Context, manifest: Manifest, folder: str) -> None:
+def make_room(context: Context, manifest: Manifest, directory: str) -> None:
     """Remove pulled files that a snapshot does not need. Raise `DiskNearlyFull` unless all others fit, too.
 
     Half of the reserve must stay free.
@@ -270,11 +270,11 @@ def make_room(context: Context, manifest: Manifest, folder: str) -> None:
     disk = context.disk
     needed_names = {staged_name(file) for file in manifest.files}
     here = 0
-    for name in disk.list_folder(folder):
+    for name in disk.list_directory(directory):
         if name.removesuffix(PART_SUFFIX) in needed_names:
-            here += disk.size(f"{folder}/{name}")
+            here += disk.size(f"{directory}/{name}")
         else:
-            disk.remove(f"{folder}/{name}")
+            disk.remove(f"{directory}/{name}")
     needed = sum(file.size for file in manifest.files) - here
     free = disk.free_bytes() - context.settings.disk_reserve_mb * MIB // 2
     if needed > free:
@@ -284,12 +284,12 @@ def make_room(context: Context, manifest: Manifest, folder: str) -> None:
 
 
 async def pull_snapshot(
-    context: Context, group: GroupId, image: DataSnapshot, manifest: Manifest, folder: str
+    context: Context, group: GroupId, image: DataSnapshot, manifest: Manifest, directory: str
 ) -> Mapping[str, str]:
-    """Pull the files that are not in `folder` yet. Return the path of each by storage group and name."""
-    make_room(context, manifest, folder)
-    expected = {file.folder_path: file for file in manifest.files}
-    paths = {name: f"{folder}/{staged_name(file)}" for name, file in expected.items()}
+    """Pull the files that are not in `directory` yet. Return the path of each by database and name."""
+    make_room(context, manifest, directory)
+    expected = {file.directory_path: file for file in manifest.files}
+    paths = {name: f"{directory}/{staged_name(file)}" for name, file in expected.items()}
     if len(set(paths.values())) < len(paths):
         raise MalformedInput("a data snapshot names one file twice")
     limit = RateLimit(context.clock, context.settings.slot_move_mb_per_second)
@@ -300,11 +300,11 @@ async def pull_snapshot(
 
     staged: dict[str, str] = {}
     for remote in [file for _, slot in image.slots for file in slot.files]:
-        folder_path = "/".join(remote.path.split("/")[-2:])
-        if folder_path not in expected:
+        directory_path = "/".join(remote.path.split("/")[-2:])
+        if directory_path not in expected:
             raise MalformedInput(f"a data snapshot offers {remote.path}, which its manifest does not name")
-        staged[folder_path] = path = paths[folder_path]
-        await pull_file(context.disk, expected[folder_path], path, limit.applied_to(partial(read, remote)))
+        staged[directory_path] = path = paths[directory_path]
+        await pull_file(context.disk, expected[directory_path], path, limit.applied_to(partial(read, remote)))
     return staged
 
 
@@ -315,6 +315,6 @@ def discarding_damage(context: Context, manifest: Manifest, staged: Mapping[str,
         yield
     except MalformedInput:
         for file in manifest.files:
-            if file.folder_path in staged:
-                discard_if_damaged(context.disk, file, staged[file.folder_path])
+            if file.directory_path in staged:
+                discard_if_damaged(context.disk, file, staged[file.directory_path])
         raise

@@ -29,7 +29,9 @@ def demo(
         typer.Option(help="grow-shrink adds and removes nodes; disaster restores from a backup and from one survivor."),
     ] = "load-and-lose",
     keep: Annotated[bool, typer.Option("--keep", help="Leave the cluster running.")] = False,
-    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="For the cluster and the plot.")] = Path("run"),
+    directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="For the cluster and the plot.")] = Path(
+        "run"
+    ),
     data: Annotated[
         Path, typer.Option(metavar="DIR", show_default="the sample data", help="Directory of the CSV files.")
     ] = EXAMPLES,
@@ -38,22 +40,22 @@ def demo(
 
     The exit status is 0 only if every node returns every point unchanged.
     """
-    raise typer.Exit(run_scene(scene, folder, data, keep=keep))
+    raise typer.Exit(run_scene(scene, directory, data, keep=keep))
 
 
 def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = False) -> int:
     """Run a scene in a new directory below `parent`. Returns the exit status."""
     console = Console(highlight=False)
     begun = datetime.now().astimezone()
-    folder = (parent / f"demo-{begun:%Y%m%d-%H%M%S}").resolve()
+    directory = (parent / f"demo-{begun:%Y%m%d-%H%M%S}").resolve()
     try:
-        cluster = LocalCluster.open(folder / "cluster", node_count=NODE_COUNT, detached=keep, with_gateways=keep)
+        cluster = LocalCluster.open(directory / "cluster", node_count=NODE_COUNT, detached=keep, with_gateways=keep)
     except ClusterError as error:
         console.print(f"[bold red]{error}[/]")
         return 1
     good = False
     try:
-        good = SCENES[scene](cluster, data, folder / "temperatures.png", console)
+        good = SCENES[scene](cluster, data, directory / "temperatures.png", console)
     except ClusterError as error:
         console.print(f"[bold red]{error}[/]")
     finally:
@@ -64,20 +66,20 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
             cluster.stop()
             # After a failure the logs of the nodes are needed.
             if good:
-                shutil.rmtree(folder / "cluster")
-                if not any(folder.iterdir()):
-                    folder.rmdir()
+                shutil.rmtree(directory / "cluster")
+                if not any(directory.iterdir()):
+                    directory.rmdir()
     return 0 if good else 1
 
 
 def _tell_how_to_reach(cluster: LocalCluster, console: Console) -> None:
-    note_cluster(cluster.folder)
+    note_cluster(cluster.directory)
     pids = " ".join(str(each.pid) for each in cluster.nodes if each.is_running)
     console.print("\nthe cluster keeps running:")
     command = Path(sys.executable).parent / "iotdb-cluster"
     console.print(f"  {command} status", soft_wrap=True)
     console.print(f"  {command} read root.site00.greensboro.temperature", soft_wrap=True)
-    console.print(f"  to stop it: kill {pids}; its directory: {cluster.folder}", soft_wrap=True)
+    console.print(f"  to stop it: kill {pids}; its directory: {cluster.directory}", soft_wrap=True)
     running = next(node for node in cluster.nodes if node.is_running)
     console.print(f"\nopen {running.console}")
 

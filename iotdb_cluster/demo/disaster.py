@@ -35,7 +35,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
             *words,
             f"--node={survivor.ip}:{survivor.client_port}",
         ]
-        status = subprocess.run(command, cwd=cluster.folder, stdin=subprocess.DEVNULL, check=False).returncode
+        status = subprocess.run(command, cwd=cluster.directory, stdin=subprocess.DEVNULL, check=False).returncode
         if bool(status) != fails:
             raise CommandRefused(f"this command ended with exit status {status}")
 
@@ -84,7 +84,7 @@ def _load(cluster: LocalCluster, sites: list[Site]) -> None:
 def _destroy(cluster: LocalCluster, node: LocalNode) -> None:
     """Only the configuration stays, for the machine that replaces this one."""
     cluster.kill(node)
-    (node.folder / "identity").unlink()
+    (node.directory / "identity").unlink()
     for name in ("raft", "data"):
-        if (node.folder / name).exists():
-            shutil.rmtree(node.folder / name)
+        if (node.directory / name).exists():
+            shutil.rmtree(node.directory / name)

@@ -26,7 +26,7 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
     sites = load_sites(data)
     cluster.start()
     cluster.wait_until_ready()
-    console.print(f"[bold]{NODE_COUNT} nodes[/] ready after {time.monotonic() - begun:.1f} s, in {cluster.folder}")
+    console.print(f"[bold]{NODE_COUNT} nodes[/] ready after {time.monotonic() - begun:.1f} s, in {cluster.directory}")
     _spread(cluster, sites, console)
 
     _load(cluster, Loader(sites, cluster.nodes), console)

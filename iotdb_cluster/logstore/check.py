@@ -1,4 +1,4 @@
-"""Finds damage in a node's folder without changing anything."""
+"""Finds damage in a node's directory without changing anything."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -25,17 +25,17 @@ class Finding:
     is_damage: bool = True
 
 
-def check_folder(disk: Disk, folder: str = "raft") -> list[Finding]:
+def check_directory(disk: Disk, directory: str = "raft") -> list[Finding]:
     """All findings about identity, log and meta snapshot, sorted; raises `ReleaseTooOld`. The node must not run."""
     findings: list[Finding] = []
     found_identity = _attempt(findings, IdentityStore(disk).load)
     found_snapshot = _attempt(findings, MetaSnapshotFile(disk).load)
-    found_journal = _attempt(findings, lambda: read_journal(disk, folder))
-    has_log = bool(segment_sequences(disk, folder))
+    found_journal = _attempt(findings, lambda: read_journal(disk, directory))
+    has_log = bool(segment_sequences(disk, directory))
     if has_log and not disk.exists(IDENTITY_FILE):
         findings.append(Finding(IDENTITY_FILE, 0, "there is a log, but no identity"))
     if found_identity is not None and found_identity.cluster_id is not None and not has_log:
-        findings.append(Finding(folder, 0, f"node {found_identity.identifier} belongs to a cluster and has no log"))
+        findings.append(Finding(directory, 0, f"node {found_identity.identifier} belongs to a cluster and has no log"))
     if found_identity is not None and found_identity.tombstone is not None:
         why = found_identity.tombstone.why
         findings.append(
@@ -44,9 +44,9 @@ def check_folder(disk: Disk, folder: str = "raft") -> list[Finding]:
     if found_identity is not None and found_identity.unfit is not None:
         findings.append(Finding(IDENTITY_FILE, 0, found_identity.unfit))
     if found_journal is None:
-        findings += _damaged_segments(disk, folder)
+        findings += _damaged_segments(disk, directory)
     else:
-        findings += _tail(found_journal, folder)
+        findings += _tail(found_journal, directory)
         findings += _meta_log_behind(found_journal, found_snapshot, disk)
     return sorted(set(findings))
 
@@ -60,12 +60,12 @@ def _attempt(findings: list[Finding], read: Callable[[], _T]) -> _T | None:
     return None
 
 
-def _damaged_segments(disk: Disk, folder: str) -> list[Finding]:
+def _damaged_segments(disk: Disk, directory: str) -> list[Finding]:
     """Check each segment alone, because reading the whole log stops at the first damaged one."""
     findings: list[Finding] = []
-    sequences = segment_sequences(disk, folder)
+    sequences = segment_sequences(disk, directory)
     for sequence in sequences:
-        path = f"{folder}/{segment_name(sequence)}"
+        path = f"{directory}/{segment_name(sequence)}"
         try:
             scan = read_segment(path, disk.read(path), sequence)
         except Corruption as error:
@@ -76,11 +76,11 @@ def _damaged_segments(disk: Disk, folder: str) -> list[Finding]:
     return findings
 
 
-def _tail(journal: Recovered, folder: str) -> list[Finding]:
+def _tail(journal: Recovered, directory: str) -> list[Finding]:
     newest = journal.newest
     if newest is None or newest.torn is None:
         return []
-    path = f"{folder}/{segment_name(newest.header.sequence)}"
+    path = f"{directory}/{segment_name(newest.header.sequence)}"
     what = (
         f"the log ends here ({newest.torn}). What follows is old or was never acknowledged. The next start removes it"
     )

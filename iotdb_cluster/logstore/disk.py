@@ -1,4 +1,4 @@
-"""The disk of a running node: one folder, used by one process."""
+"""The disk of a running node: one directory, used by one process."""
 
 import errno
 import fcntl
@@ -16,7 +16,7 @@ from iotdb_cluster.logstore.paths import TEMPORARY_SUFFIX, checked_path
 from iotdb_cluster.types.disk import Bytes
 
 LOCK_FILE = "lock"
-PRIVATE_FOLDER = "raft"
+PRIVATE_DIRECTORY = "raft"
 """Only the owner may read the log, because it holds password hashes. Everybody may read the data files."""
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
 _GROWING_FILE = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC
@@ -120,7 +120,7 @@ class RealAppendFile:
 
 
 def is_in_use(lock: Path) -> bool:
-    """True while a process holds the lock of a node's folder."""
+    """True while a process holds the lock of a node's directory."""
     if not lock.exists():
         return False
     with lock.open("rb") as file:
@@ -132,7 +132,7 @@ def is_in_use(lock: Path) -> bool:
 
 
 class RealDisk:
-    """Implements `types.disk.Disk` for a folder, locked for this process until `close`.
+    """Implements `types.disk.Disk` for a directory, locked for this process until `close`.
 
     Opening syncs all files, because an earlier process may have died between a write and its sync. So everything that
     can be read is durable. With `read_only`, nothing is created, locked, synced or written.
@@ -147,20 +147,20 @@ class RealDisk:
                 for level in reversed([root, *root.parents]):
                     if not level.is_dir():
                         level.mkdir(exist_ok=True)
-                        self._sync_folder(level.parent)
+                        self._sync_directory(level.parent)
                 self._lock = self._locked()
                 self._sync_all()
             except OSError as error:
                 raise StorageFailure("opening the directory", str(root), error) from error
 
     def close(self) -> None:
-        """Unlock the folder. Open files stay usable."""
+        """Unlock the directory. Open files stay usable."""
         if self._lock is not None:
             lock, self._lock = self._lock, None
             os.close(lock)
 
-    def list_folder(self, path: str) -> list[str]:
-        """Names in a folder, sorted; empty if it does not exist. `""` is the node's folder."""
+    def list_directory(self, path: str) -> list[str]:
+        """Names in a directory, sorted; empty if it does not exist. `""` is the node's directory."""
         with _refusals("list", path):
             try:
                 return sorted(os.listdir(self._at(path) if path else self.root))
@@ -199,16 +199,16 @@ class RealDisk:
             return cast(BinaryIO, open(self._at(path), "rb", buffering=0))
 
     def append(self, path: str, *, truncate_to: int | None = None) -> RealAppendFile:
-        """Open for appending. A new file is durable in its folder when this returns."""
+        """Open for appending. A new file is durable in its directory when this returns."""
         full = self._writable("append", path)
         with _refusals("open", path):
             is_new = not os.path.exists(full)
             if is_new:
-                self._make_folder(full.parent)
+                self._make_directory(full.parent)
             descriptor = os.open(full, _GROWING_FILE, 0o644)
             try:
                 if is_new:
-                    self._sync_folder(full.parent)
+                    self._sync_directory(full.parent)
                 size = os.fstat(descriptor).st_size
                 if truncate_to is not None:
                     if truncate_to > size:
@@ -235,11 +235,11 @@ class RealDisk:
             return RealAppendFile(new, descriptor, len(data))
 
     def write_durably(self, path: str, data: Bytes) -> None:
-        """Replace a file atomically: write a temporary file, sync, rename, sync the folder."""
+        """Replace a file atomically: write a temporary file, sync, rename, sync the directory."""
         full = self._writable("write", path)
         beside = full.with_name(full.name + TEMPORARY_SUFFIX)
         with _refusals("write", path):
-            self._make_folder(full.parent)
+            self._make_directory(full.parent)
             descriptor = os.open(beside, _NEW_FILE, 0o644)
             try:
                 _write_all(descriptor, data, 0)
@@ -247,31 +247,31 @@ class RealDisk:
             finally:
                 os.close(descriptor)
             os.rename(beside, full)
-            self._sync_folder(full.parent)
+            self._sync_directory(full.parent)
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a synced file and sync both folders. An existing `new` is replaced."""
+        """Rename a synced file and sync both directories. An existing `new` is replaced."""
         source, target = self._writable("rename", old), self._writable("rename", new)
         with _refusals("rename", old):
-            self._make_folder(target.parent)
+            self._make_directory(target.parent)
             os.rename(source, target)
-            self._sync_folder(target.parent)
+            self._sync_directory(target.parent)
             if source.parent != target.parent:
-                self._sync_folder(source.parent)
+                self._sync_directory(source.parent)
 
     def remove(self, path: str) -> None:
         full = self._writable("remove", path)
         with _refusals("remove", path):
             if full.exists() or full.is_symlink():
                 full.unlink()
-                self._sync_folder(full.parent)
+                self._sync_directory(full.parent)
 
-    def remove_folder(self, path: str) -> None:
-        full = self._writable("remove folder", path)
-        with _refusals("remove folder", path):
+    def remove_directory(self, path: str) -> None:
+        full = self._writable("remove directory", path)
+        with _refusals("remove directory", path):
             if full.exists():
                 shutil.rmtree(full)
-                self._sync_folder(full.parent)
+                self._sync_directory(full.parent)
 
     def free_bytes(self) -> int:
         """Bytes that an ordinary user may still write to this file system."""
@@ -284,28 +284,28 @@ class RealDisk:
 
     def _writable(self, operation: str, path: str) -> Path:
         if self._read_only:
-            raise StorageFailure(operation, path, "the folder was opened for reading only")
+            raise StorageFailure(operation, path, "the directory was opened for reading only")
         return self._at(path)
 
-    def _make_folder(self, folder: Path) -> None:
-        """Create a folder and its missing parents, each synced into its own parent."""
-        missing = [folder, *folder.parents]
+    def _make_directory(self, directory: Path) -> None:
+        """Create a directory and its missing parents, each synced into its own parent."""
+        missing = [directory, *directory.parents]
         for level in reversed(missing[: missing.index(self.root)]):
             if not level.is_dir():
-                level.mkdir(0o700 if level == self.root / PRIVATE_FOLDER else 0o777, exist_ok=True)
-                self._sync_folder(level.parent)
+                level.mkdir(0o700 if level == self.root / PRIVATE_DIRECTORY else 0o777, exist_ok=True)
+                self._sync_directory(level.parent)
 
     def _sync_all(self) -> None:
-        for folder, _, files in os.walk(self.root, topdown=False):
-            for path in (os.path.join(folder, name) for name in files):
+        for directory, _, files in os.walk(self.root, topdown=False):
+            for path in (os.path.join(directory, name) for name in files):
                 # Opening a pipe or socket could block for ever.
                 if stat.S_ISREG(os.lstat(path).st_mode):
                     _sync_path(path, os.O_RDONLY)
-            self._sync_folder(Path(folder))
+            self._sync_directory(Path(directory))
 
     @staticmethod
-    def _sync_folder(folder: Path) -> None:
-        _sync_path(folder, os.O_RDONLY | os.O_DIRECTORY)
+    def _sync_directory(directory: Path) -> None:
+        _sync_path(directory, os.O_RDONLY | os.O_DIRECTORY)
 
     def _locked(self) -> int:
         """Open and lock the lock file, and write our process id into it."""

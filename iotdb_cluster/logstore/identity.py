@@ -1,4 +1,4 @@
-"""The file `identity`: which node this folder belongs to, its cluster, and its recent starts.
+"""The file `identity`: which node this directory belongs to, its cluster, and its recent starts.
 
 It is JSON for people to read, but only programs change it. Any byte that this module would write differently is damage.
 """
@@ -30,7 +30,7 @@ class LocalAddress:
 
 @dataclass(frozen=True, slots=True)
 class Tombstone:
-    """Why this folder must not be started: the meta entry at `meta_index` removed its node."""
+    """Why this directory must not be started: the meta entry at `meta_index` removed its node."""
 
     why: str
     removed_at_ms: int
@@ -42,8 +42,8 @@ class Identity:
     """The content of the file.
 
     `cluster_id` has 16 bytes. It is None until the node knows its cluster. `starts` begins with the last start that the
-    meta log `acknowledged` and ends with the current one. If a peer knows a start that is missing here, the folder is
-    an old copy of a disk.
+    meta log `acknowledged` and ends with the current one. If a peer knows a start that is missing here, the directory
+    is an old copy of a disk.
     """
 
     identifier: NodeId
@@ -53,7 +53,7 @@ class Identity:
     starts: tuple[Start, ...] = ()
     tombstone: Tombstone | None = None
     joins: bool = False
-    """The node asks to be added to an existing cluster and never founds one."""
+    """The node asks to be added to an existing cluster and never bootstraps one."""
     format: int = FORMAT_2
     """Releases that do not read this format must not open the directory. Nothing in it has a later one."""
     release: str | None = None
@@ -126,7 +126,7 @@ def _from_fields(fields: dict[str, Any]) -> Identity:
 
 
 class IdentityStore:
-    """Reads and changes the identity of a folder. Each change is durable when its method returns."""
+    """Reads and changes the identity of a directory. Each change is durable when its method returns."""
 
     def __init__(self, disk: Disk, path: str = IDENTITY_FILE) -> None:
         self._disk = disk
@@ -136,7 +136,7 @@ class IdentityStore:
     @property
     def current(self) -> Identity:
         if self._current is None:
-            raise Fault("the identity of this folder was not loaded")
+            raise Fault("the identity of this directory was not loaded")
         return self._current
 
     def load(self) -> Identity | None:
@@ -175,7 +175,7 @@ class IdentityStore:
     def acknowledge_start(self, start: Start) -> Identity:
         """The meta log knows `start`, so older ones can go. An old acknowledgement changes nothing.
 
-        Raise `Fault` if this folder should know `start` and does not: then it is an old copy of a disk.
+        Raise `Fault` if this directory should know `start` and does not: then it is an old copy of a disk.
         """
         current = self.current
         if start in current.starts:
@@ -202,8 +202,8 @@ class IdentityStore:
             return self.current
         return self._write(replace(self.current, joins=True))
 
-    def found(self, cluster_id: bytes) -> Identity:
-        """Bind this folder to a cluster for good."""
+    def set_cluster_id(self, cluster_id: bytes) -> Identity:
+        """Bind this directory to a cluster for good."""
         current = self.current
         if len(cluster_id) != CLUSTER_ID_BYTES:
             raise Fault(f"a cluster id of {len(cluster_id)} bytes instead of {CLUSTER_ID_BYTES}")
@@ -219,7 +219,7 @@ class IdentityStore:
             self._write(replace(self.current, format=number, release=VERSION))
 
     def record_removal(self, tombstone: Tombstone) -> Identity:
-        """The node was removed: never start this folder again. The first tombstone stays."""
+        """The node was removed: never start this directory again. The first tombstone stays."""
         if self.current.tombstone is not None:
             return self.current
         return self._write(replace(self.current, tombstone=tombstone))

@@ -34,7 +34,7 @@ from iotdb_cluster.logstore.segment import (
     SegmentEnd,
     SegmentHeader,
     batch_room,
-    seal_batch,
+    flush_batch,
     segment_name,
     sequence_of,
 )
@@ -69,7 +69,7 @@ class _Writer:
 
     def write(self, data: bytearray, needed_from: int) -> None:
         """Write a batch. `data` begins with room for its header."""
-        end = self._seal(data, needed_from)
+        end = self._flush(data, needed_from)
         self.file.write(data)
         self.end = end
 
@@ -80,14 +80,14 @@ class _Writer:
             self.write(data, needed_from)
             self.sync()
             return
-        end = self._seal(data, needed_from)
+        end = self._flush(data, needed_from)
         self.file.write_durably(data)
         self.end = end
         self.durable_to = end.length
 
-    def _seal(self, data: bytearray, needed_from: int) -> SegmentEnd:
+    def _flush(self, data: bytearray, needed_from: int) -> SegmentEnd:
         """Fill in the header of a batch. Return the end of the segment after it."""
-        chain = seal_batch(data, self.header, self.end, durable_to=self.durable_to, needed_from=needed_from)
+        chain = flush_batch(data, self.header, self.end, durable_to=self.durable_to, needed_from=needed_from)
         return SegmentEnd(self.end.length + len(data), chain)
 
     def sync(self) -> None:
@@ -104,13 +104,13 @@ class Journal:
     def __init__(
         self,
         disk: Disk,
-        folder: str = "raft",
+        directory: str = "raft",
         settings: JournalSettings | None = None,
         syncs: Durations | None = None,
     ) -> None:
         """`syncs` is told how long each sync of a batch took."""
         self._disk = disk
-        self._folder = folder
+        self._directory = directory
         self._settings = settings or JournalSettings()
         self._syncs = Durations() if syncs is None else syncs
         self._recovered: Recovered | None = None
@@ -272,12 +272,12 @@ class Journal:
         return self._writer
 
     def _path(self, sequence: int) -> str:
-        return f"{self._folder}/{segment_name(sequence)}"
+        return f"{self._directory}/{segment_name(sequence)}"
 
     def _guarded(self, action: Callable[[], _T]) -> _T:
         """Run `action`, which touches the disk. After a failure the journal stays unusable."""
         if self._failed:
-            raise StorageFailure("write", self._folder, "the log failed before or is closed")
+            raise StorageFailure("write", self._directory, "the log failed before or is closed")
         # A failed action leaves a file in an unknown state.
         self._failed = True
         result = action()
@@ -286,7 +286,7 @@ class Journal:
 
     def _save(self, record: LogRecord) -> None:
         if self._failed:
-            raise StorageFailure("save", self._folder, "the log failed before or is closed")
+            raise StorageFailure("save", self._directory, "the log failed before or is closed")
         log = self._state.groups.get(record.group)
         if log is None:
             raise Fault(f"group {record.group} was never created here and cannot save {type(record).__name__}")
@@ -319,10 +319,10 @@ class Journal:
         self._syncs.add(perf_counter() - begun_at_s)
 
     def _read_and_open(self) -> None:
-        state = read_journal(self._disk, self._folder)
-        for name in self._disk.list_folder(self._folder):
+        state = read_journal(self._disk, self._directory)
+        for name in self._disk.list_directory(self._directory):
             if name.endswith(TEMPORARY_SUFFIX) and sequence_of(name.removesuffix(TEMPORARY_SUFFIX)) is not None:
-                self._disk.remove(f"{self._folder}/{name}")
+                self._disk.remove(f"{self._directory}/{name}")
         self._recovered = state
         newest = state.newest
         if newest is None:

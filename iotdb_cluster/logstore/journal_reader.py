@@ -16,7 +16,7 @@ class Recovered:
     """The content of all segments.
 
     `older` maps every segment but the newest to its size. A crash may leave some below `needed_from`; they do not
-    count. `newest` is None for an empty folder.
+    count. `newest` is None for an empty directory.
     """
 
     groups: dict[GroupId, GroupLog] = field(default_factory=dict)
@@ -27,42 +27,42 @@ class Recovered:
     newest_data: bytes = b""
 
 
-def read_journal(disk: Disk, folder: str) -> Recovered:
+def read_journal(disk: Disk, directory: str) -> Recovered:
     """Read all segments that count. Only the newest may have a torn tail, which is left to the caller.
 
     Raise `Corruption` for a segment that is missing, damaged or not continued by the next one.
     """
     recovered = Recovered()
-    sequences = segment_sequences(disk, folder)
+    sequences = segment_sequences(disk, directory)
     if not sequences:
         return recovered
     newest = sequences[-1]
-    newest_data = disk.read(_path(folder, newest))
-    newest_scan = read_segment(_path(folder, newest), newest_data, newest)
+    newest_data = disk.read(_path(directory, newest))
+    newest_scan = read_segment(_path(directory, newest), newest_data, newest)
     recovered.newest, recovered.newest_data = newest_scan, newest_data
     recovered.needed_from = newest_scan.needed_from
-    recovered.older = {sequence: disk.size(_path(folder, sequence)) for sequence in sequences[:-1]}
+    recovered.older = {sequence: disk.size(_path(directory, sequence)) for sequence in sequences[:-1]}
     replay = Replay()
     previous: SegmentScan | None = None
     for sequence in range(recovered.needed_from, newest + 1):
-        path = _path(folder, sequence)
+        path = _path(directory, sequence)
         if sequence not in recovered.older and sequence != newest:
             raise Corruption(path, 0, f"the segment is missing, but the log needs all from {recovered.needed_from} on")
         data = newest_data if sequence == newest else disk.read(path)
         scan = newest_scan if sequence == newest else read_segment(path, data, sequence)
         if previous is not None:
-            check_end(_path(folder, sequence - 1), previous, scan)
+            check_end(_path(directory, sequence - 1), previous, scan)
         replay_segment(path, data, scan, replay)
         previous = scan
     try:
         recovered.groups = replay.finish(recovered.use)
     except MalformedInput as error:
-        raise Corruption(_path(folder, newest), newest_scan.end.length, error.message) from error
+        raise Corruption(_path(directory, newest), newest_scan.end.length, error.message) from error
     return recovered
 
 
-def segment_sequences(disk: Disk, folder: str) -> list[int]:
-    found = (sequence_of(name) for name in disk.list_folder(folder))
+def segment_sequences(disk: Disk, directory: str) -> list[int]:
+    found = (sequence_of(name) for name in disk.list_directory(directory))
     return sorted(sequence for sequence in found if sequence is not None)
 
 
@@ -88,5 +88,5 @@ def replay_segment(path: str, data: bytes, scan: SegmentScan, replay: Replay) ->
             raise Corruption(path, batch.position, error.message) from error
 
 
-def _path(folder: str, sequence: int) -> str:
-    return f"{folder}/{segment_name(sequence)}"
+def _path(directory: str, sequence: int) -> str:
+    return f"{directory}/{segment_name(sequence)}"

@@ -1,4 +1,4 @@
-"""Paths inside a node's folder: relative, separated by `/`, without `..`."""
+"""Paths inside a node's directory: relative, separated by `/`, without `..`."""
 
 from iotdb_cluster.errors import MalformedInput
 
@@ -7,8 +7,8 @@ TEMPORARY_SUFFIX = ".tmp"
 
 
 def checked_path(path: str) -> str:
-    """Return `path`, or raise `MalformedInput` if it could lead out of the folder."""
+    """Return `path`, or raise `MalformedInput` if it could lead out of the directory."""
     names = path.split("/")
     if "\0" in path or "\\" in path or any(name in ("", ".", "..") for name in names):
-        raise MalformedInput(f"the path {path!r} is not inside the node's folder")
+        raise MalformedInput(f"the path {path!r} is not inside the node's directory")
     return path

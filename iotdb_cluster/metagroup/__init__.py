@@ -1,1 +1,1 @@
-"""The meta group: the nodes, storage groups, slots and accounts of the cluster."""
+"""The meta group: the nodes, databases, slots and accounts of the cluster."""

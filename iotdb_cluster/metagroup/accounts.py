@@ -1,7 +1,7 @@
 """Users, roles and privileges: an immutable value, and the changes that the meta log makes to it.
 
 The setting `username` names the main account, which may do everything. The setting `password` is its initial password.
-The founding enters its hash as `Accounts.main_secret`; statements change it.
+The bootstrap enters its hash as `Accounts.main_secret`; statements change it.
 """
 
 from dataclasses import dataclass, replace

@@ -1,6 +1,6 @@
 """What the meta log records of backups and restores: BACKUP entries, and their part of the state.
 
-A database that is being restored has a claim on its path, but is not one of the cluster's storage groups. So no
+A database that is being restored has a claim on its path, but is not one of the cluster's databases. So no
 statement finds it, and no client writes to it, until its last step.
 """
 

@@ -1,4 +1,4 @@
-"""The founding entry: the first one in the meta log of a cluster."""
+"""The bootstrap entry: the first one in the meta log of a cluster."""
 
 from dataclasses import dataclass, replace
 
@@ -14,8 +14,8 @@ from iotdb_cluster.types.precision import Precision
 
 
 @dataclass(frozen=True, slots=True)
-class Founding:
-    """The content of the founding entry, except for the voters."""
+class Bootstrap:
+    """The content of the bootstrap entry, except for the voters."""
 
     cluster_id: bytes
     hash_seed: int
@@ -32,17 +32,17 @@ class Founding:
         return self.cluster_id + i32(self.hash_seed) + encode_owners(self.table)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Founding":
+    def read(cls, reader: PayloadReader) -> "Bootstrap":
         return cls(reader.take(CLUSTER_ID_BYTES), reader.i32(), read_table(reader))
 
     @classmethod
-    def read_entry(cls, reader: PayloadReader) -> "Founding":
-        """Read the rest of a founding entry, behind the voters."""
-        founding = cls.read(reader)
+    def read_entry(cls, reader: PayloadReader) -> "Bootstrap":
+        """Read the rest of a bootstrap entry, behind the voters."""
+        bootstrap = cls.read(reader)
         if reader.left:
-            founding = replace(founding, precision=read_precision(reader))
+            bootstrap = replace(bootstrap, precision=read_precision(reader))
         reader.expect_end()
-        return founding
+        return bootstrap
 
 
 def read_precision(reader: PayloadReader) -> Precision:
@@ -54,13 +54,13 @@ def read_precision(reader: PayloadReader) -> Precision:
         raise MalformedInput(f"{reader.what}: the precision of times {name[:40]!r} is not known") from None
 
 
-def founding_of(entry: Entry) -> Founding | None:
-    """Read the founding from an entry. None if the entry has none, or if it is malformed."""
+def bootstrap_of(entry: Entry) -> Bootstrap | None:
+    """Read the bootstrap from an entry. None if the entry has none, or if it is malformed."""
     if entry.kind != EntryKind.MEMBERSHIP or entry.index != 1:
         return None
     try:
         _, offset = Membership.decode(entry.body)
-        return Founding.read_entry(PayloadReader(entry.body, "founding entry", offset))
+        return Bootstrap.read_entry(PayloadReader(entry.body, "bootstrap entry", offset))
     except MalformedInput:
         return None
 
@@ -72,5 +72,5 @@ def nodes_named_by(entry: Entry) -> tuple[Node, ...]:
             return (decode_node(entry.body),)
     except MalformedInput:
         return ()  # the state machine refuses this entry, too
-    founding = founding_of(entry)
-    return founding.table.nodes if founding else ()
+    bootstrap = bootstrap_of(entry)
+    return bootstrap.table.nodes if bootstrap else ()

@@ -1,4 +1,4 @@
-"""Continuous queries in the meta log: ROLLUP entries, and their part of the state."""
+"""Continuous queries in the meta log: CONTINUOUS_QUERY entries, and their part of the state."""
 
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -14,10 +14,10 @@ from iotdb_cluster.types.ttl_rules import expired_for
 PathTimes = tuple[tuple[str, int], ...]
 
 RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b"\x13"
-"""The first byte of a ROLLUP entry. It differs from that of a BACKUP entry, since a restore sends both."""
+"""The first byte of a CONTINUOUS_QUERY entry. It differs from that of a BACKUP entry, since a restore sends both."""
 
 
-class Rollup(NamedTuple):
+class ContinuousQuery(NamedTuple):
     """A continuous query. `reads` and `writes` are patterns that match at least its sources and its targets.
 
     A changed point also affects the windows that begin up to `reach` earlier. The backlog always has a span without an
@@ -56,7 +56,7 @@ class Rollup(NamedTuple):
         return head + patterns + i64(number) + _spans(taken) + _spans(waiting) + text(self.error)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Rollup":
+    def read(cls, reader: PayloadReader) -> "ContinuousQuery":
         name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
         time_zone, created, reach = reader.text(), reader.i64(), reader.i64()
         reads, writes = reader.each(reader.text, 4), reader.each(reader.text, 4)
@@ -67,17 +67,17 @@ class Rollup(NamedTuple):
 class RulesAdded(NamedTuple):
     """New queries and expired times. Only a restore brings `ttls`, and then existing names are skipped."""
 
-    queries: tuple[Rollup, ...] = ()
+    queries: tuple[ContinuousQuery, ...] = ()
     expired: PathTimes = ()
     ttls: PathTimes = ()
     is_restore: bool = False
 
     def encode(self) -> bytes:
         rules = encode_path_times(self.expired) + encode_path_times(self.ttls)
-        return RULES_ADDED + each(self.queries, Rollup.encode) + rules + bytes((self.is_restore,))
+        return RULES_ADDED + each(self.queries, ContinuousQuery.encode) + rules + bytes((self.is_restore,))
 
 
-class RollupDropped(NamedTuple):
+class ContinuousQueryDropped(NamedTuple):
     name: str
 
     def encode(self) -> bytes:
@@ -92,8 +92,8 @@ class PointsChanged(NamedTuple):
         return _POINTS_CHANGED + text(self.database) + _spans(self.spans)
 
 
-class RollupAdvanced(NamedTuple):
-    """The first three fields are the `Rollup.step` that was made."""
+class ContinuousQueryAdvanced(NamedTuple):
+    """The first three fields are the `ContinuousQuery.step` that was made."""
 
     name: str
     created: int
@@ -107,30 +107,32 @@ class RollupAdvanced(NamedTuple):
         return _ADVANCED + text(self.name) + numbers + bytes((self.takes,)) + text(self.error)
 
 
-RollupStep = RulesAdded | RollupDropped | PointsChanged | RollupAdvanced
+ContinuousQueryStep = RulesAdded | ContinuousQueryDropped | PointsChanged | ContinuousQueryAdvanced
 
 
-def read_rollup_step(reader: PayloadReader) -> RollupStep:
+def read_continuous_query_step(reader: PayloadReader) -> ContinuousQueryStep:
     kind = bytes((reader.u8(),))
     if kind == RULES_ADDED:
-        queries = reader.each(lambda: Rollup.read(reader), 1)
+        queries = reader.each(lambda: ContinuousQuery.read(reader), 1)
         return RulesAdded(queries, read_path_times(reader), read_path_times(reader), reader.boolean())
     if kind == _DROPPED:
-        return RollupDropped(reader.text())
+        return ContinuousQueryDropped(reader.text())
     if kind == _POINTS_CHANGED:
         return PointsChanged(reader.text(), _read_spans(reader))
     if kind == _ADVANCED:
-        return RollupAdvanced(reader.text(), reader.i64(), reader.i64(), reader.i64(), reader.boolean(), reader.text())
+        return ContinuousQueryAdvanced(
+            reader.text(), reader.i64(), reader.i64(), reader.i64(), reader.boolean(), reader.text()
+        )
     raise MalformedInput(f"{kind[0]} is not a step of continuous queries")
 
 
-class Rollups(NamedTuple):
+class ContinuousQueries(NamedTuple):
     """Both are sorted. `expired` has, by device or pattern, how far earlier times to live have deleted points."""
 
-    queries: tuple[Rollup, ...] = ()
+    queries: tuple[ContinuousQuery, ...] = ()
     expired: PathTimes = ()
 
-    def after(self, step: RollupStep) -> "Rollups":
+    def after(self, step: ContinuousQueryStep) -> "ContinuousQueries":
         queries, expired = {query.name: query for query in self.queries}, dict(self.expired)
         match step:
             case RulesAdded():
@@ -139,24 +141,24 @@ class Rollups(NamedTuple):
                         _check_new(query, queries)
                         queries[query.name] = query
                 expired = latest_expiry(expired, dict(step.expired))
-            case RollupDropped(name):
+            case ContinuousQueryDropped(name):
                 if queries.pop(name, None) is None:
                     raise NoSuchRollup(f"CQ {name} doesn't exist: SHOW CONTINUOUS QUERIES lists the names")
             case PointsChanged(database, spans):
                 for query in (query for query in self.queries if query.watches(database)):
                     wider = [span._replace(first=max(ALL_TIMES.first, span.first - query.reach)) for span in spans]
                     queries[query.name] = query._replace(backlog=query.backlog.with_changes(wider))
-            case RollupAdvanced(name, created, number, until, takes, error):
+            case ContinuousQueryAdvanced(name, created, number, until, takes, error):
                 known = queries.get(name)
                 if known is not None and known.step == (name, created, number):
                     queries[name] = known._replace(backlog=known.backlog.after_step(until, takes=takes), error=error)
-        return Rollups(tuple(sorted(queries.values())), tuple(sorted(expired.items())))
+        return ContinuousQueries(tuple(sorted(queries.values())), tuple(sorted(expired.items())))
 
-    def without(self, database: str) -> "Rollups":
+    def without(self, database: str) -> "ContinuousQueries":
         """Forget how far a dropped database had expired, unless a query has results of it."""
         if any(query.watches(database) for query in self.queries):
             return self
-        return Rollups(self.queries, tuple(pair for pair in self.expired if not is_prefix(database, pair[0])))
+        return ContinuousQueries(self.queries, tuple(pair for pair in self.expired if not is_prefix(database, pair[0])))
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
@@ -164,7 +166,7 @@ def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str,
     return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
 
 
-def _check_new(new: Rollup, known: Mapping[str, Rollup]) -> None:
+def _check_new(new: ContinuousQuery, known: Mapping[str, ContinuousQuery]) -> None:
     if new.name in known:
         raise RollupExists(f"CQ {new.name} has already been created: drop it first, or choose another name")
     for other in known.values():

@@ -6,8 +6,8 @@ from typing import NamedTuple
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.metagroup.backups import BackupStep, decode_step
-from iotdb_cluster.metagroup.bootstrap import Founding
-from iotdb_cluster.metagroup.continuous_queries import RollupStep, read_rollup_step
+from iotdb_cluster.metagroup.bootstrap import Bootstrap
+from iotdb_cluster.metagroup.continuous_queries import ContinuousQueryStep, read_continuous_query_step
 from iotdb_cluster.metagroup.generations import Purged
 from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
@@ -26,10 +26,10 @@ from iotdb_cluster.types.plans import Plan
 
 
 class NewMembership(NamedTuple):
-    """Only the first one has a `founding`."""
+    """Only the first one has a `bootstrap`."""
 
     membership: Membership
-    founding: Founding | None
+    bootstrap: Bootstrap | None
 
 
 class NodeStart(NamedTuple):
@@ -101,7 +101,7 @@ MetaChange = (
     | NewTagKeys
     | FormatChange
     | BackupStep
-    | RollupStep
+    | ContinuousQueryStep
     | PlacementStep
     | AccountChange
     | Intent
@@ -125,8 +125,8 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return None
         case EntryKind.MEMBERSHIP:
             membership, offset = Membership.decode(body)
-            reader = PayloadReader(body, "founding entry", offset)
-            return NewMembership(membership, Founding.read_entry(reader) if reader.left else None)
+            reader = PayloadReader(body, "bootstrap entry", offset)
+            return NewMembership(membership, Bootstrap.read_entry(reader) if reader.left else None)
         case EntryKind.PHYSICAL_PLAN:
             return DatabasePlan.decode(body)
         case EntryKind.NODE_STARTED:
@@ -149,8 +149,8 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(FormatChange.read, "FORMAT", body)
         case EntryKind.BACKUP:
             return decode_step(body)
-        case EntryKind.ROLLUP:
-            return read_all(read_rollup_step, "ROLLUP", body)
+        case EntryKind.CONTINUOUS_QUERY:
+            return read_all(read_continuous_query_step, "CONTINUOUS_QUERY", body)
         case EntryKind.SPREAD:
             return read_all(read_placement_step, "SPREAD", body)
         case EntryKind.PURGE:

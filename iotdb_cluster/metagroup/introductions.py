@@ -112,14 +112,14 @@ class Introductions:
         if conflict is not None:
             return conflict
         own, identity = self.own(), self._identity()
-        is_founding = identity.cluster_id is None and peer.blind
-        for name in (*_EQUAL_EVERYWHERE, *(_EQUAL_AT_FOUNDING if is_founding else ())):
+        is_bootstrap = identity.cluster_id is None and peer.blind
+        for name in (*_EQUAL_EVERYWHERE, *(_EQUAL_AT_BOOTSTRAP if is_bootstrap else ())):
             theirs, ours = getattr(peer, name), getattr(own, name)
             if theirs != ours:
                 return f"{name} is {theirs!r} there and {ours!r} here: a cluster has one value"
         if peer.cluster_id is not None and identity.cluster_id is not None and peer.cluster_id != identity.cluster_id:
             return f"cluster {peer.cluster_id.hex()} against {identity.cluster_id.hex()} here: another cluster's node"
-        if is_founding and peer.seed_list != self._seed_list:
+        if is_bootstrap and peer.seed_list != self._seed_list:
             return f"seed_nodes are {peer.seed_list} there and {self._seed_list} here: make the lists equal"
         return self._fault_of_starts(peer)
 
@@ -170,7 +170,7 @@ class Introductions:
                         "copy; remove the node and add it again with an empty directory"
                     )
             # Do not store the starts of unknown nodes: any number of them may call.
-            if state.node(identifier) is not None or not state.is_founded:
+            if state.node(identifier) is not None or not state.is_bootstrapped:
                 self._last_starts[identifier] = peer.start
                 self._client_ports[identifier] = peer.client_port
                 self._newest_formats[identifier] = peer.newest_format
@@ -186,5 +186,5 @@ class Introductions:
 
 
 _EQUAL_EVERYWHERE = ("slot_count", "hash_seed", "cluster_name")
-_EQUAL_AT_FOUNDING = ("replica_num", "timestamp_precision")
+_EQUAL_AT_BOOTSTRAP = ("replica_num", "timestamp_precision")
 """Later, the meta log has the value."""

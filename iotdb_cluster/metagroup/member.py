@@ -12,7 +12,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutcomeUnknown, RequestError, Unsupported
 from iotdb_cluster.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.metagroup.bootstrap import nodes_named_by
-from iotdb_cluster.metagroup.continuous_queries import RollupStep
+from iotdb_cluster.metagroup.continuous_queries import ContinuousQueryStep
 from iotdb_cluster.metagroup.entries import DatabasePlan, decode_change, format_needed
 from iotdb_cluster.metagroup.majorities import checked_change
 from iotdb_cluster.metagroup.state import MetaState
@@ -48,11 +48,11 @@ class MetaImage:
 
 
 def encode_image(image: MetaImage) -> bytes:
-    """Encode the mirrored snapshot with the storage groups, then position, membership and state."""
+    """Encode the mirrored snapshot with the databases, then position, membership and state."""
     extension = (
         _POSITION.pack(image.last.term, image.last.index) + image.membership.encode() + image.state.to_snapshot()
     )
-    return encode_meta_snapshot(MetaSnapshot((), tuple(sorted(image.state.storage_groups)), extension))
+    return encode_meta_snapshot(MetaSnapshot((), tuple(sorted(image.state.databases)), extension))
 
 
 def decode_image(data: bytes) -> MetaImage:
@@ -80,8 +80,8 @@ class MetaListener(Protocol):
     def meta_applied(self) -> None:
         """All committed entries of this step are applied."""
 
-    def propose_founding(self) -> None:
-        """This node leads the meta group with an empty log, so it has to found the cluster."""
+    def propose_bootstrap(self) -> None:
+        """This node leads the meta group with an empty log, so it has to bootstrap the cluster."""
 
 
 class MetaGroupMember(RaftMember):
@@ -161,7 +161,7 @@ class MetaGroupMember(RaftMember):
     def role_changed(self, change: fx.RoleChanged) -> None:
         self._leads_since_ms = self.context.clock.now_ms() if change.role is fx.Role.LEADER else None
         if change.role is fx.Role.LEADER and self.raft.last_id == BEFORE_FIRST:
-            self._listener.propose_founding()
+            self._listener.propose_bootstrap()
 
     def _checked_change(self, payload: Payload) -> Payload:
         """Return the entry of a removal or a number of replicas. Raises an error if too few nodes are alive for it."""
@@ -231,7 +231,7 @@ _OWN_KINDS = frozenset(
         EntryKind.ACCOUNT,
         EntryKind.TAG_KEYS,
         EntryKind.BACKUP,
-        EntryKind.ROLLUP,
+        EntryKind.CONTINUOUS_QUERY,
         EntryKind.SPREAD,
         EntryKind.PURGE,
     }
@@ -243,8 +243,8 @@ def plan_of(payload: Payload) -> bytes:
     return bytes((PlanKind.META_ENTRY, payload.kind)) + payload.body
 
 
-def rollup_plan(step: RollupStep) -> bytes:
-    return plan_of(Payload(EntryKind.ROLLUP, step.encode()))
+def continuous_query_plan(step: ContinuousQueryStep) -> bytes:
+    return plan_of(Payload(EntryKind.CONTINUOUS_QUERY, step.encode()))
 
 
 def _payload(data: bytes) -> Payload:
@@ -254,6 +254,6 @@ def _payload(data: bytes) -> Payload:
         return Payload(EntryKind(data[1]), data[2:])
     plan = DatabasePlan.decode(data).plan
     if isinstance(plan, SetStorageGroupPlan | DeleteStorageGroupPlan | SetTtlPlan):
-        (check_rule if isinstance(plan, SetTtlPlan) else paths.check_storage_group)(plan.path)
+        (check_rule if isinstance(plan, SetTtlPlan) else paths.check_database)(plan.path)
         return Payload(EntryKind.PHYSICAL_PLAN, data)
     raise Unsupported(f"{type(plan).__name__} does not belong to the meta group")

@@ -24,14 +24,14 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.metagroup.accounts import AccountChange, Accounts
 from iotdb_cluster.metagroup.backups import AccountsRestored, BackupMade, Backups, Restore, RestoreBegun, RestoreDone
-from iotdb_cluster.metagroup.bootstrap import Founding, read_precision
+from iotdb_cluster.metagroup.bootstrap import Bootstrap, read_precision
 from iotdb_cluster.metagroup.continuous_queries import (
+    ContinuousQueries,
+    ContinuousQueryAdvanced,
+    ContinuousQueryDropped,
     PointsChanged,
-    RollupAdvanced,
-    RollupDropped,
-    Rollups,
     RulesAdded,
-    read_rollup_step,
+    read_continuous_query_step,
 )
 from iotdb_cluster.metagroup.entries import (
     DatabasePlan,
@@ -94,7 +94,7 @@ TAG_KEYS_SECTION = "tag keys"
 PRECISION_SECTION = "timestamp precision"
 FORMAT_SECTION = "format"
 BACKUPS_SECTION = "backups"
-ROLLUPS_SECTION = "continuous queries"
+CONTINUOUS_QUERIES_SECTION = "continuous queries"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
 
@@ -106,20 +106,20 @@ Outcome = RequestError | None
 class MetaState:
     """Everything that the meta log says up to `applied`.
 
-    `founding` and `roster` are None until the cluster is founded. `roster` has the nodes and groups, `storage_groups`
+    `bootstrap` and `roster` are None until the cluster is bootstrapped. `roster` has the nodes and groups, `databases`
     are sorted. `starts` has the last known start of each node.
     """
 
-    founding: Founding | None = None
+    bootstrap: Bootstrap | None = None
     roster: Roster | None = None
-    storage_groups: tuple[str, ...] = ()
+    databases: tuple[str, ...] = ()
     starts: tuple[tuple[NodeId, Start], ...] = ()
     moves: MoveBook = field(default_factory=MoveBook)
     placement: Placement = field(default_factory=Placement)
     accounts: Accounts = field(default_factory=Accounts)
     ttls: tuple[tuple[str, int], ...] = ()
-    """Times to live in milliseconds, sorted: of storage groups, and since format 4 of devices and patterns."""
-    rollups: Rollups = field(default_factory=Rollups)
+    """Times to live in milliseconds, sorted: of databases, and since format 4 of devices and patterns."""
+    continuous_queries: ContinuousQueries = field(default_factory=ContinuousQueries)
     tag_keys: TagKeys = field(default_factory=TagKeys)
     backups: Backups = field(default_factory=Backups)
     generations: Generations = field(default_factory=Generations)
@@ -128,19 +128,19 @@ class MetaState:
     applied: LogIndex = 0
 
     @property
-    def is_founded(self) -> bool:
+    def is_bootstrapped(self) -> bool:
         """False while the node is blind: it knows no cluster."""
-        return self.founding is not None
+        return self.bootstrap is not None
 
     @property
     def cluster_id(self) -> bytes:
-        """16 random bytes; empty before the founding."""
-        return self.founding.cluster_id if self.founding else b""
+        """16 random bytes; empty before the bootstrap."""
+        return self.bootstrap.cluster_id if self.bootstrap else b""
 
     @property
     def precision(self) -> Precision:
         """The unit of all times of points."""
-        return self.founding.precision if self.founding else Precision.MS
+        return self.bootstrap.precision if self.bootstrap else Precision.MS
 
     @property
     def table(self) -> PartitionTable | None:
@@ -183,9 +183,9 @@ class MetaState:
     def start_of(self, identifier: NodeId) -> Start | None:
         return dict(self.starts).get(identifier)
 
-    def storage_group_of(self, path: str) -> str | None:
-        """The storage group that contains `path`: a series, a device, or a storage group."""
-        groups = self.storage_groups
+    def database_of(self, path: str) -> str | None:
+        """The database that contains `path`: a series, a device, or a database."""
+        groups = self.databases
         while path:
             position = bisect_left(groups, path)
             if position < len(groups) and groups[position] == path:
@@ -194,9 +194,9 @@ class MetaState:
         return None
 
     def claimed_group_of(self, path: str) -> str | None:
-        """Like `storage_group_of`, but it also finds a database that is being restored."""
+        """Like `database_of`, but it also finds a database that is being restored."""
         restore = self.backups.unfinished_near(path) if self.backups.restores else None
-        return restore.path if restore is not None and is_prefix(restore.path, path) else self.storage_group_of(path)
+        return restore.path if restore is not None and is_prefix(restore.path, path) else self.database_of(path)
 
     def generation_of(self, database: str) -> Generation | None:
         """The generation of a database, also while it is being restored. None if there is none at this very path."""
@@ -209,17 +209,17 @@ class MetaState:
         """What a plan names to be meant for the database that contains a path."""
         return named([self.generations.living.get(self.claimed_group_of(path) or "")])
 
-    def storage_groups_below(self, path: str) -> tuple[str, ...]:
+    def databases_below(self, path: str) -> tuple[str, ...]:
         prefix = path + "."
-        first = bisect_left(self.storage_groups, prefix)
+        first = bisect_left(self.databases, prefix)
         last = first
-        while last < len(self.storage_groups) and self.storage_groups[last].startswith(prefix):
+        while last < len(self.databases) and self.databases[last].startswith(prefix):
             last += 1
-        return self.storage_groups[first:last]
+        return self.databases[first:last]
 
     def group_of_bucket(self, database: str, bucket: int) -> GroupId:
         """The group of some devices of a database, whether it is spread or not."""
-        assert self.table is not None, "only a founded cluster has databases"
+        assert self.table is not None, "only a bootstrapped cluster has databases"
         slots = self.names.slots_of(database)
         return GroupId(self.table.header_of(slots[bucket % len(slots)]))
 
@@ -249,7 +249,7 @@ class MetaState:
             return self._after_membership(change, index)
         roster = self.roster
         if roster is None:
-            raise MetadataRefused("this entry came before the founding of the cluster")
+            raise MetadataRefused("this entry came before the bootstrap of the cluster")
         match change:
             case NodeStart():
                 return self._after_start(*change)
@@ -283,13 +283,13 @@ class MetaState:
                 return replace(self, accounts=self.accounts.with_missing(accounts))
             case RulesAdded():
                 ttls = tuple(sorted(dict((*change.ttls, *self.ttls)).items()))
-                return replace(self, ttls=ttls, rollups=self.rollups.after(change))
-            case RollupDropped() | PointsChanged() | RollupAdvanced():
-                return replace(self, rollups=self.rollups.after(change))
+                return replace(self, ttls=ttls, continuous_queries=self.continuous_queries.after(change))
+            case ContinuousQueryDropped() | PointsChanged() | ContinuousQueryAdvanced():
+                return replace(self, continuous_queries=self.continuous_queries.after(change))
             case Spread():
                 return self._after_spread(change, roster, index)
             case Measured(sizes):
-                known = {path: each for path, each in sizes.items() if self.storage_group_of(path) == path}
+                known = {path: each for path, each in sizes.items() if self.database_of(path) == path}
                 return replace(self, placement=self.placement.after_sizes(roster.table, known))
             case Planned(number, wanted):
                 if not all(0 <= slot < len(roster.table.owners) and wanted[slot] in roster.staying for slot in wanted):
@@ -311,7 +311,7 @@ class MetaState:
         if step.is_for_new and (refusal := self.purge_error(step.database)):
             # The creation is repeated after the purge, and then this step must be, too.
             raise refusal
-        if step.is_for_new and (exists or self.storage_group_error(step.database)):
+        if step.is_for_new and (exists or self.database_error(step.database)):
             return self
         if not (step.is_for_new or exists):
             raise MetadataRefused(f"{step.database} is not a database")
@@ -320,10 +320,10 @@ class MetaState:
 
     def _after_restore_begun(self, step: RestoreBegun, index: LogIndex) -> "MetaState":
         restore = Restore(*step, is_done=False)
-        if step.path in self.storage_groups:
+        if step.path in self.databases:
             raise PathExists(f"the database {step.path} exists")
         known = self.backups.restore_of(step.path)
-        refusal = None if known and known.origin == restore.origin else self.storage_group_error(step.path)
+        refusal = None if known and known.origin == restore.origin else self.database_error(step.path)
         if refusal is not None:
             raise refusal
         return replace(self._with_generation(step.path, index), backups=self.backups.with_restore(step.path, restore))
@@ -337,7 +337,7 @@ class MetaState:
             return self
         return replace(
             self,
-            storage_groups=tuple(sorted({*self.storage_groups, step.path})),
+            databases=tuple(sorted({*self.databases, step.path})),
             ttls=self._ttls_with(step.path, step.ttl_ms),
             tag_keys=reduce(TagKeys.after, step.tag_keys.entries, self.tag_keys.without(step.path)),
             backups=self.backups.with_restore(step.path, restore._replace(is_done=True)),
@@ -358,27 +358,27 @@ class MetaState:
         return f"move {self.moves.records[0].move.number} of slots is not over" if self.moves.records else None
 
     def _after_membership(self, change: NewMembership, index: LogIndex) -> "MetaState":
-        membership, founding = change
+        membership, bootstrap = change
         if self.roster is not None:
             roster = self.roster.after_membership(membership, index)
             starts = tuple(pair for pair in self.starts if pair[0] not in roster.tombstones)
             return replace(self, roster=roster, starts=starts)
-        if founding is None:
-            raise MalformedInput("the first membership does not found the cluster")
-        table = founding.table.at(index)
+        if bootstrap is None:
+            raise MalformedInput("the first membership does not bootstrap the cluster")
+        table = bootstrap.table.at(index)
         if membership != Membership(table.identifiers):
-            raise MalformedInput("the founding entry's voters are not the nodes of its table")
-        founding = replace(founding, table=table)
-        return replace(self, founding=founding, roster=Roster.founded(table))
+            raise MalformedInput("the bootstrap entry's voters are not the nodes of its table")
+        bootstrap = replace(bootstrap, table=table)
+        return replace(self, bootstrap=bootstrap, roster=Roster.bootstrapped(table))
 
     def _after_plan(self, plan: Plan, generations: Named, index: LogIndex) -> "MetaState":
         match plan:
             case SetStorageGroupPlan(path):
-                refusal = self.storage_group_error(path)
+                refusal = self.database_error(path)
                 if refusal is not None:
                     raise refusal
-                paths = tuple(sorted({*self.storage_groups, path}))
-                return replace(self._with_generation(path, index), storage_groups=paths)
+                paths = tuple(sorted({*self.databases, path}))
+                return replace(self._with_generation(path, index), databases=paths)
             case DeleteStorageGroupPlan(path):
                 return self._after_drop(Dropped(path, max(generations, default=OLD_GENERATION)))
             case SetTtlPlan(path, ttl_ms):
@@ -399,7 +399,7 @@ class MetaState:
         if dropped in self.generations.purges:
             return self
         if self.generation_of(dropped.database) != dropped.generation:
-            raise MetadataRefused(f"{dropped.database} is not a storage group")
+            raise MetadataRefused(f"{dropped.database} is not a database")
         state = self.without_database(dropped.database)
         if not supports(self.format, Feature.DATABASE_GENERATIONS):
             return state
@@ -409,31 +409,31 @@ class MetaState:
         """Remove a database or an unfinished restore, with all that belongs to it."""
         return replace(
             self,
-            storage_groups=tuple(each for each in self.storage_groups if each != path),
+            databases=tuple(each for each in self.databases if each != path),
             generations=self.generations.without(path),
             ttls=tuple(entry for entry in self.ttls if not is_prefix(path, entry[0])),
             backups=self.backups.with_restore(path, None),
-            rollups=self.rollups.without(path),
+            continuous_queries=self.continuous_queries.without(path),
             placement=self.placement.without(path),
             tag_keys=self.tag_keys.without(path),
         )
 
     def with_ttl(self, path: str, ttl_ms: int | None) -> "MetaState":
-        """Set or remove the time to live of a storage group, of a device in one, or of a pattern that ends in `**`."""
-        if path in self.storage_groups:
-            # A pattern from before the storage group existed has the same meaning.
+        """Set or remove the time to live of a database, of a device in one, or of a pattern that ends in `**`."""
+        if path in self.databases:
+            # A pattern from before the database existed has the same meaning.
             return replace(self, ttls=tuple(each for each in self._ttls_with(path, ttl_ms) if each[0] != path + BELOW))
         if not supports(self.format, Feature.DEVICE_TTLS):
-            raise MetadataRefused(f"{path} is not a storage group")
-        if not path.endswith(BELOW) and self.storage_group_of(path) is None:
-            raise MetadataRefused(f"{path} is not a storage group, and not in one. For all below it, use {path}{BELOW}")
+            raise MetadataRefused(f"{path} is not a database")
+        if not path.endswith(BELOW) and self.database_of(path) is None:
+            raise MetadataRefused(f"{path} is not a database, and not in one. For all below it, use {path}{BELOW}")
         return replace(self, ttls=self._ttls_with(path, ttl_ms))
 
     @cached_property
     def ttl_rules(self) -> dict[str, int]:
-        """The times to live by device or pattern. That of a storage group, or else of its pattern, stands for both."""
+        """The times to live by device or pattern. That of a database, or else of its pattern, stands for both."""
         rules = dict(self.ttls)
-        for path in self.storage_groups:
+        for path in self.databases:
             if (ttl_ms := rules.get(path, rules.get(path + BELOW))) is not None:
                 rules[path] = rules[path + BELOW] = ttl_ms
         return rules
@@ -451,23 +451,23 @@ class MetaState:
         others = [entry for entry in self.ttls if entry[0] != path]
         return tuple(sorted(others if ttl_ms is None else [*others, (path, ttl_ms)]))
 
-    def storage_group_error(self, path: str) -> RequestError | None:
-        """The error if `path` can't become a storage group. None if it can, or if it is one already."""
+    def database_error(self, path: str) -> RequestError | None:
+        """The error if `path` can't become a database. None if it can, or if it is one already."""
         nodes = path.split(".")
         if nodes[0] != "root" or len(nodes) < 2 or not all(nodes) or "*" in nodes:
-            return PathIllegal(f"a storage group is a path below root without wildcards, not {path!r}")
+            return PathIllegal(f"a database is a path below root without wildcards, not {path!r}")
         restore = self.backups.unfinished_near(path)
         if restore is not None:
             return MetadataRefused(
                 f"the database {restore.path} is being restored. Wait for that restore, repeat it if it was "
                 f"interrupted, or give it up with DROP DATABASE {restore.path}"
             )
-        above = self.storage_group_of(path)
+        above = self.database_of(path)
         if above is not None and above != path:
-            return MetadataRefused(f"{path} lies in the storage group {above}")
-        below = self.storage_groups_below(path)
+            return MetadataRefused(f"{path} lies in the database {above}")
+        below = self.databases_below(path)
         if below:
-            return PathExists(f"{path} lies above the storage group {below[0]}")
+            return PathExists(f"{path} lies above the database {below[0]}")
         return self.purge_error(path)
 
     def purge_error(self, path: str) -> SlotMoving | None:
@@ -477,7 +477,7 @@ class MetaState:
 
     def unfinished_purge(self, dropped: Dropped) -> str:
         """What a recorded purge waits for, in words."""
-        assert self.table is not None, "only a founded cluster has databases"
+        assert self.table is not None, "only a bootstrapped cluster has databases"
         groups = ", ".join(f"data group {group}" for group in self.generations.awaited_groups(dropped, self.table))
         return (
             f"{dropped.database} is dropped, but not yet deleted in {groups}. That continues by itself, and the name "
@@ -510,7 +510,8 @@ class MetaState:
             BACKUPS_SECTION: self.backups != Backups() and self.backups.encode(),
             ACCOUNTS_SECTION: not self.accounts.is_empty and self.accounts.encode(),
             TTLS_SECTION: bool(self.ttls) and encode_path_times(self.ttls),
-            ROLLUPS_SECTION: self.rollups != Rollups() and RulesAdded(*self.rollups).encode(),
+            CONTINUOUS_QUERIES_SECTION: self.continuous_queries != ContinuousQueries()
+            and RulesAdded(*self.continuous_queries).encode(),
             PLACEMENT_SECTION: self.placement != Placement() and encode_placement(self.names, self.placement),
             GENERATIONS_SECTION: self.generations != Generations() and self.generations.encode(),
             TAG_KEYS_SECTION: bool(self.tag_keys.entries) and self.tag_keys.encode(),
@@ -518,9 +519,9 @@ class MetaState:
         }
         parts = [
             i32(SNAPSHOT_VERSION) + i64(self.applied),
-            each([self.founding] if self.founding else [], Founding.encode),
+            each([self.bootstrap] if self.bootstrap else [], Bootstrap.encode),
             each([self.roster] if self.roster else [], encode_roster),
-            each(self.storage_groups, text),
+            each(self.databases, text),
             each(self.starts, lambda pair: started_payload(*pair).body),
             encode_book(self.moves),
         ]
@@ -536,17 +537,17 @@ class MetaState:
         applied = reader.i64()
         state = cls(
             applied=applied,
-            founding=_only(reader.each(lambda: Founding.read(reader), 1)),
+            bootstrap=_only(reader.each(lambda: Bootstrap.read(reader), 1)),
             roster=_only(reader.each(lambda: read_roster(reader), 1)),
-            storage_groups=reader.each(reader.text, 4),
+            databases=reader.each(reader.text, 4),
             starts=reader.each(lambda: read_start(reader), 20),
             moves=read_book(reader),
         )
         while reader.left:
             state = state._with_section(reader.text(), reader.blob())
         reader.expect_end()
-        if list(state.storage_groups) != sorted(set(state.storage_groups)):
-            raise MalformedInput("storage groups that are not in ascending order")
+        if list(state.databases) != sorted(set(state.databases)):
+            raise MalformedInput("databases that are not in ascending order")
         return state
 
     def _with_section(self, name: str, data: bytes) -> "MetaState":
@@ -554,15 +555,17 @@ class MetaState:
             return replace(self, accounts=Accounts.decode(data))
         if name == TTLS_SECTION:
             return replace(self, ttls=read_all(read_path_times, "times to live", data))
-        if name == ROLLUPS_SECTION and isinstance(saved := read_all(read_rollup_step, name, data), RulesAdded):
-            return replace(self, rollups=Rollups(saved.queries, saved.expired))
+        if name == CONTINUOUS_QUERIES_SECTION and isinstance(
+            saved := read_all(read_continuous_query_step, name, data), RulesAdded
+        ):
+            return replace(self, continuous_queries=ContinuousQueries(saved.queries, saved.expired))
         if name == PLACEMENT_SECTION and self.roster is not None:
             table, placement = read_all(partial(read_placement, table=self.roster.table), name, data)
             return replace(self, roster=replace(self.roster, table=table), placement=placement)
         if name == TAG_KEYS_SECTION:
             return replace(self, tag_keys=TagKeys.decode(data))
-        if name == PRECISION_SECTION and self.founding is not None:
-            return replace(self, founding=replace(self.founding, precision=read_all(read_precision, name, data)))
+        if name == PRECISION_SECTION and self.bootstrap is not None:
+            return replace(self, bootstrap=replace(self.bootstrap, precision=read_all(read_precision, name, data)))
         if name == BACKUPS_SECTION:
             return replace(self, backups=read_all(Backups.read, name, data))
         if name == GENERATIONS_SECTION:

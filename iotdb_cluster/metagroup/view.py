@@ -41,18 +41,18 @@ class ClusterView:
         return table
 
     def group_of(self, device: str) -> GroupId | None:
-        """The data group of a device; None if no storage group contains it."""
-        storage_group = self.ready_state().storage_group_of(device)
-        return None if storage_group is None else self.ready_table().region_of(storage_group, device).group
+        """The data group of a device; None if no database contains it."""
+        database = self.ready_state().database_of(device)
+        return None if database is None else self.ready_table().region_of(database, device).group
 
     def is_spread(self, path: str) -> bool:
         """True if a path lies in a spread database."""
         state = self.state
-        return state.names.is_spread(state.storage_group_of(path) or "")
+        return state.names.is_spread(state.database_of(path) or "")
 
-    def group_of_storage_group(self, storage_group: str) -> GroupId:
+    def group_of_database(self, database: str) -> GroupId:
         """The data group that owns the slot of a name. A spread database is not there."""
-        return GroupId(self.ready_table().header_of(slot_of(storage_group)))
+        return GroupId(self.ready_table().header_of(slot_of(database)))
 
     def members_of(self, group: GroupId) -> Sequence[Node]:
         """The reported members of a group, then future members; raises `SlotMoving` if the group has ended."""
@@ -69,10 +69,10 @@ class ClusterView:
         return node in state.tombstones or (state.roster is not None and node in state.roster.leaving)
 
     def check_free(self, path: str) -> None:
-        """Raise `PathExists` if a new series at `path` would collide with a storage group."""
+        """Raise `PathExists` if a new series at `path` would collide with a database."""
         state = self.ready_state()
-        if path == paths.ROOT or path in state.storage_groups or state.storage_groups_below(path):
-            raise PathExists(f"{path} is there already, as a storage group or above one")
+        if path == paths.ROOT or path in state.databases or state.databases_below(path):
+            raise PathExists(f"{path} is there already, as a database or above one")
 
     async def catch_up(self, deadline: Deadline) -> None:
         """Wait until `state` has everything that was acknowledged before this call; returns at once while blind.

@@ -12,7 +12,7 @@ import structlog
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.controllers.agreed_time import AgreedClock
-from iotdb_cluster.controllers.continuous_queries import RollupController
+from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
 from iotdb_cluster.controllers.expiry import ExpiryController
 from iotdb_cluster.controllers.loop import ControlLoop
 from iotdb_cluster.controllers.moves.copies import CopyController
@@ -20,9 +20,9 @@ from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.controllers.repair import RepairController
 from iotdb_cluster.controllers.replicas import ReplicaController
-from iotdb_cluster.controllers.startup.bootstrap import Founder
+from iotdb_cluster.controllers.startup.bootstrap import Bootstrapper
 from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
-from iotdb_cluster.controllers.startup.group_maker import GroupMaker, founding_in_log, nodes_in_log, sweep_folders
+from iotdb_cluster.controllers.startup.group_maker import GroupMaker, bootstrap_in_log, nodes_in_log, sweep_directories
 from iotdb_cluster.controllers.startup.joining import Joiner
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import NodeHooks
@@ -31,7 +31,7 @@ from iotdb_cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
 from iotdb_cluster.errors import Corruption, DirectoryUnfit, OutcomeUnknown, RequestError, StartRefused, UnfitReplica
 from iotdb_cluster.logstore.group_log import RecoveredGroup
 from iotdb_cluster.logstore.identity import Identity, IdentityStore, LocalAddress, Tombstone
-from iotdb_cluster.metagroup.bootstrap import Founding
+from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.passwords import matches_secret
@@ -53,7 +53,7 @@ from iotdb_cluster.replication.group_client import LocalMember, Reach
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import Proposal
 from iotdb_cluster.requests.old_drop import CreationIndexes
-from iotdb_cluster.requests.statements.continuous_query_run import RollupRun
+from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.rpc.transport import Transport
 from iotdb_cluster.services.peers.calls import PeerCalls
@@ -145,7 +145,7 @@ class ClusterNode:
 
     def _group_maker(self, store_settings: StoreSettings) -> GroupMaker:
         hooks = NodeHooks(
-            storage_group_of=lambda path: self.cluster.state.claimed_group_of(path),
+            database_of=lambda path: self.cluster.state.claimed_group_of(path),
             generation_of=lambda database: self.cluster.state.generation_of(database),
             slot_map=lambda: self.cluster.state.names,
             cuts=lambda group: self.cluster.state.cuts.get(group, {}),
@@ -158,7 +158,7 @@ class ClusterNode:
             receiver=SnapshotReceiver(self.context),
             readers=self.readers,
         )
-        return GroupMaker(self.context, self, hooks, self._founding, store_settings)
+        return GroupMaker(self.context, self, hooks, self._bootstrap, store_settings)
 
     def parts(self) -> ClusterPorts:
         remote = RemoteFragments(self.peers)
@@ -218,15 +218,15 @@ class ClusterNode:
     # -- the start ---------------------------------------------------------------------------------------------------
 
     def open(self, *, joins: bool = False) -> None:
-        """Read the folder and make its groups; raises `StartRefused` or `Corruption`.
+        """Read the directory and make its groups; raises `StartRefused` or `Corruption`.
 
-        With `joins`, a node without a cluster will join an existing one. The folder stores this choice.
+        With `joins`, a node without a cluster will join an existing one. The directory stores this choice.
         """
         local = self._settings
         address = LocalAddress(local.local_ip, local.local_meta_port, local.local_data_port, local.local_client_port)
         identity = self._identity.load()
         if identity is None:
-            if self.context.disk.list_folder("raft") or self.context.disk.list_folder("data"):
+            if self.context.disk.list_directory("raft") or self.context.disk.list_directory("data"):
                 raise StartRefused(
                     f"{self._settings.data_dir} holds a log or data but no file 'identity': "
                     "'iotdb-cluster check DIR' shows what is there"
@@ -245,7 +245,7 @@ class ClusterNode:
             # Neither of the two earlier releases reads a converted directory whole.
             self.require_format(Feature.CONVERTED_DIRECTORIES.first_format)
         self._open_meta(self._recovered.get(META_GROUP))
-        sweep_folders(self.context.disk, self._recovered)
+        sweep_directories(self.context.disk, self._recovered)
         for group in sorted(self._recovered):
             if group != META_GROUP and self._recovered[group].present:
                 header = self.find(NodeId(group)) or Node("", 0, NodeId(group), 0)
@@ -262,9 +262,9 @@ class ClusterNode:
             self._hints.update({node.identifier: node for node in nodes_in_log(meta)})
         if identity.cluster_id is not None or identity.joins:
             # A joining node has an empty member, which the leader of the cluster will fill.
-            self._set_meta(self._maker.meta(meta, frozenset(), founded=True))
+            self._set_meta(self._maker.meta(meta, frozenset(), bootstrapped=True))
         elif meta is not None and meta.entries:
-            self._set_meta(self._maker.meta(meta, frozenset(self._hints), founded=False))
+            self._set_meta(self._maker.meta(meta, frozenset(self._hints), bootstrapped=False))
 
     def _open_data_group(self, group: GroupId, header: Node) -> None:
         recovered = self._recovered[group]
@@ -292,9 +292,9 @@ class ClusterNode:
 
         Returns when the node is removed, or after `end`. Raises `StartRefused` if it has no place in the cluster.
         """
-        if not self.cluster.state.is_founded and self.identity.cluster_id is None:
+        if not self.cluster.state.is_bootstrapped and self.identity.cluster_id is None:
             parts = (self.context, self.cluster, self.introductions, self._other_clusters, self)
-            await (Joiner(*parts).run() if self.identity.joins else Founder(*parts).run())
+            await (Joiner(*parts).run() if self.identity.joins else Bootstrapper(*parts).run())
         while True:
             woken = self._looks_again.upcoming()
             if self._end.done:
@@ -318,11 +318,14 @@ class ClusterNode:
         """Check the data files and repair damaged ones; runs beside `live`, and returns soon after `end`."""
         await self._repairs.run(self._end)
 
-    async def roll_up(self) -> None:
+    async def compute_windows(self) -> None:
         """Run continuous queries; runs beside `live`, and returns soon after `end`."""
         parts = self.parts()
-        controller = RollupController(self.context, self.cluster, self.groups, self.reach, self._agreed_clock)
-        await controller.run(lambda rollup, windows: RollupRun(parts.node, rollup).compute(windows), self._end)
+        controller = ContinuousQueryController(self.context, self.cluster, self.groups, self.reach, self._agreed_clock)
+        await controller.run(
+            lambda continuous_query, windows: ContinuousQueryRun(parts.node, continuous_query).compute(windows),
+            self._end,
+        )
 
     def end(self) -> None:
         """Let `live` and the tasks beside it return soon; from any thread."""
@@ -347,8 +350,8 @@ class ClusterNode:
         deadline = Deadline.after(self.context.clock, FLUSH_AT_STOP_MS)
         with suppress(OutcomeUnknown):
             for member in list(self.groups) if self._settings.flush_interval_s else ():
-                if member.sealing.is_quick_to_seal:
-                    await member.sealing.seal_up_to(member.applied.index, deadline)
+                if member.flushing.is_quick_to_flush:
+                    await member.flushing.flush_up_to(member.applied.index, deadline)
 
     @property
     def is_stopping(self) -> bool:
@@ -370,24 +373,24 @@ class ClusterNode:
     def _become(self, identifier: NodeId) -> None:
         self.context.me = replace(self.context.me, identifier=identifier)
 
-    def _founding(self) -> Founding | None:
+    def _bootstrap(self) -> Bootstrap | None:
         """The first nodes and settings of the cluster. At a start, the log may have them before the state."""
-        return self.cluster.state.founding or founding_in_log(self._recovered.get(META_GROUP))
+        return self.cluster.state.bootstrap or bootstrap_in_log(self._recovered.get(META_GROUP))
 
     def _set_meta(self, member: MetaGroupMember) -> None:
         self.cluster.member = member
         self.context.runtime.add(member)
-        if member.state.is_founded:
+        if member.state.is_bootstrapped:
             self._compare_precision(member.state)
             self._use_format(member.state.format)
 
     # -- the first boot ----------------------------------------------------------------------------------------------
 
-    def found_cluster(self, founders: Sequence[Node]) -> None:
+    def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
         """Found the cluster, in a turn. If a seed node has another identifier since the last call, begin again."""
-        if self.cluster.state.is_founded:
+        if self.cluster.state.is_bootstrapped:
             return
-        self._hints = {node.identifier: node for node in founders}
+        self._hints = {node.identifier: node for node in initial_members}
         identifiers = frozenset(self._hints)
         recovered = self._recovered.get(META_GROUP)
         if self.cluster.member is not None:
@@ -395,8 +398,8 @@ class ClusterNode:
             recovered = RecoveredGroup(
                 True, raft.hard_state, raft.log.snapshot, None, raft.log.entries(1, raft.log.last_index), None
             )
-        self._set_meta(self._maker.meta(recovered, identifiers, founded=False))
-        log.info("seed_nodes_met", nodes=[str(node) for node in founders])
+        self._set_meta(self._maker.meta(recovered, identifiers, bootstrapped=False))
+        log.info("seed_nodes_met", nodes=[str(node) for node in initial_members])
 
     def regenerate_identifier(self) -> None:
         """Take a new identifier, but only before the seed nodes have met. After that, they rely on it."""
@@ -415,22 +418,22 @@ class ClusterNode:
             self.cluster.member = None
             self.regenerate_identifier()
             kept = RecoveredGroup(True, raft.hard_state, BEFORE_FIRST, None, (), None)
-            self._set_meta(self._maker.meta(kept, frozenset(), founded=True))
+            self._set_meta(self._maker.meta(kept, frozenset(), bootstrapped=True))
 
-    def propose_founding(self) -> None:
+    def propose_bootstrap(self) -> None:
         cluster_id = bytes(self.context.draw(0, 255) for _ in range(16))
         table = PartitionTable.initial(
             self._hints.values(), replica_num=self._settings.replica_num, slot_count=SLOT_COUNT
         )
-        founding = Founding(cluster_id, HASH_SEED, table, Precision(self._settings.timestamp_precision))
-        self.context.runtime.propose(META_GROUP, Proposal((founding.payload(),), (None,)))
+        bootstrap = Bootstrap(cluster_id, HASH_SEED, table, Precision(self._settings.timestamp_precision))
+        self.context.runtime.propose(META_GROUP, Proposal((bootstrap.payload(),), (None,)))
 
     # -- following the meta log --------------------------------------------------------------------------------------
 
     def meta_changed(self, before: MetaState, after: MetaState, *, is_news: bool) -> None:
         self._creations.follow(before, after)
-        if not before.is_founded and after.is_founded:
-            self._identity.found(after.cluster_id)
+        if not before.is_bootstrapped and after.is_bootstrapped:
+            self._identity.set_cluster_id(after.cluster_id)
             log.info("cluster_known", cluster_id=after.cluster_id.hex(), nodes=len(after.nodes))
             self._compare_precision(after)
         if after.format != before.format and is_news:
@@ -446,7 +449,7 @@ class ClusterNode:
                 log.info("start_known", count=start.count)
 
     def _compare_precision(self, state: MetaState) -> None:
-        """Say so if the setting of this node is not what the cluster was founded with, which counts."""
+        """Say so if the setting of this node is not what the cluster was bootstrapped with, which counts."""
         if self._settings.timestamp_precision != state.precision:
             log.warning(
                 "timestamp_precision_ignored",
@@ -488,7 +491,7 @@ class ClusterNode:
     async def _was_removed(self) -> bool:
         """Ask the other nodes whether this one was removed; if so, end it.
 
-        Raises `StartRefused` if one of them shows that this folder is an old copy, or that this release is too old.
+        Raises `StartRefused` if one of them shows that this directory is an old copy, or that this release is too old.
         Then no node accepts this one.
         """
         nodes = {node.identifier: node for node in (*self._hints.values(), *self.cluster.state.nodes)}
@@ -522,14 +525,14 @@ class ClusterNode:
         if self.identity.tombstone is not None:
             return
         self._identity.record_removal(Tombstone(why, self.context.clock.wall_ns() // 1_000_000, meta_index))
-        self._removed(f"the cluster has removed this node, and {why}. Its folder stays: {self._settings.data_dir}")
+        self._removed(f"the cluster has removed this node, and {why}. Its directory stays: {self._settings.data_dir}")
 
     # -- starts ------------------------------------------------------------------------------------------------------
 
     async def _announce_start(self) -> bool:
         """Enter this start into the meta log. True once it is there.
 
-        Other nodes use it to recognise an old copy of this folder.
+        Other nodes use it to recognise an old copy of this directory.
         """
         start = self.identity.start
         if self.cluster.state.start_of(self.context.me.identifier) == start:

@@ -68,12 +68,12 @@ def load(place: Path, *, to_start: bool = True) -> Configuration:
     return Configuration(settings, file, (*notices, *warnings_about(settings)), values)
 
 
-def _secret(values: Mapping[str, object], folder: Path) -> dict[str, str]:
+def _secret(values: Mapping[str, object], directory: Path) -> dict[str, str]:
     if secret := os.environ.get(SECRET_VARIABLE):
         return {"cluster_secret": secret}
     if not (name := values.get("cluster_secret_file")):
         return {}
-    file = folder / Path(str(name)).expanduser()
+    file = directory / Path(str(name)).expanduser()
     try:
         return {"cluster_secret": file.read_text(encoding="utf-8").strip()}
     except (OSError, UnicodeDecodeError) as error:
@@ -120,10 +120,10 @@ def warnings_about(settings: Settings) -> tuple[str, ...]:
     return (f"listening on {settings.bind_address} with the account root/root that everybody knows: {way_out}",)
 
 
-def files_in(folder: Path) -> list[Path]:
+def files_in(directory: Path) -> list[Path]:
     """The configuration files in a directory. Other spellings of the names count only if the usual ones are absent."""
-    usual = [folder / name for name in (YAML_NAME, PROPERTIES_NAME) if os.path.isfile(folder / name)]
-    return usual or sorted(file for file in folder.glob("*") if file.name.lower() in ANY_NAME)
+    usual = [directory / name for name in (YAML_NAME, PROPERTIES_NAME) if os.path.isfile(directory / name)]
+    return usual or sorted(file for file in directory.glob("*") if file.name.lower() in ANY_NAME)
 
 
 def _find(place: Path) -> Path:

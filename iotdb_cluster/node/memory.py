@@ -32,7 +32,7 @@ def keep_freed_memory() -> bool:
 
 
 def return_freed_memory() -> None:
-    """Return what sealing and compaction have freed. Otherwise a node without load keeps 200 MB more than it needs.
+    """Return what flushing and compaction have freed. Otherwise a node without load keeps 200 MB more than it needs.
 
     Under load, the next points would need that memory again.
     """

@@ -57,7 +57,7 @@ class MoveProgress:
                 lacks_room = True
             except Busy:
                 # Dividing a large file takes long, and shows nothing until it is done.
-                is_advancing = is_advancing or source.sealing.is_busy
+                is_advancing = is_advancing or source.flushing.is_busy
         if last is None or is_advancing or record != last.record or pulled_bytes > last.pulled_bytes:
             return SeenMove(record, pulled_bytes, now_ms, lacks_room)
         return SeenMove(record, pulled_bytes, last.advanced_at_ms, lacks_room)

@@ -128,7 +128,7 @@ class NodeProcess:
                 ("life", self._node.live),
                 ("moves", self._node.move_slots),
                 ("files", self._node.look_after_files),
-                ("rollups", self._node.roll_up),
+                ("continuous_queries", self._node.compute_windows),
             )
         ]
 
@@ -177,7 +177,7 @@ class NodeProcess:
         return servers
 
     def run(self, ready: Callable[[], None] | None) -> int:
-        """Open the folder and serve until a signal, a fault or the cluster ends the node; returns the exit status."""
+        """Serve until a signal, a fault or the cluster stops the node. Return the exit status."""
         self._node.open(joins=self._joins)
         # These objects live as long as the process, so the garbage collector need not look at them again.
         gc.freeze()

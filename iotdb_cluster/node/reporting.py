@@ -104,7 +104,7 @@ def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
     to_move = slots_to_move(table, roster.staying, state.moves, placement.wanted)
     moving = {slot for slot, to in {**placement.wanted, **state.moves.targets}.items() if to != table.owners[slot]}
     databases, buckets, group_bytes = {}, {}, Counter[NodeId]()
-    for path in state.storage_groups:
+    for path in state.databases:
         sizes = {NodeId(group): placement.bytes_in(path, slots) for group, slots in table.regions_of(path)}
         left = sum(size for slot, size in placement.sizes.get(path, {}).items() if slot in moving)
         databases[path] = DatabaseReport(placement.limits.get(path, 1) or BUCKETS, sizes, left)
@@ -158,9 +158,9 @@ def _damaged_groups(
 
 
 def _ages(context: Context, state: MetaState, agreed_time_ns: int) -> Iterator[Sample]:
-    for rollup in state.rollups.queries:
-        lag = lag_seconds(rollup, state.precision, state.precision.from_ns(agreed_time_ns))
-        yield Sample("continuous_query_lag_seconds", {"query": rollup.name}, lag)
+    for continuous_query in state.continuous_queries.queries:
+        lag = lag_seconds(continuous_query, state.precision, state.precision.from_ns(agreed_time_ns))
+        yield Sample("continuous_query_lag_seconds", {"query": continuous_query.name}, lag)
     if state.backups.last_made_ms:
         yield Sample("backup_age_seconds", {}, context.clock.wall_ns() // 10**9 - state.backups.last_made_ms // 1_000)
 

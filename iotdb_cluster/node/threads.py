@@ -111,7 +111,7 @@ _Queue = queue.SimpleQueue[Callable[[], None] | None]
 
 
 class Background:
-    """A thread for sealing and compaction, and one for urgent work. Work that raises ends the node.
+    """A thread for flushing and compaction, and one for urgent work. Work that raises ends the node.
 
     A thread calls `tidy_up` once it had no work for `idle_s`.
     """

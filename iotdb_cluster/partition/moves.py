@@ -229,7 +229,7 @@ class SlotState:
 _RANK_OF = attrgetter("rank")
 
 NEVER_HELD = SlotState(is_held=False)
-HELD_SINCE_FOUNDING = SlotState(is_held=True)
+HELD_SINCE_BOOTSTRAP = SlotState(is_held=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,9 +251,9 @@ class GroupSlots:
     """Cache of `lowest_rank`, by the move's number."""
 
     @classmethod
-    def founded(cls, slots: Iterable[Slot]) -> "GroupSlots":
+    def bootstrapped(cls, slots: Iterable[Slot]) -> "GroupSlots":
         """A group that owns `slots` from its first entry on."""
-        return cls(dict.fromkeys(slots, HELD_SINCE_FOUNDING))
+        return cls(dict.fromkeys(slots, HELD_SINCE_BOOTSTRAP))
 
     def state_of(self, slot: Slot) -> SlotState:
         return self.known.get(slot, NEVER_HELD)
@@ -269,7 +269,7 @@ class GroupSlots:
         skipped = len(self.names.spread) - adoption.first
         if not 0 <= skipped < len(adoption.databases):
             return self
-        new = dict.fromkeys([slot for slot in adoption.slots if slot >= self.names.slot_count], HELD_SINCE_FOUNDING)
+        new = dict.fromkeys([slot for slot in adoption.slots if slot >= self.names.slot_count], HELD_SINCE_BOOTSTRAP)
         return GroupSlots({**self.known, **new}, SlotMap(self.names.spread + adoption.databases[skipped:]))
 
     @cached_property

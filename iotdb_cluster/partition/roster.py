@@ -14,22 +14,22 @@ from iotdb_cluster.types.identity import LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.wording import counted
 
-FOUNDING_INDEX: LogIndex = 1
-"""Index of a data group's founding membership in its log."""
+BOOTSTRAP_INDEX: LogIndex = 1
+"""Index of a data group's bootstrap membership in its log."""
 
 
 @dataclass(frozen=True, slots=True)
 class GroupRecord:
     """The state of a data group according to the meta log.
 
-    `founders` are its first voters and never change. `members` are the voters of the last reported membership, which is
-    committed at `index` of the group's log.
+    `initial_members` are its first voters and never change. `members` are the voters of the last reported membership,
+    which is committed at `index` of the group's log.
     """
 
     header: Node
-    founders: frozenset[NodeId]
+    initial_members: frozenset[NodeId]
     members: frozenset[NodeId]
-    index: LogIndex = FOUNDING_INDEX
+    index: LogIndex = BOOTSTRAP_INDEX
 
 
 @dataclass(frozen=True)
@@ -49,9 +49,9 @@ class Roster:
     tombstones: frozenset[NodeId] = frozenset()
 
     @classmethod
-    def founded(cls, table: PartitionTable) -> "Roster":
+    def bootstrapped(cls, table: PartitionTable) -> "Roster":
         """The first roster: all nodes of the table are voters and found the groups."""
-        return cls(Membership(table.identifiers), table, tuple(_founded(table, node) for node in table.nodes))
+        return cls(Membership(table.identifiers), table, tuple(_bootstrapped(table, node) for node in table.nodes))
 
     @property
     def nodes(self) -> tuple[Node, ...]:
@@ -124,7 +124,7 @@ class Roster:
     def after_adding(self, node: Node) -> "Roster":
         """ADD_NODE. The same node again changes nothing. Raise `MetadataRefused` if its identifier was in use.
 
-        It replaces a joining node with the same address, which must have lost its folder.
+        It replaces a joining node with the same address, which must have lost its directory.
         """
         if node == self.node(node.identifier):
             return self
@@ -200,7 +200,7 @@ class Roster:
     def _with_ring_place(self, node: Node, index: LogIndex) -> "Roster":
         table = self.table.with_node(node).at(index)
         joining = tuple(other for other in self.joining if other != node)
-        groups = sorted((*self.groups, _founded(table, node)), key=lambda record: record.header.identifier)
+        groups = sorted((*self.groups, _bootstrapped(table, node)), key=lambda record: record.header.identifier)
         return replace(self, table=table, joining=joining, groups=tuple(groups))
 
     def _without(self, gone: frozenset[NodeId], index: LogIndex | None = None) -> "Roster":
@@ -228,6 +228,6 @@ class Roster:
         return replace(self, groups=tuple(newer if each is record else each for each in self.groups))
 
 
-def _founded(table: PartitionTable, node: Node) -> GroupRecord:
+def _bootstrapped(table: PartitionTable, node: Node) -> GroupRecord:
     members = frozenset(member.identifier for member in table.group_of(node.identifier))
-    return GroupRecord(node, founders=members, members=members)
+    return GroupRecord(node, initial_members=members, members=members)

@@ -1,4 +1,4 @@
-"""Maps storage groups to slots, exactly as the original does.
+"""Maps databases to slots, exactly as the original does.
 
 The hash is MurmurHash3 x64 128 with three differences. The last bytes are signed. The two halves are added and cut to
 32 bits. The length counts UTF-16 units although the bytes are UTF-8, so only the first bytes of a non-ASCII name count.
@@ -72,17 +72,17 @@ def murmur128_sum(key: bytes, seed: int) -> int:
     return (h1 + h2) & _MASK
 
 
-def storage_group_hash(storage_group: str, seed: int = HASH_SEED) -> int:
-    """The signed 32-bit hash of a storage group."""
-    units = len(storage_group.encode("utf-16-be")) // 2
-    low = murmur128_sum(storage_group.encode("utf-8")[:units], seed) & 0xFFFF_FFFF
+def database_hash(database: str, seed: int = HASH_SEED) -> int:
+    """The signed 32-bit hash of a database."""
+    units = len(database.encode("utf-16-be")) // 2
+    low = murmur128_sum(database.encode("utf-8")[:units], seed) & 0xFFFF_FFFF
     return low - (1 << 32) if low >= 1 << 31 else low
 
 
 @lru_cache(maxsize=4096)
-def slot_of(storage_group: str, slot_count: int = SLOT_COUNT, seed: int = HASH_SEED) -> Slot:
-    """The slot of a storage group. Java's remainder takes the sign of the hash, hence `abs` before `%`."""
-    return abs(storage_group_hash(storage_group, seed)) % slot_count
+def slot_of(database: str, slot_count: int = SLOT_COUNT, seed: int = HASH_SEED) -> Slot:
+    """The slot of a database. Java's remainder takes the sign of the hash, hence `abs` before `%`."""
+    return abs(database_hash(database, seed)) % slot_count
 
 
 @dataclass(frozen=True)

@@ -59,7 +59,7 @@ def encode_block(plan: BlockPlan) -> bytes:
     """Encode a block plan for `planBytes` and for a log entry."""
     block = plan.block
     layout = _encode_layout(block)
-    parts: list[Packed] = [_KIND, text(plan.storage_group), i32(len(layout)), layout]
+    parts: list[Packed] = [_KIND, text(plan.database), i32(len(layout)), layout]
     size = sum(map(len, parts))
     values = [block.times]
     for column in block.columns:
@@ -101,10 +101,10 @@ def decode_positions(data: bytes) -> list[int]:
 
 def read_block(reader: PayloadReader) -> BlockPlan:
     """Read a block plan after its kind; raises `MalformedInput`."""
-    storage_group = reader.text()
+    database = reader.text()
     layout = _layout_of(reader.take(reader.i32()))
-    if not are_inside(layout.devices, storage_group):
-        raise MalformedInput(f"{_WHAT}: a device that does not lie in {storage_group}")
+    if not are_inside(layout.devices, database):
+        raise MalformedInput(f"{_WHAT}: a device that does not lie in {database}")
     rows, data = layout.rows, memoryview(reader.data)
     begin = reader.at + -reader.at % _ALIGNMENT
     end = begin + 8 * rows
@@ -122,7 +122,7 @@ def read_block(reader: PayloadReader) -> BlockPlan:
         columns.append(BlockColumn(name, data_type, values, present, props))
     reader.view(end - reader.at)
     block = Block(layout.devices, layout.row_ends, times, tuple(columns), layout.rules)
-    return BlockPlan(storage_group, block)
+    return BlockPlan(database, block)
 
 
 def _end_of_texts(data: memoryview, begin: int, name: str, rows: int) -> int:

@@ -57,7 +57,7 @@ def decode_chain(entries: Sequence[bytes]) -> tuple[EntryId, tuple[Entry, ...]]:
 
 
 def encode_close_file(body: CloseFile) -> bytes:
-    return text(body.storage_group) + bytes((body.is_sequence,))
+    return text(body.database) + bytes((body.is_sequence,))
 
 
 def decode_close_file(data: bytes) -> CloseFile:

@@ -158,7 +158,7 @@ def _encode_tablet(plan: TabletPlan) -> bytes:
 
 def _encode_create_series(plan: CreateSeriesPlan) -> bytes:
     kind = PlanKind.COPY_SERIES if plan.is_copy else PlanKind.CREATE_SERIES
-    parts = [_kind(kind), text(plan.storage_group), i32(len(plan.measurements))]
+    parts = [_kind(kind), text(plan.database), i32(len(plan.measurements))]
     for one in plan.measurements:
         parts += (text(one.name), bytes((one.data_type, one.encoding, one.compression)), _props(one.props))
     parts.append(text("\n".join(plan.devices)))
@@ -192,10 +192,10 @@ def _read_tablet(reader: PayloadReader) -> TabletPlan:
 
 
 def _read_create_series(reader: PayloadReader) -> CreateSeriesPlan:
-    storage_group = reader.text()
+    database = reader.text()
     measurements = tuple(_read_measurement(reader) for _ in range(reader.count(11)))
     devices = tuple(reader.text().split("\n"))
-    return CreateSeriesPlan(storage_group, devices, measurements)
+    return CreateSeriesPlan(database, devices, measurements)
 
 
 def _read_measurement(reader: PayloadReader) -> Measurement:

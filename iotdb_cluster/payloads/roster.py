@@ -79,7 +79,12 @@ def encode_roster(roster: Roster) -> bytes:
     """`membership | table | groups | joining | leaving | tombstones`."""
 
     def encode(group: GroupRecord) -> bytes:
-        return encode_node(group.header) + encode_nodes(group.founders) + encode_nodes(group.members) + i64(group.index)
+        return (
+            encode_node(group.header)
+            + encode_nodes(group.initial_members)
+            + encode_nodes(group.members)
+            + i64(group.index)
+        )
 
     head = roster.membership.encode() + encode_owners(roster.table) + each(roster.groups, encode)
     return head + each(roster.joining, encode_node) + encode_nodes(roster.leaving) + encode_nodes(roster.tombstones)

@@ -15,7 +15,7 @@ _LEAST_FILE_BYTES = LEAST_NODE_BYTES + 21
 
 def encode_meta_snapshot(snapshot: MetaSnapshot) -> bytes:
     """`i32 n | logEntry[n] | i32 g | str[g] storageGroups`, then the extension."""
-    return each(snapshot.entries, bytes) + each(snapshot.storage_groups, text) + snapshot.extension
+    return each(snapshot.entries, bytes) + each(snapshot.databases, text) + snapshot.extension
 
 
 def decode_meta_snapshot(data: bytes) -> MetaSnapshot:

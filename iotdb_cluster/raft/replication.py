@@ -55,7 +55,7 @@ class Leadership:
         """Index of this term's first entry. Entries and reads before it must wait until it is committed."""
         # (last index, appended at) of uncommitted entries, oldest first; one pair for each millisecond.
         self._uncommitted: deque[tuple[LogIndex, int]] = deque()
-        if state.is_founded:
+        if state.is_bootstrapped:
             self._append_empty()
         elif state.log.last_index > 0:
             self._uncommitted.append((state.log.last_index, state.now_ms))
@@ -83,7 +83,7 @@ class Leadership:
         refusal = self._refusal_of(event.payloads)
         if refusal is None:
             self._state.emit(Accepted(event.token, self._append(event.payloads)))
-            if not self._state.is_founded:
+            if not self._state.is_bootstrapped:
                 self._sync_progress()
         else:
             self._refuse(event.token, refusal)
@@ -92,8 +92,8 @@ class Leadership:
         if self.transfer.is_under_way:
             return Refusal.NOT_LEADER
         state, kinds = self._state, [payload.kind for payload in payloads]
-        if not state.is_founded:
-            # The first entry is the founding membership, alone. Everything else waits until it is committed.
+        if not state.is_bootstrapped:
+            # The first entry is the bootstrap membership, alone. Everything else waits until it is committed.
             return None if state.log.last_index == 0 and kinds == [_MEMBERSHIP] else Refusal.NOT_READY
         if _MEMBERSHIP in kinds:
             return Refusal.NOT_ALLOWED
@@ -382,7 +382,7 @@ class Leadership:
         index = min(self._quorum_index(), state.durable_index)
         if index <= state.commit_index:
             return
-        if not state.is_founded:
+        if not state.is_bootstrapped:
             # All seed nodes have the first entry, and they all elected this leader. So the entry's term does not
             # matter.
             state.commit_to(index)
@@ -403,7 +403,7 @@ class Leadership:
         membership = self._state.membership
         if membership is None:
             return 0
-        if not self._state.is_founded:
+        if not self._state.is_bootstrapped:
             return min(self._held_by(voter) for voter in membership.all_voters)
         index = self._majority_index(membership.voters)
         return min(index, self._majority_index(membership.outgoing)) if membership.outgoing else index

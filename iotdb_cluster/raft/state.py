@@ -32,8 +32,8 @@ class GroupState:
         log: RaftLog,
         hard_state: HardState,
         draw: Draw,
-        founders: frozenset[NodeId],
-        founded: bool,
+        initial_members: frozenset[NodeId],
+        bootstrapped: bool,
         mark: LeftMark | None,
         now_ms: int,
         stored_commit_index: LogIndex,
@@ -60,11 +60,11 @@ class GroupState:
         """What this member knew of its peers when it last stepped down."""
         self.context = ContextChanged(BEFORE_FIRST, BEFORE_FIRST)
         self.knows_meta = False
-        self._founding = Membership(voters=founders) if founders else None
-        self._is_founded = founded or not founders
+        self._bootstrap = Membership(voters=initial_members) if initial_members else None
+        self._is_bootstrapped = bootstrapped or not initial_members
         self._effects: list[Effect] = []
         self._save_from: LogIndex | None = None
-        self.note_founding()
+        self.note_bootstrap()
 
     @property
     def term(self) -> Term:
@@ -78,7 +78,7 @@ class GroupState:
     @property
     def membership(self) -> Membership | None:
         """The membership in force: the newest in the log, else the seed nodes."""
-        return self.log.membership or self._founding
+        return self.log.membership or self._bootstrap
 
     @property
     def committed_membership(self) -> Membership | None:
@@ -86,20 +86,20 @@ class GroupState:
         return self.log.membership_at(self.commit_index)
 
     @property
-    def is_founded(self) -> bool:
-        """False until the founding membership is known to be committed. Until then a quorum is all seed nodes."""
-        return self._is_founded
+    def is_bootstrapped(self) -> bool:
+        """False until the bootstrap membership is known to be committed. Until then a quorum is all seed nodes."""
+        return self._is_bootstrapped
 
-    def note_founding(self) -> None:
-        """Set `is_founded` for good. A second entry proves that the first one was committed."""
-        if not self._is_founded and (self.commit_index >= 1 or self.log.last_index >= 2):
-            self._is_founded = True
+    def note_bootstrap(self) -> None:
+        """Set `is_bootstrapped` for good. A second entry proves that the first one was committed."""
+        if not self._is_bootstrapped and (self.commit_index >= 1 or self.log.last_index >= 2):
+            self._is_bootstrapped = True
 
     def has_quorum(self, who: set[NodeId]) -> bool:
         membership = self.membership
         if membership is None:
             return False
-        if not self._is_founded:
+        if not self._is_bootstrapped:
             return membership.all_voters <= who
         return membership.has_quorum(who)
 
@@ -138,7 +138,7 @@ class GroupState:
         if self._save_from is None:
             self._save_from = entries[0].index
         self.log.append(entries)
-        self.note_founding()
+        self.note_bootstrap()
 
     def truncate_from(self, index: LogIndex) -> None:
         """Drop entries that conflict with the leader's. If one of them is committed, the node must stop."""
@@ -159,7 +159,7 @@ class GroupState:
         assert self.commit_index < index <= self.durable_index
         entries = self.log.entries(self.commit_index + 1, index)
         self.commit_index = index
-        self.note_founding()
+        self.note_bootstrap()
         self.emit(Committed(entries))
 
     def compact(self, upto: LogIndex) -> None:
@@ -192,7 +192,7 @@ class GroupState:
         drop_log = self.log.install(last, membership, self.leader_history)
         self.commit_index = last.index
         self.durable_index = last.index if drop_log else max(self.durable_index, last.index)
-        self.note_founding()
+        self.note_bootstrap()
         self.emit(SaveSnapshotPoint(last, membership, drop_log))
         return drop_log
 

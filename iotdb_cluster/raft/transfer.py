@@ -83,7 +83,7 @@ class LeadershipTransfer:
 
     def begin(self, to: NodeId | None) -> None:
         """Hand over to `to`, or to the best follower. Do nothing if there is none. The target may decline."""
-        if self.is_under_way or not self._state.is_founded:
+        if self.is_under_way or not self._state.is_bootstrapped:
             return
         if to is None:
             to = self._best_of(peer for peer in self._live_successors() if not self.backs_off_from(peer))
@@ -104,7 +104,7 @@ class LeadershipTransfer:
         """Hand over to any follower, because this node stops."""
         if not self._stops:
             self._stops = True
-            if self._state.is_founded and self._successors():
+            if self._state.is_bootstrapped and self._successors():
                 self._insist()
 
     def _insist(self) -> None:

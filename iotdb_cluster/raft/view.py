@@ -106,9 +106,9 @@ class RaftView:
         return self._state.committed_membership
 
     @property
-    def is_founded(self) -> bool:
-        """False until the founding membership is known to be committed."""
-        return self._state.is_founded
+    def is_bootstrapped(self) -> bool:
+        """False until the bootstrap membership is known to be committed."""
+        return self._state.is_bootstrapped
 
     @property
     def has_heard_leader(self) -> bool:

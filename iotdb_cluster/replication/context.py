@@ -13,7 +13,7 @@ from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import Node, NodeId
 
 
-class Directory(Protocol):
+class AddressBook(Protocol):
     """The known nodes and their addresses, according to the meta log."""
 
     def find(self, identifier: NodeId) -> Node | None:
@@ -45,7 +45,7 @@ class Context:
     runtime: Runtime
     peers: Peers
     disk: Disk
-    directory: Directory
+    address_book: AddressBook
     draw: Callable[[int, int], int]
     """Returns a random number between two bounds, both included."""
     submit: Submit

@@ -194,7 +194,7 @@ class Reach:
             if member is None:
                 raise NotLeader(f"this node is not a member of group {group}", None)
             return await member.execute(plans, deadline)
-        node = context.directory.find(target)
+        node = context.address_book.find(target)
         if node is None:
             raise NotLeader(f"the address of node {target} is not known here", None)
         if may_share and len(plans) == 1:

@@ -80,7 +80,7 @@ class RaftMember(ABC):
         """Called once after all entries of a step were applied."""
 
     def after_turn(self, now_ms: int) -> None:  # noqa: B027 - as above
-        """Seal the state and compact the log if they have grown too large."""
+        """Flush the state and compact the log if they have grown too large."""
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:  # noqa: B027 - as above
         """Entries were added to the log, committed or not."""
@@ -246,7 +246,7 @@ class RaftMember(ABC):
             effect.token.fail(error)
 
     def _send(self, to: NodeId, message: Message) -> None:
-        node = self.context.directory.find(to)
+        node = self.context.address_book.find(to)
         if node is None:
             self.context.runtime.post(self.group, CallFailed(to, message))
             return
@@ -258,7 +258,7 @@ class RaftMember(ABC):
         self.context.peers.send_message(node, self.group, message, done)
 
     def _send_snapshot(self, effect: fx.SendSnapshot) -> None:
-        node = self.context.directory.find(effect.to)
+        node = self.context.address_book.find(effect.to)
         if node is not None:
             self.send_snapshot(node, effect.at_least)
 
@@ -324,7 +324,7 @@ class RaftMember(ABC):
             self._reads.add(index, self.applied.index, pending)
 
     async def _ask_leader(self, refusal: NotLeader, deadline: Deadline) -> LogIndex | None:
-        leader = None if refusal.leader is None else self.context.directory.find(refusal.leader)
+        leader = None if refusal.leader is None else self.context.address_book.find(refusal.leader)
         if leader is None or leader.identifier == self.context.me.identifier:
             return None
         left_ms = deadline.left_ms(self.context.clock.now_ms())

@@ -45,7 +45,7 @@ class Steppable(Protocol):
         """Step the core and carry out its effects. Those that need a sync go to `Runtime.after_sync`."""
 
     def after_turn(self, now_ms: int) -> None:
-        """Seal the state and compact the log if they have grown too large."""
+        """Flush the state and compact the log if they have grown too large."""
 
 
 class Runtime:

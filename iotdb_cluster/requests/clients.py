@@ -16,7 +16,7 @@ from iotdb_cluster.requests.permissions import Permissions, permitted_rows
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
-from iotdb_cluster.types.block import storage_group_runs
+from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.dialect import Dialect
 from iotdb_cluster.types.gateway_proof import forwarded_address
 from iotdb_cluster.types.identity import GroupId, host_of
@@ -79,10 +79,10 @@ class Clients:
         other_leader = cache(self._other_leader)
         for each in rows.blocks:
             ends, devices = np.frombuffer(each.block.row_ends, ENDS), each.block.devices
-            for storage_group, begin, end in storage_group_runs(devices, state.storage_group_of):
-                step = 1 if table.names.is_spread(storage_group or "") else end - begin
-                for low in range(begin, end, step) if storage_group else ():
-                    if leader := other_leader(table.region_of(storage_group or "", devices[low]).group):
+            for database, begin, end in database_runs(devices, state.database_of):
+                step = 1 if table.names.is_spread(database or "") else end - begin
+                for low in range(begin, end, step) if database else ():
+                    if leader := other_leader(table.region_of(database or "", devices[low]).group):
                         for part in set(each.rows[ends[low - 1] if low else 0 : ends[low + step - 1]].tolist()):
                             found[part] = leader
         return found
@@ -92,5 +92,5 @@ class Clients:
         leader, context = self.node.reach.last_leader(group), self.node.context
         if leader is None or leader == context.me.identifier:
             return None
-        node, port = context.directory.find(leader), context.directory.client_port_of(leader)
+        node, port = context.address_book.find(leader), context.address_book.client_port_of(leader)
         return None if node is None or port is None else (node.ip, port)

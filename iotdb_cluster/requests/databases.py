@@ -10,7 +10,7 @@ from iotdb_cluster.errors import MetadataRefused, NoLeader, OutcomeUnknown, Stor
 from iotdb_cluster.metagroup.backups import RestoreBegun, encode_step
 from iotdb_cluster.metagroup.continuous_queries import RulesAdded
 from iotdb_cluster.metagroup.generations import Dropped
-from iotdb_cluster.metagroup.member import plan_of, rollup_plan
+from iotdb_cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.metagroup.placement import SPREAD_MAX_COUNT, Spread, placement_payload
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import PathKeys, encode_path_keys
@@ -55,7 +55,7 @@ class Databases:
         async def attempt() -> None:
             state, top = self._state_without_purge(path), ".".join(paths.nodes_of(path)[:2])
             spread = await self._spread_of_new(path, limit, deadline)
-            is_marked = state.storage_group_error(path) is None and self._would_separate(top)
+            is_marked = state.database_error(path) is None and self._would_separate(top)
             marks = [_tag_keys_plan((top, ()))] if is_marked else []
             await self._to_meta_group([*spread, *marks, encode_plan(SetStorageGroupPlan(path))], deadline)
             if spread:
@@ -120,7 +120,7 @@ class Databases:
         """
         await self._cluster.catch_up(deadline)
         state = self._cluster.ready_state()
-        if any(query.watches(path) for query in state.rollups.queries for path in databases):
+        if any(query.watches(path) for query in state.continuous_queries.queries for path in databases):
             await self._record_expiry(deadline)
         dropped = _generations_to_drop(state, databases)
         if supports(state.format, Feature.DATABASE_GENERATIONS):
@@ -152,17 +152,17 @@ class Databases:
         """Set or remove the time to live of a database, device or pattern. Older points are gone afterwards."""
         await self._cluster.catch_up(deadline)
         before, above = self._cluster.ready_state(), path.removesuffix(BELOW)
-        if above in before.storage_groups:
+        if above in before.databases:
             path = above
-        elif path != above or before.storage_group_of(path):
+        elif path != above or before.database_of(path):
             before.require(Feature.DEVICE_TTLS)
         after = before.with_ttl(path, ttl_ms)
-        if ttl_ms is None and path not in before.storage_groups and after.ttls == before.ttls:
+        if ttl_ms is None and path not in before.databases and after.ttls == before.ttls:
             raise MetadataRefused(f"{path} has no TTL of its own: SHOW ALL TTL lists the rules, and INF overrides one")
         time_ns = await agreed_time_ns(self._context, self._cluster) if after.ttls else 0
         await self._record_expiry(deadline)
         await self._reach.one(META_GROUP, _ttl_plan(before, SetTtlPlan(path, ttl_ms)), deadline)
-        for database in filter(None, (after.storage_group_of(above), *after.storage_groups_below(above))):
+        for database in filter(None, (after.database_of(above), *after.databases_below(above))):
             errand = partial(Errand, database, after.generation_of(database))
             expire = [errand(encode_plan(expire_plan(database, expiry_of(after, time_ns))))]
             if any(await self._to_regions(expire, deadline, StorageGroupUnknown)) and ttl_ms is not None:
@@ -180,7 +180,9 @@ class Databases:
         state = self._cluster.ready_state()
         if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):
             expired = expiry_of(state, await agreed_time_ns(self._context, self._cluster))
-            await self._reach.one(META_GROUP, rollup_plan(RulesAdded(expired=tuple(expired.items()))), deadline)
+            await self._reach.one(
+                META_GROUP, continuous_query_plan(RulesAdded(expired=tuple(expired.items()))), deadline
+            )
 
     # -- tag keys ----------------------------------------------------------------------------------------------------
 
@@ -190,7 +192,7 @@ class Databases:
 
     def _would_separate(self, database: str) -> bool:
         """True for a new database, unless a node of format 2 may still write to it by the old rule."""
-        state, format_of = self._cluster.ready_state(), self._context.directory.newest_format_of
+        state, format_of = self._cluster.ready_state(), self._context.address_book.newest_format_of
         # A new cluster serves a moment before its format is raised.
         common_format = max(state.format, min(format_of(node.identifier) for node in state.nodes))
         return supports(common_format, Feature.PLANS_WITH_FORMAT) and not _has_database(state, database)
@@ -218,7 +220,7 @@ def _ttl_plan(state: MetaState, plan: SetTtlPlan) -> bytes:
 
 
 def _has_database(state: MetaState, path: str) -> bool:
-    return state.storage_group_of(path) is not None or bool(state.storage_groups_below(path))
+    return state.database_of(path) is not None or bool(state.databases_below(path))
 
 
 def _tag_keys_plan(claim: PathKeys) -> bytes:

@@ -77,11 +77,11 @@ class CreationIndexes:
 
     def follow(self, before: MetaState, after: MetaState) -> None:
         """The state has changed, by an entry or a snapshot."""
-        if after.storage_groups is before.storage_groups:
+        if after.databases is before.databases:
             return
-        kept = {path: self.by_path[path] for path in after.storage_groups if path in self.by_path}
+        kept = {path: self.by_path[path] for path in after.databases if path in self.by_path}
         if after.applied == before.applied + 1 and not supports(after.format, Feature.DATABASE_GENERATIONS):
-            kept |= dict.fromkeys(set(after.storage_groups).difference(before.storage_groups), after.applied)
+            kept |= dict.fromkeys(set(after.databases).difference(before.databases), after.applied)
         self.by_path = kept
 
 

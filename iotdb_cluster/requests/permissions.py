@@ -124,10 +124,10 @@ class Permissions:
                 self.require(DELETE_TIMESERIES, [each for each in patterns if not may_write(each)])
             case sql.DeleteTimeseries(patterns):
                 self.require(DELETE_TIMESERIES, patterns)
-            case sql.SetStorageGroup(path) | sql.AlterDatabase(path) | sql.SetTtl(path) | sql.UnsetTtl(path):
+            case sql.CreateDatabase(path) | sql.AlterDatabase(path) | sql.SetTtl(path) | sql.UnsetTtl(path):
                 self.require(SET_STORAGE_GROUP, [path])
-            case sql.DeleteStorageGroups(storage_groups):
-                self.require(SET_STORAGE_GROUP, storage_groups)
+            case sql.DropDatabases(databases):
+                self.require(SET_STORAGE_GROUP, databases)
             case sql.AlterTimeseries(path):
                 self.require(CREATE_TIMESERIES, [path])
             case sql.CreateTimeseries(schema):

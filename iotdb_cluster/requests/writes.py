@@ -83,7 +83,7 @@ class Writes:
             await self._router.to_device(paths.split_series(path)[0], plan, deadline, may_create=may_create)
         else:
             made_for = None if kind == PlanKind.EXPIRE else plan
-            database = await self._router.storage_group_of(path, deadline, made_for=made_for)
+            database = await self._router.database_of(path, deadline, made_for=made_for)
             if self._cluster.ready_state().names.is_spread(database):
                 raise Unsupported(f"{database} is spread, so it takes no plan {PlanKind(kind).name}: use INSERT")
             await self._router.to_device(path, plan, deadline, may_create=False)
@@ -99,8 +99,8 @@ class Writes:
         device, name = paths.split_series(schema.path)
         new = Measurement(name, schema.data_type, schema.encoding, schema.compression, schema.props)
         creation = CreateSeriesPlan("", (device,), (new,))
-        owner = await self._router.storage_group_of(device, deadline, made_for=encode_plan(creation))
-        plan = encode_plan(replace(creation, storage_group=owner))
+        owner = await self._router.database_of(device, deadline, made_for=encode_plan(creation))
+        plan = encode_plan(replace(creation, database=owner))
         await self._router.to_device(device, plan, deadline, may_create=False)
 
     # -- deletes -----------------------------------------------------------------------------------------------------
@@ -119,17 +119,17 @@ class Writes:
         await self._delete([DeleteTimeseriesPlan(pattern) for pattern in _checked(patterns)], deadline, series)
 
     async def _delete(self, plans: Sequence[_Delete], deadline: Deadline, series: Series = ()) -> None:
-        """Bring plans over patterns to every group with a storage group that can hold a match."""
-        if any(self._cluster.ready_state().storage_group_of(plan.path) is None for plan in plans):
-            # It can meet several storage groups, and this node may not have heard yet of one that was written to.
+        """Bring plans over patterns to every group with a database that can hold a match."""
+        if any(self._cluster.ready_state().database_of(plan.path) is None for plan in plans):
+            # It can meet several databases, and this node may not have heard yet of one that was written to.
             await self._cluster.catch_up(deadline)
         state = self._cluster.ready_state()
         errands = [each for plan in plans for each in _narrowed(plan, state, series)]
         if not errands:
-            raise PathNotFound(f"{plans[0].path} matches no storage group")
-        # A continuous query may have results of a storage group that records no changes yet.
+            raise PathNotFound(f"{plans[0].path} matches no database")
+        # A continuous query may have results of a database that records no changes yet.
         met = sorted({each.database for each in errands})
-        watched = [path for path in met if any(query.watches(path) for query in state.rollups.queries)]
+        watched = [path for path in met if any(query.watches(path) for query in state.continuous_queries.queries)]
         starts = [Errand(path, state.generation_of(path), encode_plan(TakeChangesPlan(path, 0))) for path in watched]
         await self._to_regions(starts, deadline, StorageGroupUnknown)
 
@@ -140,7 +140,7 @@ class Writes:
         outcomes = await self._to_regions(errands, deadline, PathNotFound, if_dropped=narrow_again)
         # A part without a match is no error as long as another one had a match.
         if None not in outcomes:
-            raise next(filter(None, outcomes), PathNotFound(f"{plans[0].path} matches no storage group"))
+            raise next(filter(None, outcomes), PathNotFound(f"{plans[0].path} matches no database"))
 
 
 def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequence[str]) -> InsertPlan:
@@ -162,10 +162,10 @@ def _checked(patterns: Sequence[str]) -> Sequence[str]:
 
 
 def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[Errand]:
-    """A delete for each storage group that can hold a match, so that each data group can repeat its own part."""
+    """A delete for each database that can hold a match, so that each data group can repeat its own part."""
     pattern, nodes = Pattern.parse(plan.path), paths.nodes_of(plan.path)
     device = paths.split_series(plan.path)[0] if plan.path in series else None
-    for each in state.storage_groups:
+    for each in state.databases:
         if pattern.may_match_below(own := paths.nodes_of(each)):
             narrow = replace(plan, path=".".join((each, *nodes[len(own) :])))
             yield Errand(each, state.generation_of(each), encode_plan(narrow), device)

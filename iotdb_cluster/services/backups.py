@@ -21,8 +21,8 @@ from iotdb_cluster.errors import (
     Unsupported,
 )
 from iotdb_cluster.metagroup.backups import BackupMade, BackupStep, Restore, RestoreBegun, decode_step, encode_step
-from iotdb_cluster.metagroup.continuous_queries import RULES_ADDED, RulesAdded, read_rollup_step
-from iotdb_cluster.metagroup.member import plan_of, rollup_plan
+from iotdb_cluster.metagroup.continuous_queries import RULES_ADDED, RulesAdded, read_continuous_query_step
+from iotdb_cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
@@ -61,7 +61,7 @@ class BackupService:
         # Between two turns, the indexes belong to the state.
         both = self._context.runtime.run_in_turn(lambda: (cluster.ready_state(), dict(self._parts.creations.by_path)))
         state, created_at = await both.within(deadline)
-        ports = [(node.ip, self._context.directory.client_port_of(node.identifier)) for node in state.nodes]
+        ports = [(node.ip, self._context.address_book.client_port_of(node.identifier)) for node in state.nodes]
         nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
         return structs.CatalogAnswer(state=state.to_snapshot(), nodes=nodes, createdAt=created_at)
 
@@ -117,7 +117,7 @@ class BackupService:
         context, deadline = self._context, self._admitted(session)
         if identifier == context.me.identifier:
             return self._parts.offered_files.read(path, max(0, offset), READ_FILE_MAX_BYTES)
-        node = context.directory.find(NodeId(identifier))
+        node = context.address_book.find(NodeId(identifier))
         if node is None:
             raise NoLeader(f"node {identifier} has left the cluster")
         left_ms = deadline.left_ms(context.clock.now_ms())
@@ -126,7 +126,11 @@ class BackupService:
     async def log_step(self, session_id: int, body: bytes, limit: int | None, session: Session) -> None:
         """Enter a step into the meta log. Each one may be repeated. `limit` spreads a database whose restore begins."""
         is_rules = body.startswith(RULES_ADDED)
-        step = cast(RulesAdded, read_all(read_rollup_step, "ROLLUP", body)) if is_rules else decode_step(body)
+        step = (
+            cast(RulesAdded, read_all(read_continuous_query_step, "CONTINUOUS_QUERY", body))
+            if is_rules
+            else decode_step(body)
+        )
         with audited(type(step).__name__, getattr(step, "path", ""), session.user, session.login.address):
             await self._enter(step, limit, self._admitted(session))
 
@@ -140,13 +144,13 @@ class BackupService:
         if isinstance(step, RulesAdded):
             if step.queries or step.ttls or supports(state.format, Feature.CONTINUOUS_QUERIES):
                 state.require(Feature.CONTINUOUS_QUERIES if step.queries else Feature.DEVICE_TTLS)
-                await self._node.reach.one(META_GROUP, rollup_plan(step), deadline)
+                await self._node.reach.one(META_GROUP, continuous_query_plan(step), deadline)
             return
         if isinstance(step, BackupMade):
             # The age is measured by the clocks of the nodes.
             step = BackupMade(self._context.clock.wall_ns() // 1_000_000)
         if isinstance(step, RestoreBegun):
-            paths.check_storage_group(step.path)
+            paths.check_database(step.path)
             await self._parts.writes.databases.begin_restore(step, limit, deadline)
             return
         await self._node.reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)

@@ -39,8 +39,8 @@ class ClientCalls(Generic[Status]):
     async def delete_timeseries(self, session_id: int, patterns: Sequence[str], session: Session) -> Status:
         return await self._carry_out(sql.DeleteTimeseries(stored(patterns)), session)
 
-    async def delete_storage_groups(self, session_id: int, storage_groups: Sequence[str], session: Session) -> Status:
-        return await self._carry_out(sql.DeleteStorageGroups(stored(storage_groups)), session)
+    async def delete_storage_groups(self, session_id: int, databases: Sequence[str], session: Session) -> Status:
+        return await self._carry_out(sql.DropDatabases(stored(databases)), session)
 
     async def _carry_out(self, statement: sql.Statement, session: Session) -> Status:
         change = self._statements.change(session)

@@ -60,24 +60,24 @@ class DeleteData(Statement):
 
 
 @dataclass(frozen=True, slots=True)
-class SetStorageGroup(Statement):
+class CreateDatabase(Statement):
     """CREATE DATABASE, spread over at most `groups` data groups. None leaves that to the cluster."""
 
-    storage_group: str
+    database: str
     groups: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class AlterDatabase(Statement):
-    storage_group: str
+    database: str
     groups: int
 
 
 @dataclass(frozen=True, slots=True)
-class DeleteStorageGroups(Statement):
+class DropDatabases(Statement):
     """DELETE STORAGE GROUP, with series and data."""
 
-    storage_groups: tuple[str, ...]
+    databases: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,13 +98,13 @@ class DeleteTimeseries(Statement):
 class SetTtl(Statement):
     """SET TTL TO: points older than now - `ttl_ms` (>= 0) are not returned."""
 
-    storage_group: str
+    database: str
     ttl_ms: int
 
 
 @dataclass(frozen=True, slots=True)
 class UnsetTtl(Statement):
-    storage_group: str
+    database: str
 
 
 class Alteration(StrEnum):
@@ -216,7 +216,7 @@ class Flush(Statement):
 
     is_admin: ClassVar[bool] = True
 
-    storage_groups: tuple[str, ...] = ()
+    databases: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

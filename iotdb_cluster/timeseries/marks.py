@@ -1,4 +1,4 @@
-"""What a storage group records for continuous queries and for times to live of devices. Both need format 4."""
+"""What a database records for continuous queries and for times to live of devices. Both need format 4."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -19,12 +19,12 @@ _GAPS_MAX = 16
 
 @dataclass(frozen=True, slots=True)
 class Marks:
-    """Marks are saved in the manifest, so they stay with the storage group through snapshots and moves."""
+    """Marks are saved in the manifest, so they stay with the database through snapshots and moves."""
 
     changes: Backlog = field(default_factory=Backlog)
     """The changes that the meta group may not know yet. None are recorded in round 0."""
     expired: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """The last expired time by device or pattern, if the devices of the storage group differ in it."""
+    """The last expired time by device or pattern, if the devices of the database differ in it."""
 
     def after_take(self, number: int) -> "Marks":
         """Forget the taken changes, and take the waiting ones. Before the first round, anything may have changed."""

@@ -16,7 +16,7 @@ class StoreSettings:
     """Settings of one `GroupStore`. Sizes are in bytes, other numbers are counts."""
 
     memtable_limit_bytes: int = 64 * MIB
-    """The store asks for a seal when its points in memory exceed this."""
+    """The store asks for a flush when its points in memory exceed this."""
     rows_per_row_group: int = 65_536
     """Rows that are read together. A larger value speeds up reads of whole series and slows down short ranges."""
     statistics_rows: int = 512
@@ -26,27 +26,29 @@ class StoreSettings:
     partitions_per_day: int = 1024
     """Partitions are not shorter than this. Longer ones begin at midnight UTC, or divide a day evenly."""
     compact_at_tiers: int = 4
-    """Merge seals when there are this many with about the same number of cells, or smaller ones after a larger one."""
+    """Merge flushes when there are this many with about the same number of cells, or smaller ones after a larger one.
+    """
     many_device_rows: int = 16_384
-    """Seals are in order if each device has this many rows in each, on average, and those of newer seals are later."""
+    """Flushes are in order if each device has this many rows in each, on average, and those of newer flushes are later.
+    """
     ordered_at_tiers: int = 32
-    """Merge seals in order when there are this many small ones. Readers gain little from it."""
-    large_seal_bytes: int = 16 * MIB
-    """Never merge seals of this size if they are in order, nor those with half of `compacted_max_cells`."""
+    """Merge flushes in order when there are this many small ones. Readers gain little from it."""
+    large_flush_bytes: int = 16 * MIB
+    """Never merge flushes of this size if they are in order, nor those with half of `compacted_max_cells`."""
     compact_at_deleted: float = 0.25
-    """Rewrite a seal without its deleted rows when they are more than this share of all its rows."""
+    """Rewrite a flush without its deleted rows when they are more than this share of all its rows."""
     compact_at_deletions: int = 64
-    """Rewrite a seal without its deleted rows when this many deletions affect one of its files."""
+    """Rewrite a flush without its deleted rows when this many deletions affect one of its files."""
     compacted_max_bytes: int = 256 * MIB
-    """Greatest total size of merged seals. Larger ones are rewritten only to drop deleted points."""
+    """Greatest total size of merged flushes. Larger ones are rewritten only to drop deleted points."""
     compacted_max_cells: int = 1 << 25
-    """Greatest number of cells of merged seals. With more, a merge would last so long that memory fills meanwhile."""
+    """Greatest number of cells of merged flushes. With more, a merge would last so long that memory fills meanwhile."""
     column_cache_bytes: int = 32 * MIB
     """Size of the cache of decoded columns, for single values and for devices that share a row group."""
     statistics_cache_bytes: int = 8 * MIB
     """Size of the cache of statistics that were read from files. Decoded columns do not displace them."""
     opened_files_bytes: int = 16 * MIB
-    """Memory of sealed files that stay open for the next reader."""
+    """Memory of data files that stay open for the next reader."""
     precision: Precision = Precision.MS
     """The unit of all times."""
     format: int = NEWEST_FORMAT

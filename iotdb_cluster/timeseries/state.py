@@ -33,7 +33,7 @@ from iotdb_cluster.timeseries.memory.deletions import (
 )
 from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.timeseries.read.database import GroupView, Indexed, SeriesView, StorageGroup
+from iotdb_cluster.timeseries.read.database import Database, GroupView, Indexed, SeriesView
 from iotdb_cluster.timeseries.schema.file import SchemaJournal
 from iotdb_cluster.timeseries.schema.shapes import (
     Refusal,
@@ -43,7 +43,7 @@ from iotdb_cluster.timeseries.schema.shapes import (
 )
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.block import Block, must_be_divided, storage_group_runs
+from iotdb_cluster.types.block import Block, database_runs, must_be_divided
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.paths import ROOT, check_device, check_measurement, is_prefix, nodes_of, split_series
@@ -78,17 +78,17 @@ class Content:
     def __init__(self) -> None:
         self.lock = Lock()
         self.schema = SchemaTree()
-        self.groups: dict[str, StorageGroup] = {}
+        self.groups: dict[str, Database] = {}
         self.deletions = DeletionList()
         self.next_deletion = 1
         self.deletes = 0
-        """Deletes since the last seal began. Expiry does not count: its last deletion replaces those before it."""
+        """Deletes since the last flush began. Expiry does not count: its last deletion replaces those before it."""
         self.removable_bytes = 0
-        """The size of files that lost all their points since the last seal began. They go after the next one."""
+        """The size of files that lost all their points since the last flush began. They go after the next one."""
         self.has_dropped_files = False
-        """True if a storage group with files was dropped since the last seal began."""
+        """True if a database with files was dropped since the last flush began."""
         self.has_generations = False
-        """True once a storage group with a generation of format 5 was here."""
+        """True once a database with a generation of format 5 was here."""
         self.active_bytes = 0
         self.frozen_bytes = 0
         self.applied_points = 0
@@ -96,11 +96,11 @@ class Content:
         self.pins: Counter[str] = Counter()
         """How many views and snapshots may open each file."""
         self.journal = SchemaJournal()
-        """The changes of the schema since the last seal began."""
+        """The changes of the schema since the last flush began."""
 
     def restore(self, manifest: Manifest, schema: SchemaTree, indexed: Mapping[str, Indexed]) -> None:
         """Replace the whole state by that of a manifest. `indexed` maps the paths of its files to their indexes."""
-        groups = {entry.path: StorageGroup.of(entry, indexed) for entry in manifest.storage_groups}
+        groups = {entry.path: Database.of(entry, indexed) for entry in manifest.databases}
         self.has_generations |= any(group.generation != OLD_GENERATION for group in groups.values())
         schema.next_created = manifest.next_created
         with self.lock:
@@ -113,14 +113,14 @@ class Content:
     def apply(self, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION) -> None:
         """Apply a plan. After `RowsNotWritten` the other rows are written; after other errors nothing has changed.
 
-        A delete affects only the devices of `buckets`. A new storage group gets `generation`.
+        A delete affects only the devices of `buckets`. A new database gets `generation`.
         """
         match plan:
             case InsertPlan():
                 self._insert(plan)
             case TabletPlan():
                 # Only logs of earlier releases have tablets. They have no gaps, so a wrong type refuses all rows.
-                self._insert_block(BlockPlan(self._device(plan).storage_group, block_of_tablet(plan)))
+                self._insert_block(BlockPlan(self._device(plan).database, block_of_tablet(plan)))
             case DeletePlan():
                 for owner in self._delete(plan, buckets):
                     owner.marks = owner.marks.after_change(Span(plan.first, plan.time, plan.path))
@@ -136,9 +136,9 @@ class Content:
             case CreateSeriesPlan():
                 self._create_series(plan)
             case SetStorageGroupPlan():
-                if self.schema.check_new_storage_group(plan.path):
+                if self.schema.check_new_database(plan.path):
                     with self.lock:
-                        self._add_storage_group(StorageGroup(plan.path, generation=generation))
+                        self._add_database(Database(plan.path, generation=generation))
             case ChangePropertiesPlan():
                 self.schema.check_change(plan)
                 with self.lock:
@@ -148,7 +148,7 @@ class Content:
                 self.delete_series(plan.path, buckets)
             case DeleteStorageGroupPlan():
                 if plan.path not in self.groups:
-                    raise MetadataRefused(f"{plan.path} is not a storage group")
+                    raise MetadataRefused(f"{plan.path} is not a database")
                 self.drop(plan.path)
             case ExpirePlan():
                 self._expire(plan)
@@ -161,12 +161,12 @@ class Content:
                 assert_never(plan)
 
     def install(self, move: TranslatedMove, indexed: Mapping[str, Indexed]) -> None:
-        """Add the storage groups of a move, or more buckets of them. `indexed` has their files by path."""
+        """Add the databases of a move, or more buckets of them. `indexed` has their files by path."""
         with self.lock:
-            for group in move.storage_groups:
-                moved = StorageGroup.of(group, indexed)
+            for group in move.databases:
+                moved = Database.of(group, indexed)
                 if (here := self.groups.get(group.path)) is None:
-                    self._add_storage_group(moved)
+                    self._add_database(moved)
                 else:
                     self.active_bytes += here.active.settle()  # the moved deletions must not affect later rows
                     here.replace_files((), moved.files)
@@ -180,16 +180,16 @@ class Content:
                 self.next_deletion = deletion.number + 1
 
     def drop(self, path: str) -> None:
-        """Remove a storage group with its series and points."""
+        """Remove a database with its series and points."""
         with self.lock:
-            self.schema.remove_storage_group(path)
+            self.schema.remove_database(path)
             self.journal.group_dropped(path)
             group = self.groups.pop(path)
-            # A seal that is running still writes the frozen points to files.
+            # A flush that is running still writes the frozen points to files.
             self.has_dropped_files |= bool(group.files or group.frozen)
 
     def generations_near(self, path: str) -> dict[str, Generation]:
-        """The storage groups at, above and below a path, with their generations."""
+        """The databases at, above and below a path, with their generations."""
         near = (group for other, group in self.groups.items() if is_prefix(other, path) or is_prefix(path, other))
         return {group.path: group.generation for group in near}
 
@@ -204,7 +204,7 @@ class Content:
             device = self.schema.devices.get(device_path)
             if device is None or measurement not in device.template.measurements:
                 return None
-            group = self.groups[device.storage_group]
+            group = self.groups[device.database]
             deletions = self.deletions.for_series(path) if len(self.deletions) else ()
             series = device.series(measurement)
             data_type = series.schema.data_type
@@ -215,7 +215,7 @@ class Content:
             )
             view = SeriesView(
                 path=path,
-                storage_group=group.path,
+                database=group.path,
                 device=device_path,
                 measurement=measurement,
                 schema=series.schema,
@@ -227,7 +227,7 @@ class Content:
             return view
 
     def group_views(self, devices: Collection[str], series: int) -> list[GroupView]:
-        """The current state of some devices, one view for each storage group. Unknown devices are left out.
+        """The current state of some devices, one view for each database. Unknown devices are left out.
 
         `series` is the number of series that will be read. The caller must call `unpin` for each view afterwards.
         """
@@ -239,7 +239,7 @@ class Content:
             for path in devices:
                 device = known.get(path)
                 if device is not None:
-                    found.setdefault(device.storage_group, []).append(path)
+                    found.setdefault(device.database, []).append(path)
             deletions = self.deletions.all() if len(self.deletions) else ()
             for path, members in found.items():
                 group = self.groups[path]
@@ -273,7 +273,7 @@ class Content:
 
     def _join_blocks(self, devices: Iterable[str], series: int) -> None:
         """Before so many series are read, join blocks if that saves time. Holds the lock only briefly."""
-        for path in sorted({device.storage_group for device in map(self.schema.devices.get, devices) if device}):
+        for path in sorted({device.database for device in map(self.schema.devices.get, devices) if device}):
             with self.lock:
                 group = self.groups.get(path)
                 if group is None or not (blocks := group.active.begin_join(series)):
@@ -308,9 +308,9 @@ class Content:
     def _checked(self, block: Block) -> CheckedLayout:
         return self.schema.checked(block.devices, tuple([(each.name, each.data_type) for each in block.columns]))
 
-    def _group(self, path: str) -> StorageGroup:
+    def _group(self, path: str) -> Database:
         if path not in self.groups:
-            raise StorageGroupUnknown(f"{path} is not a storage group of this data group")
+            raise StorageGroupUnknown(f"{path} is not a database of this data group")
         return self.groups[path]
 
     def _device(self, plan: InsertPlan | TabletPlan) -> Device:
@@ -339,7 +339,7 @@ class Content:
             row = tuple([convert(text) for convert, text in zip(shape.converters, values)])  # type: ignore[arg-type]  # noqa: B905
         except ValueError as error:
             raise first_refused(shape, values) from error
-        group = self.groups[device.storage_group]
+        group = self.groups[device.database]
         if plan.time <= (expired_for(device.path, group.marks.expired) if group.marks.expired else group.expired):
             raise _out_of_ttl(group)
         if group.marks.changes.round:
@@ -356,16 +356,16 @@ class Content:
         rows, layout = rows_of(plan.block), self._checked(plan.block)
         rows = DeviceRows(layout.devices, rows.ends, rows.times, rows.columns)
         refusals = list(rows_without_series(self.schema, plan.block, layout))
-        if plan.storage_group == ROOT:
+        if plan.database == ROOT:
             if refusals or not all(map(self.schema.devices.__contains__, rows.devices)):
                 raise must_be_divided()
-            runs = storage_group_runs(rows.devices, lambda device: self.schema.devices[device].storage_group)
+            runs = database_runs(rows.devices, lambda device: self.schema.devices[device].database)
             starts = [0, *rows.ends.tolist()]
             parts = [(self.groups[path or ""], rows.slice(starts[low], starts[high])) for path, low, high in runs]
             if any(_expired_rows(*part) for part in parts):
                 raise must_be_divided()
         else:
-            group = self._group(plan.storage_group)
+            group = self._group(plan.database)
             if refusals := refusals + _expired_rows(group, rows):
                 keep = np.ones(len(rows), np.bool_)
                 keep[np.concatenate([positions for _, positions in refusals])] = False
@@ -397,7 +397,7 @@ class Content:
                     own = frozenset({bucket_of(device)}) if self.schema.is_series_and_node(path) else None
                     self._delete(DeletePlan(time, path), own)
 
-    def _delete(self, plan: DeletePlan, buckets: Buckets | None = None) -> list[StorageGroup]:
+    def _delete(self, plan: DeletePlan, buckets: Buckets | None = None) -> list[Database]:
         pattern = Pattern.parse(plan.path)
         with self.lock:
             return self._delete_points(pattern, plan.first, plan.time, buckets)
@@ -413,8 +413,8 @@ class Content:
                 self.schema.remove_series(targets)
                 self.journal.series_removed(path, buckets)
 
-    def _delete_points(self, pattern: Pattern, since: int, until: int, buckets: Buckets | None) -> list[StorageGroup]:
-        """Add a deletion, which is applied when points are read, joined or sealed. Returns the affected groups."""
+    def _delete_points(self, pattern: Pattern, since: int, until: int, buckets: Buckets | None) -> list[Database]:
+        """Add a deletion, which is applied when points are read, joined or flushed. Returns the affected groups."""
         groups = [group for path, group in self.groups.items() if pattern.may_match_below(nodes_of(path))]
         for group in groups:
             # All waiting rows share the number of the last deletion before them, so they must not span this one.
@@ -430,24 +430,24 @@ class Content:
 
     def _create_series(self, plan: CreateSeriesPlan) -> None:
         """Create the missing series. Skip those whose path is in use. Raise `PathExists` if none can be created."""
-        self._group(plan.storage_group)
+        self._group(plan.database)
         for measurement in plan.measurements:
             check_measurement(measurement.name)
         for device in plan.devices:
             check_device(device)
-            if not is_prefix(plan.storage_group, device):
-                raise PathIllegal(f"{device} does not lie in {plan.storage_group}")
-        lacking = self.schema.lacking if plan.is_copy else partial(self.schema.missing, plan.storage_group)
+            if not is_prefix(plan.database, device):
+                raise PathIllegal(f"{device} does not lie in {plan.database}")
+        lacking = self.schema.lacking if plan.is_copy else partial(self.schema.missing, plan.database)
         missing = {device: lacking(device, plan.measurements) for device in plan.devices}
         if plan.measurements and missing and not any(missing.values()):
             raise PathExists(f"{plan.devices[0]}.{plan.measurements[0].name} exists, or its path is taken")
         with self.lock:
             for device, new in missing.items():
                 if new:
-                    self._add_series(plan.storage_group, device, new)
+                    self._add_series(plan.database, device, new)
 
-    def _add_storage_group(self, group: StorageGroup) -> None:
-        self.schema.add_storage_group(group.path)
+    def _add_database(self, group: Database) -> None:
+        self.schema.add_database(group.path)
         self.journal.group_created(group.path)
         self.groups[group.path] = group
         self.has_generations |= group.generation != OLD_GENERATION
@@ -457,7 +457,7 @@ class Content:
         self.schema.add_series(group, device, new)
 
 
-def _expired_rows(group: StorageGroup, rows: DeviceRows) -> list[Refusal]:
+def _expired_rows(group: Database, rows: DeviceRows) -> list[Refusal]:
     rules = group.marks.expired
     if not rules and group.expired == NOTHING_DELETED:
         return []
@@ -466,5 +466,5 @@ def _expired_rows(group: StorageGroup, rows: DeviceRows) -> list[Refusal]:
     return [(_out_of_ttl(group), expired)] if len(expired) else []
 
 
-def _out_of_ttl(group: StorageGroup) -> OutOfTtl:
+def _out_of_ttl(group: Database) -> OutOfTtl:
     return OutOfTtl(f"{group.path} does not take points that have expired")

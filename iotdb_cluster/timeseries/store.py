@@ -9,9 +9,9 @@ import pyarrow as pa
 from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
 from iotdb_cluster.timeseries.jobs.choice import Chooser, next_cut, undamaged
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
-from iotdb_cluster.timeseries.jobs.flush import GroupToSeal, Job, SealJob, SealTask, StoreFolder
+from iotdb_cluster.timeseries.jobs.flush import FlushJob, FlushTask, GroupToFlush, Job, StoreDirectory
 from iotdb_cluster.timeseries.jobs.format_1 import migrate
-from iotdb_cluster.timeseries.jobs.leftovers import STAGED_FOLDER, remove_leftovers
+from iotdb_cluster.timeseries.jobs.leftovers import STAGED_DIRECTORY, remove_leftovers
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
@@ -27,7 +27,7 @@ from iotdb_cluster.timeseries.parquet.reader import (
     verified_blocks,
     verify_footer,
 )
-from iotdb_cluster.timeseries.read.database import Indexed, StorageGroup
+from iotdb_cluster.timeseries.read.database import Database, Indexed
 from iotdb_cluster.timeseries.schema.file import load_schema, runs_in
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import StoreSettings
@@ -43,11 +43,11 @@ from iotdb_cluster.types.plans import Plan
 Submit = Callable[[Callable[[], None]], None]
 
 _DELETES_IN_MEMORY = 256
-"""The store asks for a seal after this many deletes."""
+"""The store asks for a flush after this many deletes."""
 
 
 class GroupStore(StoreReads):
-    """Applies the log of one data group, answers reads, and keeps the points in one folder.
+    """Applies the log of one data group, answers reads, and keeps the points in one directory.
 
     The runtime's thread applies plans, and begins and finishes jobs. Any thread may read. One job runs at a time, in
     any thread.
@@ -56,10 +56,10 @@ class GroupStore(StoreReads):
     a restart reads them from the log.
     """
 
-    def __init__(self, disk: Disk, folder: str, settings: StoreSettings, submit: Submit, manifest: Manifest) -> None:
+    def __init__(self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, manifest: Manifest) -> None:
         """Make an empty store. Use `open` instead."""
-        self._place = StoreFolder(disk, folder, settings)
-        opened = OpenedFiles(disk, folder, settings.opened_files_bytes, self._place.health)
+        self._place = StoreDirectory(disk, directory, settings)
+        opened = OpenedFiles(disk, directory, settings.opened_files_bytes, self._place.health)
         caches = ReadCache(settings.column_cache_bytes), ReadCache(settings.statistics_cache_bytes)
         super().__init__(FileAccess(opened, *caches))
         self.memtable_limit_bytes = settings.memtable_limit_bytes
@@ -67,10 +67,10 @@ class GroupStore(StoreReads):
         self._submit = submit
         self._manifest = manifest
         self._indexed: dict[str, Indexed] = {}
-        """The files of the manifest by their paths in the folder."""
+        """The files of the manifest by their paths in the directory."""
         self._applied = manifest.covered
         self._job: Job | None = None
-        self._is_seal_requested = False
+        self._is_flush_requested = False
         self._chooser = Chooser(settings)
         self._compaction_room = inf
         self._needs_cut = False
@@ -78,19 +78,19 @@ class GroupStore(StoreReads):
         self._moves = StoreMoves(self._place)
 
     @classmethod
-    def open(cls, disk: Disk, folder: str, settings: StoreSettings, submit: Submit) -> "GroupStore":
-        """Open the store in a folder. It is empty if the folder does not exist. An older format is converted.
+    def open(cls, disk: Disk, directory: str, settings: StoreSettings, submit: Submit) -> "GroupStore":
+        """Open the store in a directory. It is empty if the directory does not exist. An older format is converted.
 
         `submit` runs small tasks in the background, such as the removal of files. Raise `Corruption` with file and
         offset if the manifest, the schema or the footer of a file is damaged. `check_files` reads the rest.
         """
         # Each request has a thread of its own, so the thread pools of pyarrow would be idle.
         pa.set_cpu_count(1)
-        manifest = load_manifest(disk, folder) or Manifest()
-        remove_leftovers(disk, folder, manifest)
+        manifest = load_manifest(disk, directory) or Manifest()
+        remove_leftovers(disk, directory, manifest)
         if manifest.version != MANIFEST_VERSION:
-            manifest = migrate(StoreFolder(disk, folder, settings), manifest)
-        store = cls(disk, folder, settings, submit, manifest)
+            manifest = migrate(StoreDirectory(disk, directory, settings), manifest)
+        store = cls(disk, directory, settings, submit, manifest)
         store._load(manifest)
         return store
 
@@ -111,7 +111,7 @@ class GroupStore(StoreReads):
 
     @property
     def memory_bytes(self) -> int:
-        """The approximate size of the points in memory, including those that are being sealed."""
+        """The approximate size of the points in memory, including those that are being flushed."""
         return self._content.active_bytes + self._content.frozen_bytes
 
     @property
@@ -123,38 +123,38 @@ class GroupStore(StoreReads):
     def is_busy(self) -> bool:
         return self._job is not None
 
-    def wants_seal(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
-        """True if no job runs, and memory is full, a seal was requested, or it would free more than `worth_bytes`.
+    def wants_flush(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
+        """True if no job runs, and memory is full, a flush was requested, or it would free more than `worth_bytes`.
 
-        Requests and free disk space count only with `has_time`. With 0 for `worth_bytes`, any delete is worth a seal,
-        because the next compaction may free something. The files of a dropped storage group are always worth one.
+        Requests and free disk space count only with `has_time`. With 0 for `worth_bytes`, any delete is worth a flush,
+        because the next compaction may free something. The files of a dropped database are always worth one.
         """
         content = self._content
         # Each delete ends a block in memory, and is compared with all blocks before it.
         full = content.active_bytes > self.memtable_limit_bytes or content.deletes >= _DELETES_IN_MEMORY
         if not supports(self._place.settings.format, Feature.SPARSE_FILES):
-            # Without sparse files, a seal pays for each empty cell.
+            # Without sparse files, a flush pays for each empty cell.
             full |= 8 * sum([group.active.empty_cells for group in content.groups.values()]) > self.memtable_limit_bytes
         is_worth = worth_bytes is not None and (content.removable_bytes > worth_bytes or content.has_dropped_files)
         is_worth = is_worth or (worth_bytes == 0 and content.deletes > 0)
-        return self._job is None and (full or (has_time and (is_worth or self._is_seal_requested)))
+        return self._job is None and (full or (has_time and (is_worth or self._is_flush_requested)))
 
     def apply(
         self, entry_id: EntryId, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION
     ) -> None:
         """Apply a plan of the group's log. A `RequestError` is its outcome.
 
-        A delete affects only `buckets`. A new storage group gets `generation`.
+        A delete affects only `buckets`. A new database gets `generation`.
         """
         self._applied = entry_id
         self._content.apply(plan, buckets, generation)
 
-    def close_file(self, entry_id: EntryId, storage_group: str) -> None:
-        """Apply a CLOSE_FILE entry, which requests a seal. Raise `StorageGroupUnknown` if the group is not here."""
+    def close_file(self, entry_id: EntryId, database: str) -> None:
+        """Apply a CLOSE_FILE entry, which requests a flush. Raise `StorageGroupUnknown` if the group is not here."""
         self._applied = entry_id
-        if storage_group not in self._content.groups:
-            raise StorageGroupUnknown(f"{storage_group} is not a storage group of this data group")
-        self._is_seal_requested = True
+        if database not in self._content.groups:
+            raise StorageGroupUnknown(f"{database} is not a database of this data group")
+        self._is_flush_requested = True
 
     def mark_applied(self, entry_id: EntryId) -> None:
         """Note that an entry without an effect on the store was applied."""
@@ -169,13 +169,13 @@ class GroupStore(StoreReads):
     def note_damage(self, path: str, why: str) -> None:
         """Another node could not read a file, because it has a bad sector."""
         if path in self._indexed:
-            self._access.opened.note_damage(path, Corruption(f"{self._place.folder}/{path}", 0, why, WAY_OUT))
+            self._access.opened.note_damage(path, Corruption(f"{self._place.directory}/{path}", 0, why, WAY_OUT))
 
     def check_files(self) -> Iterator[None]:
         """Compare all files with their checksums, one block at each step, for any thread. See `damage` afterwards."""
         for path, (file, _) in self._indexed.items():
             try:
-                yield from verified_blocks(self._place.disk, f"{self._place.folder}/{path}", file)
+                yield from verified_blocks(self._place.disk, f"{self._place.directory}/{path}", file)
             except Corruption as damage:
                 # A file that was merged with others meanwhile is missing.
                 if path in self._indexed:
@@ -213,10 +213,10 @@ class GroupStore(StoreReads):
 
     def _look_for_mixed_files(self) -> None:
         cuts = self._place.cuts
-        groups = {path: [each for each in self._indexed.values() if each[0].storage_group == path] for path in cuts}
+        groups = {path: [each for each in self._indexed.values() if each[0].database == path] for path in cuts}
         self._needs_cut = next_cut(groups, cuts, inf) is not None
 
-    def begin_seal(self, covered: EntryId, context: bytes) -> SealJob:
+    def begin_flush(self, covered: EntryId, context: bytes) -> FlushJob:
         """Begin to write everything applied so far to files. New points go to new memory tables.
 
         `covered` is the last applied entry, and `context` is saved with it. Raise `Busy` if another job runs.
@@ -231,13 +231,13 @@ class GroupStore(StoreReads):
             content.frozen_bytes, content.active_bytes = content.active_bytes, 0
             content.deletes = content.removable_bytes = 0
             content.has_dropped_files = False
-        self._is_seal_requested = False
-        self._chooser.note_seal()
+        self._is_flush_requested = False
+        self._chooser.note_flush()
         owners = {path: content.groups[path] for path in sorted(content.groups)}
         groups = tuple(
-            GroupToSeal(it.path, it.files, it.frozen, it.expired, it.marks, it.generation) for it in owners.values()
+            GroupToFlush(it.path, it.files, it.frozen, it.expired, it.marks, it.generation) for it in owners.values()
         )
-        task = SealTask(
+        task = FlushTask(
             base=replace(
                 base,
                 covered=covered,
@@ -253,20 +253,20 @@ class GroupStore(StoreReads):
             schema_changes=content.journal.take(),
             version=base.next_version,
         )
-        job = SealJob(self._place, task, lambda: self._finish_seal(task, owners), self._end_job)
+        job = FlushJob(self._place, task, lambda: self._finish_flush(task, owners), self._end_job)
         self._job = job
         return job
 
-    def _finish_seal(self, task: SealTask, owners: Mapping[str, StorageGroup]) -> None:
+    def _finish_flush(self, task: FlushTask, owners: Mapping[str, Database]) -> None:
         assert task.manifest is not None
         content = self._content
         with content.lock:
-            for sealed in task.groups:
-                owners[sealed.path].replace_files(sealed.files, task.files[sealed.path])
-                owners[sealed.path].frozen = MemoryTable()
+            for flushed in task.groups:
+                owners[flushed.path].replace_files(flushed.files, task.files[flushed.path])
+                owners[flushed.path].frozen = MemoryTable()
             content.frozen_bytes = 0
             self._keep_needed_deletions(task.manifest)
-        self._adopt(task.manifest, {entry[0].folder_path: entry for files in task.files.values() for entry in files})
+        self._adopt(task.manifest, {entry[0].directory_path: entry for files in task.files.values() for entry in files})
         self._submit(task.forget_memory)
 
     def begin_compaction(
@@ -295,7 +295,7 @@ class GroupStore(StoreReads):
             choice = self._chooser.choose(groups, settings, deletions, most_bytes, self._place.cuts, may_fold=may_fold)
         if choice is None:
             return None
-        owner = content.groups[choice.storage_group]
+        owner = content.groups[choice.database]
         task = CompactionTask(self._manifest, choice)
         most_bytes, before = (4 if choice.is_cut else 2) * self.memtable_limit_bytes, owner.files
         job = CompactionJob(
@@ -308,16 +308,16 @@ class GroupStore(StoreReads):
         self._job = job
         return job
 
-    def _finish_compaction(self, task: CompactionTask, owner: StorageGroup, before: tuple[Indexed, ...]) -> None:
+    def _finish_compaction(self, task: CompactionTask, owner: Database, before: tuple[Indexed, ...]) -> None:
         if task.manifest is None:
             is_memory_full = self._content.active_bytes > self.memtable_limit_bytes
             self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)
             return
         self._chooser.note_done(task.choice)
-        written = {file.folder_path: (file, index) for file, index in task.written}
+        written = {file.directory_path: (file, index) for file, index in task.written}
         with self._content.lock:
-            known = {file.folder_path: (file, index) for file, index in owner.files} | written
-            owner.replace_files(before, [known[each.folder_path] for each in task.files])
+            known = {file.directory_path: (file, index) for file, index in owner.files} | written
+            owner.replace_files(before, [known[each.directory_path] for each in task.files])
             self._keep_needed_deletions(task.manifest)
         self._adopt(task.manifest, written)
 
@@ -332,7 +332,7 @@ class GroupStore(StoreReads):
         known = {**before, **added}
         self._unneeded |= {*before, *self._manifest.paths} - {*manifest.paths}
         with self._content.lock:
-            self._indexed = {file.folder_path: known[file.folder_path] for file in manifest.files}
+            self._indexed = {file.directory_path: known[file.directory_path] for file in manifest.files}
             self._manifest = manifest
         self._look_for_mixed_files()
         self._remove_unneeded()
@@ -352,14 +352,14 @@ class GroupStore(StoreReads):
     def _remove_files(self, paths: list[str]) -> None:
         for path in paths:
             self._access.opened.forget(path)
-            self._place.disk.remove(f"{self._place.folder}/{path}")
+            self._place.disk.remove(f"{self._place.directory}/{path}")
 
     def _end_job(self) -> None:
         self._job = None
 
     def _check_idle(self) -> None:
         if self._job is not None:
-            raise Busy("a seal or compaction of this group is running")
+            raise Busy("a flush or compaction of this group is running")
 
     def _unpin(self, paths: list[str]) -> None:
         """Release the files of a view or snapshot, and remove those that are no longer needed."""
@@ -371,37 +371,37 @@ class GroupStore(StoreReads):
 
     # -- snapshots
 
-    def snapshot(self, storage_groups: Iterable[str] | None = None, *, with_series: bool = True) -> StoreSnapshot:
-        """The state at `covered`, of all or some storage groups. Its files stay on disk until `release`."""
+    def snapshot(self, databases: Iterable[str] | None = None, *, with_series: bool = True) -> StoreSnapshot:
+        """The state at `covered`, of all or some databases. Its files stay on disk until `release`."""
         with self._content.lock:
             manifest, indexed = self._manifest, self._indexed
-            if storage_groups is not None:
-                manifest = restricted(manifest, set(storage_groups))
+            if databases is not None:
+                manifest = restricted(manifest, set(databases))
             manifest = manifest if with_series else replace(manifest, schema=None)
             self._content.pins.update(manifest.paths)
         if manifest.schema is not None:
-            schema = load_schema(self._place.disk, self._place.folder, manifest.schema)
-            groups = tuple(replace(each, runs=runs_in(schema, each.path)) for each in manifest.storage_groups)
+            schema = load_schema(self._place.disk, self._place.directory, manifest.schema)
+            groups = tuple(replace(each, runs=runs_in(schema, each.path)) for each in manifest.databases)
             self._unpin([manifest.schema.name])
-            manifest = replace(manifest, storage_groups=groups, schema=None)
-        return snapshot_of(manifest, self._place.folder, indexed)
+            manifest = replace(manifest, databases=groups, schema=None)
+        return snapshot_of(manifest, self._place.directory, indexed)
 
     def release(self, snapshot: StoreSnapshot) -> None:
-        self._unpin([file.folder_path for file in snapshot.files])
+        self._unpin([file.directory_path for file in snapshot.files])
 
-    def stage_folder(self, name: str) -> str:
-        """The folder for the files of a received snapshot. They may arrive over several starts."""
-        return f"{self._place.folder}/{STAGED_FOLDER}/{name}"
+    def stage_directory(self, name: str) -> str:
+        """The directory for the files of a received snapshot. They may arrive over several starts."""
+        return f"{self._place.directory}/{STAGED_DIRECTORY}/{name}"
 
     def staged(self) -> list[str]:
-        """The names of all stage folders, including those from earlier starts."""
-        return self._place.disk.list_folder(f"{self._place.folder}/{STAGED_FOLDER}")
+        """The names of all stage directories, including those from earlier starts."""
+        return self._place.disk.list_directory(f"{self._place.directory}/{STAGED_DIRECTORY}")
 
     def discard_staged(self, name: str) -> None:
-        self._place.disk.remove_folder(self.stage_folder(name))
+        self._place.disk.remove_directory(self.stage_directory(name))
 
     def begin_install(self, received: Manifest, staged: Mapping[str, str]) -> InstallJob:
-        """Begin to replace the whole store by a snapshot. `staged` maps the `folder_path` of each file to its path.
+        """Begin to replace the whole store by a snapshot. `staged` maps the `directory_path` of each file to its path.
 
         Until the job is finished, the store does not change and nothing may be applied. A damaged file raises
         `MalformedInput` from `run` and `finish`, and the store stays as it is.
@@ -426,18 +426,18 @@ class GroupStore(StoreReads):
         self._content.restore(task.manifest, task.schema, task.indexed)
         self._applied = task.manifest.covered
         self._adopt(task.manifest, task.indexed)
-        # The next seal counts deleted rows, and removes the files of a move that ended during the install.
-        self._is_seal_requested = bool(self._moves.ended or task.manifest.deletions)
+        # The next flush counts deleted rows, and removes the files of a move that ended during the install.
+        self._is_flush_requested = bool(self._moves.ended or task.manifest.deletions)
 
     # -- moves
 
     def check_cut(self, parts: Mapping[str, Buckets | None]) -> None:
-        """Raise like `own_files` while these buckets of storage groups share files with others. For any thread."""
+        """Raise like `own_files` while these buckets of databases share files with others. For any thread."""
         if any(parts.values()):
             own_files(self._indexed.values(), parts, self._compaction_room)
 
     def offer_move(self, parts: Mapping[str, Buckets | None], *, is_final: bool = True) -> MoveOffer:
-        """Storage groups, or buckets of them, at `covered`. Their files stay until `release(offer.snapshot)`.
+        """Databases, or buckets of them, at `covered`. Their files stay until `release(offer.snapshot)`.
 
         An offer before the fence has no series, and may be outdated when it arrives. But unchanged files keep their
         digest, so they are not pulled again. A final one has the present series, which the fence keeps from changing.
@@ -460,12 +460,12 @@ class GroupStore(StoreReads):
     def prepare_move(self, move: int, content: MoveContent) -> None:
         """Read the files of a move in advance, so that its install is fast. They must be complete. For any thread.
 
-        Raise `MalformedInput` if a deletion affects other storage groups, and `Corruption` for a damaged file.
+        Raise `MalformedInput` if a deletion affects other databases, and `Corruption` for a damaged file.
         """
         self._moves.prepare(move, content)
 
     def install_move(self, entry_id: EntryId, move: int, content: MoveContent, spread: Collection[str] = ()) -> None:
-        """Apply an install entry: add the storage groups of a move. Of those here, only `spread` ones get more.
+        """Apply an install entry: add the databases of a move. Of those here, only `spread` ones get more.
 
         The first manifest that covers this entry names the files. Until then, a replay of the entry finds them again.
         Raise `Corruption` if a file is missing.
@@ -473,45 +473,45 @@ class GroupStore(StoreReads):
         self._applied = entry_id
         self._moves.install(move, content, self._content, spread, entry_id.index)
 
-    def release_storage_groups(self, entry_id: EntryId, storage_groups: Iterable[str]) -> None:
-        """Delete storage groups that were moved away, or whose move was aborted. Ignore those that are not here.
+    def release_databases(self, entry_id: EntryId, databases: Iterable[str]) -> None:
+        """Delete databases that were moved away, or whose move was aborted. Ignore those that are not here.
 
-        Open readers continue. The files are removed after the next seal, which is requested here.
+        Open readers continue. The files are removed after the next flush, which is requested here.
         """
         self._applied = entry_id
-        for path in storage_groups:
+        for path in databases:
             if path in self._content.groups:
                 self._content.drop(path)
-                self._is_seal_requested = True
+                self._is_flush_requested = True
 
-    def release_buckets(self, entry_id: EntryId, storage_group: str, buckets: Buckets) -> None:
-        """Like `release_storage_groups`, for the devices of some buckets."""
+    def release_buckets(self, entry_id: EntryId, database: str, buckets: Buckets) -> None:
+        """Like `release_databases`, for the devices of some buckets."""
         self._applied = entry_id
-        self._content.delete_series(storage_group, buckets, is_release=True)
-        self._is_seal_requested = True
+        self._content.delete_series(database, buckets, is_release=True)
+        self._is_flush_requested = True
 
     def end_move(self, entry_id: EntryId, move: int) -> None:
         """A move has ended. Its staged files that are not part of the store are no longer needed.
 
-        They are removed after the next seal, which is requested here. Until then, a replay may need them.
+        They are removed after the next flush, which is requested here. Until then, a replay may need them.
         """
         self._applied = max(self._applied, entry_id)
         if move not in self._moves.ended:
             self._moves.end(move)
-            self._is_seal_requested = True
+            self._is_flush_requested = True
 
     def drop(self) -> None:
-        """Remove the whole folder. The store must not be used afterwards."""
-        self._place.disk.remove_folder(self._place.folder)
+        """Remove the whole directory. The store must not be used afterwards."""
+        self._place.disk.remove_directory(self._place.directory)
 
     def _load(self, manifest: Manifest) -> None:
-        disk, folder = self._place.disk, self._place.folder
+        disk, directory = self._place.disk, self._place.directory
         indexed: dict[str, Indexed] = {}
         for file in manifest.files:
-            verify_footer(disk, f"{folder}/{file.folder_path}", file)
-            self._place.health.unchecked.add(file.folder_path)
-            indexed[file.folder_path] = (file, load_index(disk, folder, file))
-        self._content.restore(manifest, load_schema(disk, folder, manifest.schema), indexed)
+            verify_footer(disk, f"{directory}/{file.directory_path}", file)
+            self._place.health.unchecked.add(file.directory_path)
+            indexed[file.directory_path] = (file, load_index(disk, directory, file))
+        self._content.restore(manifest, load_schema(disk, directory, manifest.schema), indexed)
         self._indexed = indexed
-        # Only a seal counts deleted rows, which decides what is compacted.
-        self._is_seal_requested = bool(manifest.deletions)
+        # Only a flush counts deleted rows, which decides what is compacted.
+        self._is_flush_requested = bool(manifest.deletions)

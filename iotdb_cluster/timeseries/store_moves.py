@@ -11,7 +11,7 @@ from math import inf
 from threading import Lock
 
 from iotdb_cluster.errors import Busy, DiskNearlyFull
-from iotdb_cluster.timeseries.jobs.flush import StoreFolder
+from iotdb_cluster.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.timeseries.jobs.format_1 import converted_move
 from iotdb_cluster.timeseries.jobs.move_content import (
     MoveContent,
@@ -23,7 +23,7 @@ from iotdb_cluster.timeseries.jobs.move_content import (
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.parquet.format import FileIndex
-from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, DatabaseContent, DataFile, Manifest
 from iotdb_cluster.timeseries.parquet.reader import load_index, verify_file
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.schema.file import runs_in
@@ -37,7 +37,7 @@ from iotdb_cluster.types.paths import is_prefix
 
 @dataclass(frozen=True, slots=True)
 class MoveOffer:
-    """The content of a move, and its files, which stay in the source's folder until `release`."""
+    """The content of a move, and its files, which stay in the source's directory until `release`."""
 
     content: MoveContent
     snapshot: StoreSnapshot
@@ -46,34 +46,34 @@ class MoveOffer:
     def of(cls, snapshot: StoreSnapshot, parts: Mapping[str, Buckets | None], schema: SchemaTree) -> "MoveOffer":
         """Raises `Busy` while the buckets share files with others."""
         own = own_files([(each.file, each.index) for each in snapshot.files], parts).__contains__
-        content = of_buckets(move_content_of(snapshot.manifest, snapshot.storage_groups), parts)
+        content = of_buckets(move_content_of(snapshot.manifest, snapshot.databases), parts)
         groups = tuple(
             replace(each, files=tuple(filter(own, each.files)), runs=runs_in(schema, each.path, parts[each.path]))
-            for each in content.storage_groups
+            for each in content.databases
         )
-        return cls(replace(content, storage_groups=groups), snapshot)
+        return cls(replace(content, databases=groups), snapshot)
 
 
-def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None], room: float = inf) -> set[SealedFile]:
-    """The files of some buckets of storage groups. Raise `Busy` if one of them has other buckets, too.
+def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None], room: float = inf) -> set[DataFile]:
+    """The files of some buckets of databases. Raise `Busy` if one of them has other buckets, too.
 
     Raise `DiskNearlyFull` if it is larger than `room`. It will not be cut, so the move should take another source.
     """
     found = set()
     for file, index in files:
-        buckets = parts.get(file.storage_group, frozenset())
+        buckets = parts.get(file.database, frozenset())
         if index.lies_in(buckets):
             found.add(file)
         elif buckets and not buckets.isdisjoint(index.buckets):
             raise (Busy if file.size <= room else DiskNearlyFull)(
-                f"the files of {file.storage_group} are still being divided for the move; "
+                f"the files of {file.database} are still being divided for the move; "
                 f"one of them needs {-(-file.size // MIB)} MB of disk above half of disk_reserve_mb"
             )
     return found
 
 
-def _without_leftovers(moved: Iterable[StorageGroupContent], here: Content) -> list[StorageGroupContent]:
-    """The moved storage groups that are to be installed. Drop those of the store that they replace.
+def _without_leftovers(moved: Iterable[DatabaseContent], here: Content) -> list[DatabaseContent]:
+    """The moved databases that are to be installed. Drop those of the store that they replace.
 
     Of two generations with overlapping paths, the older one is a leftover of a DROP of format 4. If the two were mixed,
     the purge of the leftover would delete points of the newer one.
@@ -91,16 +91,17 @@ def _without_leftovers(moved: Iterable[StorageGroupContent], here: Content) -> l
 class StoreMoves:
     """The moves of one store. Only `staging` and `prepare` may run outside of the runtime's thread."""
 
-    def __init__(self, place: StoreFolder) -> None:
+    def __init__(self, place: StoreDirectory) -> None:
         self._place = place
         self._disk = place.disk
-        self._folder = place.folder
+        self._directory = place.directory
         self._converted: dict[MoveContent, MoveContent] = {}
         self._conversion_lock = Lock()
         self._indexes: dict[int, Mapping[str, FileIndex]] = {}
-        """For each prepared move the indexes of its files, by their paths in the folder."""
+        """For each prepared move the indexes of its files, by their paths in the directory."""
         self._installed: dict[str, tuple[Indexed, LogIndex]] = {}
-        """Files that no manifest names yet, by their paths in the folder, each with the index of its install entry."""
+        """Files that no manifest names yet, by their paths in the directory, each with the index of its install entry.
+        """
         self._ended: set[int] = set()
 
     @property
@@ -109,11 +110,11 @@ class StoreMoves:
         return tuple(sorted(self._ended))
 
     def staging(self, move: int) -> MoveStaging:
-        return MoveStaging(self._disk, self._folder, move)
+        return MoveStaging(self._disk, self._directory, move)
 
     def staged(self) -> list[int]:
         """The moves with staged files here, including those from earlier starts."""
-        return recorded_moves(self._disk, self._folder)
+        return recorded_moves(self._disk, self._directory)
 
     def prepare(self, move: int, content: MoveContent) -> None:
         """Read the indexes of all files in advance, so that the install is fast. The files must be complete."""
@@ -130,34 +131,34 @@ class StoreMoves:
             return self._converted[content]
 
     def install(self, move: int, content: MoveContent, here: Content, spread: Collection[str], at: LogIndex) -> None:
-        """Apply the install entry `at`. Of the storage groups that are here, only `spread` ones get more.
+        """Apply the install entry `at`. Of the databases that are here, only `spread` ones get more.
 
         Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry.
         """
-        living = _without_leftovers(content.storage_groups, here)
+        living = _without_leftovers(content.databases, here)
         new = tuple(group for group in living if group.path in spread or group.path not in here.groups)
         deletions = tuple(d for d in content.deletions if any(is_prefix(group.path, d.path) for group in new))
-        content = self._current(move, replace(content, storage_groups=new, deletions=deletions))
+        content = self._current(move, replace(content, databases=new, deletions=deletions))
         result = translated(content, move, here.next_deletion, here.schema.next_created)
-        files = [file for group in result.storage_groups for file in group.files]
+        files = [file for group in result.databases for file in group.files]
         known = self._indexes.pop(move, {})
-        if any(file.folder_path not in known for file in files):
+        if any(file.directory_path not in known for file in files):
             known = self._indexes_of(move, content)
-        indexed = {file.folder_path: (file, known[file.folder_path]) for file in files}
+        indexed = {file.directory_path: (file, known[file.directory_path]) for file in files}
         here.install(result, indexed)
         self._installed.update({path: (entry, at) for path, entry in indexed.items()})
 
     def _indexes_of(self, move: int, content: MoveContent) -> Mapping[str, FileIndex]:
         found: dict[str, FileIndex] = {}
-        for group in translated(content, move, 1, 1).storage_groups:
+        for group in translated(content, move, 1, 1).databases:
             for file in group.files:
-                verify_file(self._disk, f"{self._folder}/{file.folder_path}", file)
-                found[file.folder_path] = load_index(self._disk, self._folder, file)
+                verify_file(self._disk, f"{self._directory}/{file.directory_path}", file)
+                found[file.directory_path] = load_index(self._disk, self._directory, file)
         return found
 
     def are_named(self, files: Iterable[Indexed]) -> bool:
         """False if one of them was installed, and no manifest names it yet."""
-        return not self._installed or self._installed.keys().isdisjoint(file.folder_path for file, _ in files)
+        return not self._installed or self._installed.keys().isdisjoint(file.directory_path for file, _ in files)
 
     def take_covered(self, manifest: Manifest) -> dict[str, Indexed]:
         """Remove and return the files whose install entry a new manifest covers. It names those that are needed."""

@@ -10,7 +10,7 @@ from iotdb_cluster.columns.values import Value
 from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
-from iotdb_cluster.timeseries.read.database import SeriesView, StorageGroup
+from iotdb_cluster.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.timeseries.read.database_reader import GroupReader
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader
@@ -43,13 +43,13 @@ class StoreReads:
         self._forgotten: deque[list[str]] = deque()
         """The files of readers that were garbage-collected without being closed."""
 
-    def marks_of(self, storage_group: str) -> Marks:
-        group = self._content.groups.get(storage_group)
+    def marks_of(self, database: str) -> Marks:
+        group = self._content.groups.get(database)
         return Marks() if group is None else group.marks
 
-    def expires(self, storage_group: str, until: int) -> bool:
+    def expires(self, database: str, until: int) -> bool:
         """True if an `ExpirePlan` with this time would change something here."""
-        group = self._content.groups.get(storage_group)
+        group = self._content.groups.get(database)
         if group is None or until == group.expired:
             return False
         if until < group.expired or until == LEAST_TIME:
@@ -57,27 +57,27 @@ class StoreReads:
         # An unnecessary entry costs less than a search in memory.
         return group.has_points(until)
 
-    def size_of(self, storage_group: str) -> tuple[list[int], int]:
-        """The bytes of a storage group in files, by bucket, and the number of its points in memory."""
-        group = self._content.groups.get(storage_group) or StorageGroup(storage_group)
+    def size_of(self, database: str) -> tuple[list[int], int]:
+        """The bytes of a database in files, by bucket, and the number of its points in memory."""
+        group = self._content.groups.get(database) or Database(database)
         return group.bytes_by_bucket(), group.frozen.points + group.active.points
 
-    def storage_groups(self) -> list[str]:
-        """The storage groups of this data group, sorted."""
+    def databases(self) -> list[str]:
+        """The databases of this data group, sorted."""
         with self._content.lock:
             return sorted(self._content.groups)
 
-    def has_storage_group(self, path: str) -> bool:
+    def has_database(self, path: str) -> bool:
         return path in self._content.groups
 
-    def generation_of(self, storage_group: str) -> Generation | None:
-        """None if the storage group is not here."""
-        group = self._content.groups.get(storage_group)
+    def generation_of(self, database: str) -> Generation | None:
+        """None if the database is not here."""
+        group = self._content.groups.get(database)
         return None if group is None else group.generation
 
     @property
     def has_generations(self) -> bool:
-        """True if a storage group of format 5 is here, or was here since the start."""
+        """True if a database of format 5 is here, or was here since the start."""
         return self._content.has_generations
 
     def series(
@@ -133,7 +133,7 @@ class StoreReads:
         return self._pinned(reader, view.pinned)
 
     def open_devices(self, devices: Collection[str], series: int) -> list[GroupReader]:
-        """A reader for each storage group of some devices. Unknown devices are left out.
+        """A reader for each database of some devices. Unknown devices are left out.
 
         `series` is the number of series that will be read.
         """

@@ -10,7 +10,7 @@ from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.pending import pause
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.disk import Disk
 
@@ -47,7 +47,7 @@ def pulled_bytes(disk: Disk, path: str) -> int:
 
 
 async def pull_file(
-    disk: Disk, file: SealedFile, path: str, read: Read, after_chunk: Callable[[], Awaitable[None]] | None = None
+    disk: Disk, file: DataFile, path: str, read: Read, after_chunk: Callable[[], Awaitable[None]] | None = None
 ) -> None:
     """Make `path` a durable copy of a file, unless it is one. Raises `MalformedInput` if the copy is damaged.
 
@@ -67,11 +67,13 @@ async def pull_file(
     finally:
         target.close()
     if discard_if_damaged(disk, file, part):
-        raise MalformedInput(f"{file.folder_path} arrived damaged: its size or checksums differ from the offered ones")
+        raise MalformedInput(
+            f"{file.directory_path} arrived damaged: its size or checksums differ from the offered ones"
+        )
     disk.rename(part, path)
 
 
-def discard_if_damaged(disk: Disk, file: SealedFile, path: str) -> bool:
+def discard_if_damaged(disk: Disk, file: DataFile, path: str) -> bool:
     """Remove a copy that differs from its file, so that it is pulled again. True if there is none afterwards."""
     try:
         verify_file(disk, path, file)

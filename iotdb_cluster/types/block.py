@@ -51,29 +51,29 @@ class Block:
 
 
 def must_be_divided() -> BlockMustBeSplit:
-    """The refusal of a block for several storage groups, which is written as a whole or not at all."""
-    return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by storage groups; it had no effect")
+    """The refusal of a block for several databases, which is written as a whole or not at all."""
+    return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by databases; it had no effect")
 
 
-def storage_group_runs(
-    devices: Sequence[str], storage_group_of: Callable[[str], str | None]
+def database_runs(
+    devices: Sequence[str], database_of: Callable[[str], str | None]
 ) -> Iterator[tuple[str | None, int, int]]:
-    """Divide sorted devices by storage group, without a look at each: the group, its first position and the end.
+    """Divide sorted devices by database, without a look at each: the group, its first position and the end.
 
-    A storage group may come more than once. Each device without one comes alone, with None.
+    A database may come more than once. Each device without one comes alone, with None.
     """
     low = 0
     while low < len(devices):
-        owner = storage_group_of(devices[low])
-        # "/" is the character after ".". Other paths may lie between a storage group and those below it.
+        owner = database_of(devices[low])
+        # "/" is the character after ".". Other paths may lie between a database and those below it.
         high = low + 1 if owner in (None, devices[low]) else bisect_left(devices, f"{owner}/", low)
         yield owner, low, high
         low = high
 
 
-def are_inside(devices: tuple[str, ...], storage_group: str) -> bool:
-    """True if all of these sorted devices are the storage group or lie below it."""
-    below = devices[1:] if devices[:1] == (storage_group,) else devices
+def are_inside(devices: tuple[str, ...], database: str) -> bool:
+    """True if all of these sorted devices are the database or lie below it."""
+    below = devices[1:] if devices[:1] == (database,) else devices
     # If the first and the last sorted text have the same prefix, all texts between them have it, too.
-    prefix = storage_group + "."
+    prefix = database + "."
     return not below or (below[0].startswith(prefix) and below[-1].startswith(prefix))

@@ -29,17 +29,17 @@ class AppendFile(Protocol):
 
 
 class Disk(Protocol):
-    """A folder tree. Paths are relative to the node's folder and separated by `/`.
+    """A directory tree. Paths are relative to the node's directory and separated by `/`.
 
     All methods raise `StorageFailure` if the disk fails, `FileNotFoundError` for a missing file, and `MalformedInput`
-    for a path that could leave the folder.
+    for a path that could leave the directory.
     """
 
-    def list_folder(self, path: str) -> list[str]:
-        """Names in a folder, sorted; empty if it does not exist."""
+    def list_directory(self, path: str) -> list[str]:
+        """Names in a directory, sorted; empty if it does not exist."""
 
     def exists(self, path: str) -> bool:
-        """True for a file or folder."""
+        """True for a file or directory."""
 
     def size(self, path: str) -> int:
         """Length of a file."""
@@ -48,7 +48,7 @@ class Disk(Protocol):
         """At most `length` bytes from `offset`; fewer at the end of the file."""
 
     def view(self, path: str) -> memoryview:
-        """The whole file, memory-mapped if possible. Only for sealed files, because they never change.
+        """The whole file, memory-mapped if possible. Only for data files, because they never change.
 
         A bad sector under a mapping kills the process, so map only files that were read without an error.
         """
@@ -57,7 +57,7 @@ class Disk(Protocol):
         """Open a file for reading. A bad sector raises `OSError`."""
 
     def append(self, path: str, *, truncate_to: int | None = None) -> AppendFile:
-        """Open for appending; create the file and its folders durably.
+        """Open for appending; create the file and its directories durably.
 
         `truncate_to` first cuts the file and syncs what is left.
         """
@@ -70,16 +70,16 @@ class Disk(Protocol):
         """
 
     def write_durably(self, path: str, data: Bytes) -> None:
-        """Replace a file atomically: write a temporary file, sync, rename, sync the folder."""
+        """Replace a file atomically: write a temporary file, sync, rename, sync the directory."""
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a synced file and sync both folders."""
+        """Rename a synced file and sync both directories."""
 
     def remove(self, path: str) -> None:
-        """Remove a file if it is there, and sync its folder."""
+        """Remove a file if it is there, and sync its directory."""
 
-    def remove_folder(self, path: str) -> None:
-        """Remove a folder with everything in it, if it is there."""
+    def remove_directory(self, path: str) -> None:
+        """Remove a directory with everything in it, if it is there."""
 
     def free_bytes(self) -> int:
         """Bytes that may still be written."""

@@ -36,7 +36,7 @@ class EntryKind(IntEnum):
     """Meta log: a backup was made, or a step of a restore."""
     TERM_START = 26
     """The first entry of a term, in place of EMPTY_CONTENT. Body: a random number (`types/history.py`)."""
-    ROLLUP = 30
+    CONTINUOUS_QUERY = 30
     """Meta log: a step of continuous queries."""
     SPREAD = 31
     """Meta log: a database is spread, sizes, or a plan for moves. Data group's log: it adopts spread databases."""
@@ -63,7 +63,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     **PLAN_FORMATS,
     EntryKind.FORMAT: FORMAT_3,
     EntryKind.BACKUP: FORMAT_3,
-    EntryKind.ROLLUP: FORMAT_4,
+    EntryKind.CONTINUOUS_QUERY: FORMAT_4,
     EntryKind.SPREAD: FORMAT_4,
     EntryKind.PURGE: FORMAT_5,
     EntryKind.TERM_START: FORMAT_5,
@@ -100,10 +100,10 @@ class Payload:
 
 @value
 class CloseFile:
-    """The body of a CLOSE_FILE entry, which seals the files of a storage group.
+    """The body of a CLOSE_FILE entry, which flushes the files of a database.
 
     `is_sequence` only matters to the original, which has two kinds of files.
     """
 
-    storage_group: str
+    database: str
     is_sequence: bool

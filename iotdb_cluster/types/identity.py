@@ -83,7 +83,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Start:
-    """One start of a node. A folder that lacks the last known start is an old copy."""
+    """One start of a node. A directory that lacks the last known start is an old copy."""
 
     count: int
     random: int

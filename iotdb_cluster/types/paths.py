@@ -1,4 +1,4 @@
-"""Paths of storage groups, devices and series, and the patterns that match them.
+"""Paths of databases, devices and series, and the patterns that match them.
 
 A path is `root` followed by more nodes, joined by dots. A node holds one name, and has one stored form. A name with a
 dot, an asterisk or a quote of any kind is stored in back quotes, other names as they are. A back quote inside a name is
@@ -19,8 +19,8 @@ ROOT = "root"
 WILDCARD = "*"
 MAX_LEVELS = 64
 MAX_PATH_CHARACTERS = 2048
-MAX_STORAGE_GROUP_BYTES = 200
-"""A storage group is also the name of a folder. File systems allow 255 bytes; the rest is for suffixes."""
+MAX_DATABASE_BYTES = 200
+"""A database is also the name of a directory. File systems allow 255 bytes; the rest is for suffixes."""
 
 _NEEDS_QUOTES = re.compile(r"[.*`\"']")
 _NEEDS_CHECK = re.compile(r"[*`\"']")
@@ -31,7 +31,7 @@ _WRITTEN_NODE = re.compile(rf"(?:{_IN_QUOTES})(?=\.|\Z)|[^.`\"'][^.]*")
 _STORED_NODE = re.compile(r"`(?:[^`]|``)*`|[^.`]+")
 # Listed here, because Unicode tables depend on the version of Python, and all replicas must agree.
 _NO_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
-_NOT_IN_FOLDER = re.compile(r"[/\\]")
+_NOT_IN_DIRECTORY = re.compile(r"[/\\]")
 _SHOWN_CHARACTERS = 80
 
 
@@ -110,14 +110,14 @@ def series_path(device: str, measurement: str) -> str:
     return f"{device}.{measurement}"
 
 
-def check_storage_group(path: str) -> tuple[str, ...]:
-    """The nodes of a storage group. Raise `PathIllegal` if no storage group can have this path."""
+def check_database(path: str) -> tuple[str, ...]:
+    """The nodes of a database. Raise `PathIllegal` if no database can have this path."""
     nodes = _checked(path, "database", least_levels=2, wildcards=False)
-    found = _NOT_IN_FOLDER.search(path)
+    found = _NOT_IN_DIRECTORY.search(path)
     if found:
         raise PathIllegal(f"database {_shown(path)}: names a directory, which cannot contain {found.group()!r}")
-    if len(path.encode()) > MAX_STORAGE_GROUP_BYTES:
-        raise PathIllegal(f"database {_shown(path)}: longer than {MAX_STORAGE_GROUP_BYTES} bytes")
+    if len(path.encode()) > MAX_DATABASE_BYTES:
+        raise PathIllegal(f"database {_shown(path)}: longer than {MAX_DATABASE_BYTES} bytes")
     return nodes
 
 

@@ -26,7 +26,7 @@ class PlanKind(IntEnum):
     DELETE_TIMESERIES = 64
     """`str path`: one path or pattern. Deletes the series and their data."""
     DELETE_STORAGE_GROUP = 65
-    """`str path`: one storage group. Deletes it with its series and data."""
+    """`str path`: one database. Deletes it with its series and data."""
     NODE_STARTED = 66
     """Between nodes only, sent to the meta group's leader: the body of a NODE_STARTED entry."""
     META_ENTRY = 67
@@ -34,13 +34,13 @@ class PlanKind(IntEnum):
     CLOSE_FILE = 68
     """Between nodes only, sent to a data group's leader: the body of a CLOSE_FILE entry."""
     SET_TTL = 69
-    """Meta group. `str path | i64 milliseconds`: how long a storage group keeps its points; -1 for ever."""
+    """Meta group. `str path | i64 milliseconds`: how long a database keeps its points; -1 for ever."""
     EXPIRE = 70
-    """Data group. `str path | i64 time`: the points of a storage group up to this time have expired."""
+    """Data group. `str path | i64 time`: the points of a database up to this time have expired."""
     BLOCK = 71
-    """Data group. Rows of many devices of one storage group, by column."""
+    """Data group. Rows of many devices of one database, by column."""
     CREATE_SERIES = 72
-    """Data group. The same series for many devices of one storage group."""
+    """Data group. The same series for many devices of one database."""
     DELETE_BETWEEN = 73
     """Data group. `str path | i64 first time | i64 last time`: like DELETE, for a time range, both ends included."""
     CHANGE_PROPERTIES = 74
@@ -48,7 +48,7 @@ class PlanKind(IntEnum):
     EXPIRE_DEVICES = 80
     """Data group, format 4. Like EXPIRE, then `i32 n | (str device or pattern, i64 time)[n]`."""
     TAKE_CHANGES = 81
-    """Data group, format 4. `str path | i64 round`: a step of the backlog of a storage group."""
+    """Data group, format 4. `str path | i64 round`: a step of the backlog of a database."""
     IN_SLOTS = 82
     """Data group, format 4. `slots | plan`: a plan for some buckets of spread databases."""
     COPY_SERIES = 83
@@ -104,20 +104,20 @@ class TabletPlan:
 
 @value
 class BlockPlan:
-    """Rows of many devices of one storage group. A row that cannot be written is refused alone.
+    """Rows of many devices of one database. A row that cannot be written is refused alone.
 
-    From format 4 on, `root` stands for several storage groups. Then all rows are written, or none.
+    From format 4 on, `root` stands for several databases. Then all rows are written, or none.
     """
 
-    storage_group: str
+    database: str
     block: Block
 
 
 @value
 class CreateSeriesPlan:
-    """Create the same series for many devices of one storage group. Existing series stay as they are."""
+    """Create the same series for many devices of one database. Existing series stay as they are."""
 
-    storage_group: str
+    database: str
     devices: tuple[str, ...]
     measurements: tuple[Measurement, ...]
     is_copy: bool = False
@@ -126,7 +126,7 @@ class CreateSeriesPlan:
 
 @value
 class SetStorageGroupPlan:
-    """In the meta log: create a storage group. In a data group's log: the group holds it from now on."""
+    """In the meta log: create a database. In a data group's log: the group holds it from now on."""
 
     path: str
 
@@ -159,14 +159,14 @@ class DeleteTimeseriesPlan:
 
 @value
 class DeleteStorageGroupPlan:
-    """Delete a storage group with its series and data."""
+    """Delete a database with its series and data."""
 
     path: str
 
 
 @value
 class SetTtlPlan:
-    """Meta log: points of the storage group expire `ttl_ms` after their time. None means never."""
+    """Meta log: points of the database expire `ttl_ms` after their time. None means never."""
 
     path: str
     ttl_ms: int | None
@@ -174,7 +174,7 @@ class SetTtlPlan:
 
 @value
 class ExpirePlan:
-    """Data group's log: points of the storage group with a time up to `until` have expired.
+    """Data group's log: points of the database with a time up to `until` have expired.
 
     New points of that age are refused, until another entry changes `until`. The replicas use no clock of their own, so
     they all expire the same points. `devices` has the times of devices and patterns if they differ; none is earlier.
@@ -187,7 +187,7 @@ class ExpirePlan:
 
 @value
 class TakeChangesPlan:
-    """Data group's log: the meta group knows the changes of the storage group that were taken for `round`."""
+    """Data group's log: the meta group knows the changes of the database that were taken for `round`."""
 
     path: str
     round: int

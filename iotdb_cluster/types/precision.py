@@ -1,4 +1,4 @@
-"""The unit in which a cluster counts time. It is chosen when the cluster is founded, and never changes."""
+"""The unit in which a cluster counts time. It is chosen when the cluster is bootstrapped, and never changes."""
 
 from enum import StrEnum
 

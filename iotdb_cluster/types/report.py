@@ -130,7 +130,7 @@ class Report:
     slots: dict[NodeId, int] = field(default_factory=dict)
     """Number of slots of each header."""
     storage_groups: dict[str, NodeId] = field(default_factory=dict)
-    """Storage groups, and the headers that own the slots of their names."""
+    """Databases, and the headers that own the slots of their names."""
     states: dict[NodeId, str] = field(default_factory=dict)
     """State of each node in the meta group: `joining`, `learner`, `voter` or `leaving`."""
     group_members: dict[NodeId, tuple[NodeId, ...]] = field(default_factory=dict)

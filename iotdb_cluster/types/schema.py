@@ -30,7 +30,7 @@ class LogicalType(IntEnum):
 
 
 class Encoding(IntEnum):
-    """TSEncoding. It is stored and shown, but sealed files use their own encodings."""
+    """TSEncoding. It is stored and shown, but data files use their own encodings."""
 
     PLAIN = 0
     PLAIN_DICTIONARY = 1

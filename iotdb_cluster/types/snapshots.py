@@ -42,5 +42,5 @@ class MetaSnapshot:
     """The meta group. `entries` are encoded log entries; `extension` follows the mirrored bytes."""
 
     entries: tuple[bytes, ...]
-    storage_groups: tuple[str, ...]
+    databases: tuple[str, ...]
     extension: bytes = b""

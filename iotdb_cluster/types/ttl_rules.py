@@ -3,7 +3,7 @@
 from collections.abc import Container, Mapping
 
 from iotdb_cluster.errors import PathIllegal
-from iotdb_cluster.types.paths import ROOT, check_storage_group, nodes_of
+from iotdb_cluster.types.paths import ROOT, check_database, nodes_of
 from iotdb_cluster.types.patterns import BELOW, is_wildcard
 
 
@@ -13,7 +13,7 @@ def check_rule(path: str) -> None:
     if any(map(is_wildcard, nodes_of(above))):
         raise PathIllegal(f"{path[:200]}: the only wildcard in the path of a TTL is ** at its end, as in root.plant.**")
     if path != ROOT + BELOW:
-        check_storage_group(above)
+        check_database(above)
 
 
 def rule_for(device: str, rules: Container[str]) -> str:

@@ -93,8 +93,8 @@ class Service:
     methods: dict[str, Method]
 
 
-def thrift_folder() -> Path:
-    """The folder of the IDL: in the installed package, or at the top of a checkout."""
+def thrift_directory() -> Path:
+    """The directory of the IDL: in the installed package, or at the top of a checkout."""
     package = Path(__file__).resolve().parent.parent
     inside = package / "idl"
     return inside if inside.is_dir() else package.parent / "thrift"
@@ -153,7 +153,7 @@ class Interface:
 
 def load_interface(file: str) -> Interface:
     """Read an IDL file. Takes a tenth of a second, so only processes that need an interface load it."""
-    top = thriftpy2.load(str(thrift_folder() / file))
+    top = thriftpy2.load(str(thrift_directory() / file))
     interface = Interface({}, {})
     for module in (*top.__thrift_meta__.get("includes", ()), top):
         interface.structs.update({made.__name__: _struct(made) for made in module.__thrift_meta__.get("structs", ())})

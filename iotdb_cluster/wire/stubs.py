@@ -5,7 +5,7 @@ from pathlib import Path
 from iotdb_cluster.wire.idl import MIRRORED, FieldType, Interface, Kind, Struct
 from iotdb_cluster.wire.structs_v3 import INTERFACE
 
-FOLDER = Path(__file__).parent
+DIRECTORY = Path(__file__).parent
 _HEAD = """\
 # Made from thrift/*.thrift by `python -m iotdb_cluster.wire.stubs`.
 from collections.abc import Sequence
@@ -53,4 +53,4 @@ def _class(struct: Struct) -> str:
 
 if __name__ == "__main__":
     for name, text in stubs().items():
-        (FOLDER / name).write_text(text)
+        (DIRECTORY / name).write_text(text)

@@ -297,18 +297,20 @@ def test_many_rows_and_long_texts_arrive_in_several_calls(server, other, dest):
 
 def test_a_stopped_node_gives_what_is_only_in_its_log_and_stays_unchanged(server, other, dest):
     fill_plant(server)
-    before, folder = server.content("root.plant"), server.node.folder
-    assert "the node runs" in command("backup", dest, "--from-dir", folder).err
+    before, directory = server.content("root.plant"), server.node.directory
+    assert "the node runs" in command("backup", dest, "--from-dir", directory).err
     server.node.stop()
-    files = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    files = {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
-    done = command("backup", dest, "--from-dir", folder)
+    done = command("backup", dest, "--from-dir", directory)
 
     assert (0, True) == (done.status, "may lack the last acknowledged writes" in done.out)
-    assert files == {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    assert files == {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
     other.node.stop()
-    assert "different clusters" in command("backup", dest, "--from-dir", folder, "--from-dir", other.node.folder).err
-    shutil.rmtree(folder)
+    assert (
+        "different clusters" in command("backup", dest, "--from-dir", directory, "--from-dir", other.node.directory).err
+    )
+    shutil.rmtree(directory)
     other.node.start()
     other.run("restore", dest)
     assert before == other.content("root.plant")
@@ -348,10 +350,10 @@ def test_a_damaged_file_of_a_stopped_node_costs_only_its_database(server, other,
     server.sql("FLUSH")
     before = server.content("root.plant")
     server.node.stop()
-    (file,) = server.node.folder.glob("data/*/root.z/*.parquet")
+    (file,) = server.node.directory.glob("data/*/root.z/*.parquet")
     flip_a_bit(file)
 
-    done = command("backup", dest, "--from-dir", server.node.folder)
+    done = command("backup", dest, "--from-dir", server.node.directory)
 
     assert (1, True) == (done.status, "directories: root.z." in done.err)
     other.run("restore", dest)
@@ -366,10 +368,10 @@ def test_another_directory_replaces_one_with_a_damaged_file(server, other, dest,
     server.sql("FLUSH")
     before = server.content("root.plant")
     server.node.stop()
-    intact = shutil.copytree(server.node.folder, tmp_path / "replica")
-    flip_a_bit(next(server.node.folder.glob(damaged)))
+    intact = shutil.copytree(server.node.directory, tmp_path / "replica")
+    flip_a_bit(next(server.node.directory.glob(damaged)))
 
-    done = command("backup", dest, "--from-dir", server.node.folder, "--from-dir", intact)
+    done = command("backup", dest, "--from-dir", server.node.directory, "--from-dir", intact)
 
     assert (0, True) == (done.status, "is left out" in done.err), done.err
     other.run("restore", dest)

@@ -20,9 +20,9 @@ def dest(tmp_path):
     return tmp_path / "copy"
 
 
-def in_duckdb(folder, columns):
+def in_duckdb(directory, columns):
     with duckdb.connect() as connection:
-        return connection.sql(f"SELECT {columns} FROM '{folder}/*/*.parquet' ORDER BY ALL").fetchall()
+        return connection.sql(f"SELECT {columns} FROM '{directory}/*/*.parquet' ORDER BY ALL").fetchall()
 
 
 def inodes(dest):

@@ -106,11 +106,11 @@ def test_four_engines_agree_with_our_sql(cluster_of, run_command, tmp_path, monk
     monkeypatch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
     with SparkSession.builder.master("local[1]").config("spark.ui.enabled", "false").getOrCreate() as spark:
         for database in databases:
-            folder, files = copy / database, f"{copy / database}/*/*.parquet"
-            in_pandas, in_polars = pd.read_parquet(folder)["v"], polars.scan_parquet(files).collect()["v"]
+            directory, files = copy / database, f"{copy / database}/*/*.parquet"
+            in_pandas, in_polars = pd.read_parquet(directory)["v"], polars.scan_parquet(files).collect()["v"]
             assert set(server.sql(f"SELECT count(v), sum(v) FROM {database}.d")) == {
                 duckdb.sql(f"SELECT count(v), sum(v) FROM '{files}'").fetchall()[0],
                 (in_pandas.count(), in_pandas.sum()),
                 (in_polars.count(), in_polars.sum()),
-                tuple(spark.read.parquet(str(folder)).selectExpr("count(v)", "sum(v)").first()),
+                tuple(spark.read.parquet(str(directory)).selectExpr("count(v)", "sum(v)").first()),
             }

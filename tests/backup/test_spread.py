@@ -291,7 +291,7 @@ def test_stopped_nodes_give_each_region_and_name_a_missing_one(other, tmp_path, 
         for node in nodes:  # A strong read waits until the node has its whole logs.
             expected = rows(Server(node.client_address), "root.wide")
         table = state(trio).table
-    first, second, third = (node.folder for node in nodes)
+    first, second, third = (node.directory for node in nodes)
     (lost,) = (each.group for each in table.regions_of("root.wide") if not (first / f"data/{each.group}").exists())
 
     done = command("backup", dest, "--from-dir", first)

@@ -9,14 +9,14 @@ from iotdb_cluster.backup.stopped_databases import with_databases_of_groups
 from iotdb_cluster.metagroup.generations import Dropped, Generations
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.raft.log import RaftLog
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, StorageGroupContent
+from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, Manifest
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from tests.backup.conftest import Server, command
 from tests.nodes.rig import one_node
 
 EMPTY = MetaState(format=FORMAT_5, applied=10)
-STATE = replace(EMPTY, storage_groups=("root.a.b",), ttls=(("root.a.b", 5),), generations=Generations({"root.a.b": 7}))
+STATE = replace(EMPTY, databases=("root.a.b",), ttls=(("root.a.b", 5),), generations=Generations({"root.a.b": 7}))
 DROPPED = "root.a.b had been dropped, so what is left of it is not saved"
 
 
@@ -24,9 +24,9 @@ def decided(state, held, purged=()):
     """The databases with their generations, the times to live, and what the user is told."""
     entries = [Entry(1, index, EntryKind.PLAN_5, Dropped(*each).plan()) for index, each in enumerate(purged, 1)]
     said = []
-    contents = [StorageGroupContent(path, generation=generation) for path, generation in held]
+    contents = [DatabaseContent(path, generation=generation) for path, generation in held]
     found = with_databases_of_groups(state, contents, [RaftLog(entries=entries)], said.append)
-    return {path: found.generation_of(path) for path in found.storage_groups}, found.ttls, said
+    return {path: found.generation_of(path) for path in found.databases}, found.ttls, said
 
 
 @pytest.mark.parametrize("generation", [0, 7])
@@ -58,8 +58,8 @@ def test_before_format_5_an_unknown_database_counts_as_new():
 
 
 def test_a_replica_that_still_has_an_earlier_generation_gives_no_points():
-    manifest = Manifest(storage_groups=(StorageGroupContent("root.a.b", generation=5),))
-    assert () == content_in(manifest, STATE, "root.a.b", ALL_BUCKETS).storage_groups
+    manifest = Manifest(databases=(DatabaseContent("root.a.b", generation=5),))
+    assert () == content_in(manifest, STATE, "root.a.b", ALL_BUCKETS).databases
 
 
 def test_a_stopped_node_gives_only_the_last_database_of_a_name(other, tmp_path):
@@ -67,7 +67,7 @@ def test_a_stopped_node_gives_only_the_last_database_of_a_name(other, tmp_path):
         server = Server(node.client_address)
         server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1.5)", "INSERT INTO root.b.d(time, v) VALUES (1, 1.5)")
         server.sql("DROP DATABASE root.a, root.b", "INSERT INTO root.a.d(time, v) VALUES (2, 'new')")
-    done = command("backup", tmp_path / "saved", "--from-dir", node.folder)
+    done = command("backup", tmp_path / "saved", "--from-dir", node.directory)
     assert 0 == done.status, done.err
     other.run("restore", tmp_path / "saved")
     assert ["root.a"] == [row[0] for row in other.sql("SHOW DATABASES")]

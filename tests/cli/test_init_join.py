@@ -42,12 +42,12 @@ def assert_refused(expected, *arguments):
 
 
 @contextmanager
-def cluster_here(folder, count=1, **settings):
+def cluster_here(directory, count=1, **settings):
     """Running nodes on 127.0.0.1. The configuration of the first one is in ./conf."""
-    with running(new_nodes(folder, count, **(ALONE if count == 1 else {}), **settings)) as nodes:
+    with running(new_nodes(directory, count, **(ALONE if count == 1 else {}), **settings)) as nodes:
         values = {item.name: getattr(nodes[0].settings, item.name) for item in fields(Settings)}
-        (folder / "conf").mkdir()
-        (folder / "conf" / "iotdb-cluster.yaml").write_text(as_yaml(values))
+        (directory / "conf").mkdir()
+        (directory / "conf" / "iotdb-cluster.yaml").write_text(as_yaml(values))
         yield nodes
 
 

@@ -1,4 +1,4 @@
-"""A cluster on this machine: what its folder remembers, and when it counts as ready."""
+"""A cluster on this machine: what its directory remembers, and when it counts as ready."""
 
 import dataclasses
 import socket
@@ -27,14 +27,14 @@ def report(me, *, leaders=None, **changes):
     return dataclasses.replace(whole, **changes)
 
 
-def opened(folder, **options):
-    return LocalCluster.open(folder, **options)
+def opened(directory, **options):
+    return LocalCluster.open(directory, **options)
 
 
-# ---- the folder
+# ---- the directory
 
 
-def test_the_same_folder_is_the_same_cluster(tmp_path):
+def test_the_same_directory_is_the_same_cluster(tmp_path):
     first = opened(tmp_path, node_count=3)
     ports = [node.described() for node in first.nodes]
     first.stop()
@@ -49,7 +49,7 @@ def test_another_number_of_nodes_is_refused(tmp_path):
         opened(tmp_path, node_count=4)
 
 
-def test_a_folder_in_use_is_refused(tmp_path):
+def test_a_directory_in_use_is_refused(tmp_path):
     cluster = opened(tmp_path, node_count=1)
     with pytest.raises(StartRefused, match="in use by process [0-9]+"):
         opened(tmp_path, node_count=1)
@@ -86,13 +86,13 @@ def test_client_ports_are_counted_up_and_must_be_free(tmp_path):
 def test_each_node_gets_a_configuration_that_loads(tmp_path):
     cluster = opened(tmp_path, node_count=4, settings={"log_level": "debug"})
     for node in cluster.nodes:
-        settings = load(node.folder / "conf").settings
+        settings = load(node.directory / "conf").settings
         assert (node.meta_port, node.data_port, node.client_port) == (
             settings.local_meta_port,
             settings.local_data_port,
             settings.local_client_port,
         )
-        assert (3, "debug", str(node.folder), 4) == (
+        assert (3, "debug", str(node.directory), 4) == (
             settings.replica_num,
             settings.log_level,
             settings.data_dir,
@@ -103,7 +103,7 @@ def test_each_node_gets_a_configuration_that_loads(tmp_path):
 
 def test_two_nodes_keep_two_replicas(tmp_path):
     cluster = opened(tmp_path, node_count=2)
-    text = (cluster.nodes[0].folder / "conf" / "iotdb-cluster.yaml").read_text()
+    text = (cluster.nodes[0].directory / "conf" / "iotdb-cluster.yaml").read_text()
     assert 2 == yaml.safe_load(text)["replica_num"]
     cluster.stop()
 

@@ -29,14 +29,14 @@ def held() -> Iterator[ExitStack]:
         yield files
 
 
-def cluster_in(folder: Path, held: ExitStack, *, alive: int) -> LocalCluster:
+def cluster_in(directory: Path, held: ExitStack, *, alive: int) -> LocalCluster:
     """A cluster of three nodes whose last ones run."""
-    cluster = LocalCluster.open(folder, node_count=3)
+    cluster = LocalCluster.open(directory, node_count=3)
     cluster.stop()
     for node in cluster.nodes[3 - alive :]:
-        lock = held.enter_context((node.folder / "lock").open("w"))
+        lock = held.enter_context((node.directory / "lock").open("w"))
         fcntl.flock(lock, fcntl.LOCK_EX)
-    note_cluster(cluster.folder)
+    note_cluster(cluster.directory)
     return cluster
 
 
@@ -83,7 +83,7 @@ def test_what_is_said_comes_first(tmp_path: Path, held: ExitStack, monkeypatch: 
         meta_node(["h"])
 
 
-def test_nodes_that_came_and_went_keep_their_folders(
+def test_nodes_that_came_and_went_keep_their_directories(
     tmp_path: Path, held: ExitStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(LocalCluster, "start_node", lambda self, node, mode="-s": None)
@@ -91,7 +91,7 @@ def test_nodes_that_came_and_went_keep_their_folders(
     cluster.nodes.pop(0)
     added = cluster.add_node()
     assert "node4" == added.name
-    fcntl.flock(held.enter_context((added.folder / "lock").open("w")), fcntl.LOCK_EX)
+    fcntl.flock(held.enter_context((added.directory / "lock").open("w")), fcntl.LOCK_EX)
     assert [(added.ip, added.client_port)] == client_nodes(None)
     again = LocalCluster.open(tmp_path / "c", node_count=3)
     again.stop()
@@ -106,7 +106,7 @@ def test_a_named_node_needs_no_readable_home_directory(tmp_path, monkeypatch):
 
 
 def test_a_named_meta_port_gets_secret_and_certificates_from_the_configuration(tmp_path, monkeypatch):
-    monkeypatch.setattr(target, "CONF_FOLDERS", (tmp_path,))
+    monkeypatch.setattr(target, "CONF_DIRECTORIES", (tmp_path,))
     for name in ("_known", "_known_tls"):
         monkeypatch.setattr(cluster_secrets, name, {})
     seeds = "db1:9003:40010,db2:9003:40010,db3:9003:40010"

@@ -142,13 +142,13 @@ def test_a_type_or_a_time_that_is_none(complaint: Callable[..., str]) -> None:
     assert "'Mars' is not a time zone" in complaint("import", "x.csv", "--time-zone", "Mars")
 
 
-def test_files_and_folders_that_are_not_there(complaint: Callable[..., str]) -> None:
+def test_files_and_directories_that_are_not_there(complaint: Callable[..., str]) -> None:
     assert "none.csv: No such file or directory" == complaint("import", "none.csv")
-    Path("folder").mkdir()
-    assert "folder: is a directory without Parquet files" == complaint("import", "folder")
+    Path("directory").mkdir()
+    assert "directory: is a directory without Parquet files" == complaint("import", "directory")
     Path("x.csv").write_text("time,root.a.b.x\n1,1\n")
     assert "none/bad.csv: No such file or directory" == complaint("import", "x.csv", "--bad-rows", "none/bad.csv")
-    assert "folder: is not the directory of a node" == complaint("check", "folder")
+    assert "directory: is not the directory of a node" == complaint("check", "directory")
     Path("x.parquet").write_bytes(b"no Parquet")
     assert "x.parquet: is not a Parquet file" in complaint("import", "x.parquet")
     assert "none.sql: No such file or directory" == complaint("sql", "-e", "\\i none.sql")
@@ -168,7 +168,7 @@ def test_a_local_cluster_that_cannot_be(complaint: Callable[..., str], node: Run
     )
 
 
-def test_root_starts_no_node_in_the_folder_of_another_user(
+def test_root_starts_no_node_in_the_directory_of_another_user(
     complaint: Callable[..., str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     (tmp_path / "conf").mkdir()
@@ -191,8 +191,8 @@ def test_a_node_whose_ports_a_local_cluster_has_is_refused_with_the_cause(
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     cluster, conf = tmp_path / "cluster", tmp_path / "conf"
     node = {"name": "node1", "meta_port": 1, "data_port": 2, "client_port": 55560}
-    for folder in (cluster / "node1", conf):
-        folder.mkdir(parents=True)
+    for directory in (cluster / "node1", conf):
+        directory.mkdir(parents=True)
     (cluster / "cluster.json").write_text(json.dumps({"nodes": [node]}))
     (conf / "iotdb-cluster.yaml").write_text("seed_nodes: 127.0.0.1:9003:40010\nreplica_num: 1\n")
     note_cluster(cluster)

@@ -30,7 +30,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
 
 @pytest.fixture
 def run(node: RunningNode, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Run:
-    """Runs a command in an empty folder in Berlin."""
+    """Runs a command in an empty directory in Berlin."""
     monkeypatch.setenv("TZ", "Europe/Berlin")
     monkeypatch.setenv("IOTDB_NODE", f"{node.client_address[0]}:{node.client_address[1]}")
     monkeypatch.chdir(tmp_path)

@@ -244,7 +244,7 @@ def test_it_says_whether_writes_are_possible_now(quorum_ms, text):
         (report(1, group(None, 1, 1), group(1, 3, 1), group(2, 3, 1)), 2.5, 1),
         (report(1, blind=True, table_version=None, members=()), None, 1),
     ],
-    ids=["ready", "no majority", "no leader", "a group is gone", "not founded"],
+    ids=["ready", "no majority", "no leader", "a group is gone", "not bootstrapped"],
 )
 def test_its_exit_status_is_0_only_if_the_cluster_can_write(answers, monkeypatch, asked, quorum_ms, exit_status):
     answers[9001] = asked

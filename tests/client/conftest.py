@@ -10,6 +10,6 @@ from tests.nodes.rig import RunningNode, one_node
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningNode]:
-    folder: Path = tmp_path_factory.mktemp("node")
-    with one_node(folder, enable_auto_create_schema=True) as running:
+    directory: Path = tmp_path_factory.mktemp("node")
+    with one_node(directory, enable_auto_create_schema=True) as running:
         yield running

@@ -22,8 +22,8 @@ NOT_LED_HERE = 702
 
 
 def report(number: int, leads: dict[str, int], *, term: int = 1) -> Report:
-    """What node `number` says when each storage group has a group of its own, led by a node in `term`."""
-    headers = {storage_group: NodeId(100 + at) for at, storage_group in enumerate(sorted(leads))}
+    """What node `number` says when each database has a group of its own, led by a node in `term`."""
+    headers = {database: NodeId(100 + at) for at, database in enumerate(sorted(leads))}
     return Report(
         node=Node("127.0.0.1", 9000 + number, NodeId(number), 40000 + number),
         client_port=55560,
@@ -34,7 +34,8 @@ def report(number: int, leads: dict[str, int], *, term: int = 1) -> Report:
         cluster_id="00",
         table_version=1,
         groups=tuple(
-            GroupReport(headers[sg], "follower", NodeId(leader), term, 1, 1, 1) for sg, leader in leads.items()
+            GroupReport(headers[database], "follower", NodeId(leader), term, 1, 1, 1)
+            for database, leader in leads.items()
         ),
         storage_groups=headers,
     )
@@ -67,7 +68,7 @@ def inserted(ports: list[ClientPort]) -> list[list[str]]:
     return [[what.deviceId for method, what in port.calls if method.startswith("insert")] for port in ports]
 
 
-def test_rows_and_tablets_go_to_the_node_that_leads_their_storage_group() -> None:
+def test_rows_and_tablets_go_to_the_node_that_leads_their_database() -> None:
     with knowing_ports({"root.a": 1, "root.b": 2}) as (ports, servers):
         with Session([server.address for server in servers], direct=True) as session:
             session.insert_row("root.a.d", 1, ["s"], [1])

@@ -81,7 +81,7 @@ def test_what_answers_print_can_be_put_into_the_next_statement(session, name):
     assert [] == list(session.query(f"SELECT * FROM {group}"))
 
 
-def test_a_storage_group_of_any_name_that_a_folder_can_have(session):
+def test_a_database_of_any_name_that_a_directory_can_have(session):
     session.insert_row("root.plant-7.`10.0.0.1`", 1, ["a"], [1])
     assert ("root.`plant-7`",) in list(session.query("SHOW STORAGE GROUP"))
     session.execute("SET TTL TO root.`plant-7` 9000000d")
@@ -92,10 +92,10 @@ def test_a_storage_group_of_any_name_that_a_folder_can_have(session):
         session.insert_row("root.km/h.d", 1, ["a"], [1])
 
 
-def test_sealed_files_have_the_names_as_they_are(session, node):
+def test_data_files_have_the_names_as_they_are(session, node):
     session.insert_row("root.files.press-1", 1, ["Temp. 1", "km/h"], [1, 2])
     session.execute("FLUSH root.files")
-    (file,) = node.folder.glob("data/*/root.files/*.parquet")
+    (file,) = node.directory.glob("data/*/root.files/*.parquet")
     frame = pd.read_parquet(file)
     assert ["device", "time", "Temp. 1", "km/h"] == list(frame.columns)
     assert ["root.files.press-1"] == list(frame["device"])

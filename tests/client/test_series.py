@@ -36,9 +36,9 @@ class Cluster:
 
     nodes: list[Node] = field(default_factory=list)
     data: dict[str, tuple[DataType, list[int], list[Any]]] = field(default_factory=dict)
-    storage_groups: list[str] = field(default_factory=lambda: [GROUP])
+    databases: list[str] = field(default_factory=lambda: [GROUP])
     coming: list[str] = field(default_factory=list)
-    """Storage groups that were made elsewhere, of which a node hears when it levels with the leader."""
+    """Databases that were made elsewhere, of which a node hears when it levels with the leader."""
     owner: int = 1
     members: tuple[int, ...] = (1, 2)
     batch: int = 2
@@ -53,7 +53,7 @@ class Cluster:
         }
 
     def commit_index(self, header: Any, connection: Any) -> int:
-        self.storage_groups += self.coming
+        self.databases += self.coming
         return 1
 
     def report(self, number: int) -> Report:
@@ -69,7 +69,7 @@ class Cluster:
             table_version=1,
             members=tuple(self.nodes),
             groups=(replace(group, header=None), group),
-            storage_groups=dict.fromkeys(self.storage_groups, NodeId(self.owner)),
+            storage_groups=dict.fromkeys(self.databases, NodeId(self.owner)),
         )
 
     def data_table(self, number: int) -> dict[str, Callable[..., Any]]:
@@ -198,7 +198,7 @@ def test_one_node_alone_can_be_read(running: QueryContext) -> None:
         reader.read(PATH)
 
 
-def test_a_storage_group_that_was_made_elsewhere_a_moment_ago_is_found(running: QueryContext) -> None:
+def test_a_database_that_was_made_elsewhere_a_moment_ago_is_found(running: QueryContext) -> None:
     running.cluster.coming = ["root.new"]
     running.cluster.data["root.new.d.s"] = (DataType.INT32, [1], [1])
     assert [1] == read_series(running.meta, "root.new.d.s").times.tolist()

@@ -18,7 +18,7 @@ from iotdb_cluster.partition.moves import Decision, GroupSlots, MoveBook, MoveSt
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging, recorded_moves
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.timeseries.parquet.writer import Checksums
 from iotdb_cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
@@ -51,8 +51,8 @@ class Source:
         checks = Checksums()
         checks.add(data)
         group = f"root.g{move}"
-        file = SealedFile("1.parquet", group, 1, 0, 1, 0, 1, checks.size, bytes(16), checks.blocks)
-        self.files[move] = (MoveContent(EntryId(1, 9), (StorageGroupContent(group, (), (file,)),)), data)
+        file = DataFile("1.parquet", group, 1, 0, 1, 0, 1, checks.size, bytes(16), checks.blocks)
+        self.files[move] = (MoveContent(EntryId(1, 9), (DatabaseContent(group, (), (file,)),)), data)
 
     async def read_file(self, node, group, path, offset, length, timeout_ms):
         self.answers(node, timeout_ms)
@@ -82,8 +82,8 @@ class Source:
 class World:
     """A node that is in the target group, and leads it."""
 
-    def __init__(self, folder):
-        self.disk = disk = RealDisk(folder)
+    def __init__(self, directory):
+        self.disk = disk = RealDisk(directory)
         self.source = Source(self)
         self.book = MoveBook().plan(SOURCE, TARGET, [1]).plan(SOURCE, TARGET, [2])
         self.data_members = []

@@ -110,7 +110,7 @@ def test_while_slots_move_no_node_leaves_or_becomes_a_voter():
         ([1, 2, 3, 4], [2], True),
         ([1, 2, 3, 4], [], False),
         ([1, 2, 3, 4], [1], False),  # only the node that leaves is dead
-        ([1, 2, 3, 4], [1, 2], False),  # 9 would found its group with these two
+        ([1, 2, 3, 4], [1, 2], False),  # 9 would bootstrap its group with these two
         ([1, 2, 3, 4, 5], [2], False),  # enough nodes stay to remove the dead one
     ],
 )

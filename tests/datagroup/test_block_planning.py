@@ -136,7 +136,7 @@ def test_what_was_refused_behind_the_log_keeps_its_place_in_the_request():
     found = prepared(plan, series(s=L), series(s=L))
     outcome = found.outcome(RowsNotWritten([(PathNotFound("gone"), [1])]))
     assert [(ValueRefused, [0]), (PathNotFound, [2])] == [(type(error), rows) for error, rows in outcome.refusals]
-    everything = PathNotFound("the storage group is gone")
+    everything = PathNotFound("the database is gone")
     assert everything is found.outcome(everything)
 
 

@@ -22,7 +22,7 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.raft.events import SnapshotSent
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.timeseries.parquet.writer import Checksums
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -32,7 +32,7 @@ from tests.sim.disk import SimDisk
 SOURCE = Node("10.0.0.2", 9003, NodeId(2), 40010)
 CONTENT = bytes(range(200)) * 5
 FILE = RemoteFile(SOURCE, b"", "data/2/root.a/0000000001.parquet")
-FOLDER = "data/2/staged/1-1"
+DIRECTORY = "data/2/staged/1-1"
 SETTINGS = Settings(disk_reserve_mb=1, snapshot_timeout_ms=1_000)
 
 
@@ -53,21 +53,21 @@ class Source:
         return self._content[offset : offset + 300]
 
 
-def manifest(storage_group: str = "root.a") -> Manifest:
+def manifest(database: str = "root.a") -> Manifest:
     """Names the file as it is at the source."""
     checks = Checksums()
     checks.add(CONTENT)
-    file = SealedFile("0000000001.parquet", storage_group, 1, 0, 1, 0, 1, checks.size, bytes(16), checks.blocks)
-    return Manifest(storage_groups=(StorageGroupContent(storage_group, files=(file,)),))
+    file = DataFile("0000000001.parquet", database, 1, 0, 1, 0, 1, checks.size, bytes(16), checks.blocks)
+    return Manifest(databases=(DatabaseContent(database, files=(file,)),))
 
 
-STAGED = f"{FOLDER}/{staged_name(manifest().files[0])}"
+STAGED = f"{DIRECTORY}/{staged_name(manifest().files[0])}"
 
 
 def pull(disk: SimDisk, source: Source, named: Manifest | None = None) -> str:
     context: Any = SimpleNamespace(disk=disk, peers=source, settings=SETTINGS, clock=MonotonicClock())
     image = DataSnapshot(slots=((0, FileSnapshot(files=(FILE,))),), last_index=1, last_term=1)
-    staged = drive(pull_snapshot(context, GroupId(2), image, named or manifest(), FOLDER), MonotonicClock())
+    staged = drive(pull_snapshot(context, GroupId(2), image, named or manifest(), DIRECTORY), MonotonicClock())
     return staged["root.a/0000000001.parquet"]
 
 
@@ -108,9 +108,9 @@ def test_a_file_that_the_manifest_does_not_name_is_refused() -> None:
 def staging_on(disk: SimDisk) -> Any:
     """The parts of a store that hold pulled files."""
     return SimpleNamespace(
-        staged=lambda: disk.list_folder("staged"),
-        stage_folder=lambda name: f"staged/{name}",
-        discard_staged=lambda name: disk.remove_folder(f"staged/{name}"),
+        staged=lambda: disk.list_directory("staged"),
+        stage_directory=lambda name: f"staged/{name}",
+        discard_staged=lambda name: disk.remove_directory(f"staged/{name}"),
     )
 
 
@@ -125,8 +125,8 @@ def test_the_next_snapshot_continues_with_the_files_that_are_there() -> None:
         image = DataSnapshot(slots=((0, FileSnapshot(files=(FILE,))),), last_index=index, last_term=1)
         staged = drive(receiver._pull(member, image, manifest()), MonotonicClock())
         assert CONTENT == disk.read(staged["root.a/0000000001.parquet"])
-        assert [STAGED_SNAPSHOT] == disk.list_folder("staged")
-        assert 1 == len(disk.list_folder(f"staged/{STAGED_SNAPSHOT}"))
+        assert [STAGED_SNAPSHOT] == disk.list_directory("staged")
+        assert 1 == len(disk.list_directory(f"staged/{STAGED_SNAPSHOT}"))
     assert len(CONTENT) // 300 + 1 == source.calls
 
 
@@ -151,12 +151,12 @@ class Follower:
             group=GroupId(2),
             raft=SimpleNamespace(commit_index=1),
             is_closed=False,
-            begin_install=lambda manifest, staged, installed: installed.fail(Busy("the store is being sealed")),
+            begin_install=lambda manifest, staged, installed: installed.fail(Busy("the store is being flushed")),
         )
 
     @property
     def pulled(self) -> list[str]:
-        return self.disk.list_folder(f"staged/{STAGED_SNAPSHOT}")
+        return self.disk.list_directory(f"staged/{STAGED_SNAPSHOT}")
 
     def receive(self) -> None:
         membership = Membership(frozenset({NodeId(1), NodeId(2)})).encode()
@@ -172,13 +172,13 @@ class Follower:
 
 def test_pulled_files_stay_until_entries_come_by_the_log() -> None:
     follower = Follower(Source(set()))
-    with pytest.raises(Busy, match="sealed"):
+    with pytest.raises(Busy, match="flushed"):
         follower.receive()
     follower.run_background()
     assert [staged_name(manifest().files[0])] == follower.pulled
     follower.receiver.discard_pulled(follower.member)
     with pytest.raises(Busy, match="another snapshot"):
-        follower.receive()  # it would pull files into a folder that is being removed
+        follower.receive()  # it would pull files into a directory that is being removed
     follower.run_background()
     assert [] == follower.pulled
 
@@ -193,7 +193,7 @@ def test_no_pulled_file_is_removed_while_others_are_pulled() -> None:
             return await super().read_file(*arguments)
 
     follower = Follower(Meanwhile(set()))
-    with pytest.raises(Busy, match="sealed"):
+    with pytest.raises(Busy, match="flushed"):
         follower.receive()
     assert [staged_name(manifest().files[0])] == follower.pulled
     follower.run_background()

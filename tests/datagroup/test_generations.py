@@ -40,7 +40,7 @@ class Replica:
 
     def open(self):
         self.store = GroupStore.open(self.disk, "data/1", StoreSettings(), lambda work: work())
-        self.slots = HeldSlots(range(SLOT_COUNT), self.store.has_storage_group, self.store.storage_groups)
+        self.slots = HeldSlots(range(SLOT_COUNT), self.store.has_database, self.store.databases)
 
     def apply(self, plan, *generations):
         body = of_generations(named(generations), encode_plan(plan))
@@ -55,7 +55,7 @@ class Replica:
         return self
 
     def flush(self):
-        job = self.store.begin_seal(self.store.applied, b"")
+        job = self.store.begin_flush(self.store.applied, b"")
         job.run()
         job.finish()
         return self
@@ -105,11 +105,11 @@ def test_of_two_generations_that_meet_in_an_install_the_newer_one_stays(here, mo
     content, staging = source.store.offer_move({moved: None}).content, target.store.staging(1)
     staging.begin(content)
     for file in content.files:
-        target.disk.write_durably(staging.path_of(file), source.disk.read(f"data/1/{file.folder_path}"))
+        target.disk.write_durably(staging.path_of(file), source.disk.read(f"data/1/{file.directory_path}"))
     target.store.install_move(EntryId(1, 9), 1, content, spread=[moved])
     target.flush().open()
     newer = here if own else moved
-    assert [(newer, 7)] == [(path, target.store.generation_of(path)) for path in target.store.storage_groups()]
+    assert [(newer, 7)] == [(path, target.store.generation_of(path)) for path in target.store.databases()]
     assert [(7, 1)] == read_all(target.store, f"{newer}.d.s")
 
 

@@ -35,8 +35,8 @@ EVERY_PLAN: list[Plan] = [
 ]
 
 
-def held(*storage_groups: str) -> HeldSlots:
-    there = list(storage_groups)
+def held(*databases: str) -> HeldSlots:
+    there = list(databases)
     return HeldSlots([slot_of(HERE), slot_of(OTHER)], there.__contains__, lambda: there)
 
 
@@ -65,7 +65,7 @@ def test_an_installed_slot_is_served_once_it_is_open() -> None:
 
 
 @pytest.mark.parametrize("plan", EVERY_PLAN)
-def test_a_released_storage_group_refuses_all_plans(plan: Plan) -> None:
+def test_a_released_database_refuses_all_plans(plan: Plan) -> None:
     # A leader that has not applied the release yet may still enter what it can't judge: a delete of nothing, done.
     there = [HERE]
     slots = HeldSlots([slot_of(HERE), slot_of(OTHER)], there.__contains__, lambda: there)
@@ -80,12 +80,12 @@ def test_before_any_move_the_store_judges_a_delete_without_a_match() -> None:
     held(OTHER).check(DeletePlan(9, f"{HERE}.d.s"))
 
 
-def test_a_storage_group_that_has_moved_away_is_not_reported_as_unknown() -> None:
+def test_a_database_that_has_moved_away_is_not_reported_as_unknown() -> None:
     with pytest.raises(SlotMoving):
         held(OTHER).check(INSERT)
 
 
-def test_a_device_is_judged_again_when_its_storage_group_is_created() -> None:
+def test_a_device_is_judged_again_when_its_database_is_created() -> None:
     there: list[str] = []
     slots = HeldSlots([slot_of(HERE)], there.__contains__, lambda: there)
     with pytest.raises(SlotMoving):

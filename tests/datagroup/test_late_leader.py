@@ -36,12 +36,12 @@ class LateLeader(DataGroupMember):
         self._late = [GroupStep(step, 1, (slot_of(MOVED),)) for step in steps]
         nobody: Any = None
 
-        def storage_group_of(path: str) -> str | None:
+        def database_of(path: str) -> str | None:
             return next((each for each in (MOVED, HERE) if path.startswith(each)), None)
 
-        self.moves = GroupMoveState(self, self.slots, nobody, storage_group_of, lambda: None, lambda step: None)
-        self._planner = Planner(lambda _: {}, lambda _: False, lambda _: False, storage_group_of, True)
-        self._hooks: Any = SimpleNamespace(storage_group_of=storage_group_of, meta_catch_up=self._catch_up)
+        self.moves = GroupMoveState(self, self.slots, nobody, database_of, lambda: None, lambda step: None)
+        self._planner = Planner(lambda _: {}, lambda _: False, lambda _: False, database_of, True)
+        self._hooks: Any = SimpleNamespace(database_of=database_of, meta_catch_up=self._catch_up)
 
     async def _catch_up(self, deadline: Deadline) -> None:
         pass
@@ -54,7 +54,10 @@ class LateLeader(DataGroupMember):
             self.slots.apply(self._late.pop(0))
 
 
-@pytest.mark.parametrize("kind", [lambda sg: DeletePlan(9, f"{sg}.d.s"), lambda sg: DeleteTimeseriesPlan(f"{sg}.d.s")])
+@pytest.mark.parametrize(
+    "kind",
+    [lambda database: DeletePlan(9, f"{database}.d.s"), lambda database: DeleteTimeseriesPlan(f"{database}.d.s")],
+)
 def test_a_delete_in_a_released_slot_is_sent_to_its_new_group(kind: Any) -> None:
     moved, here = outcomes(LateLeader(MoveStep.FENCE, MoveStep.RELEASE), kind(MOVED), kind(HERE))
     assert isinstance(moved, SlotMoving), moved

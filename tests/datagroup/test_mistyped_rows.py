@@ -33,9 +33,9 @@ class Member(DataGroupMember):
         self.moves: Any = SimpleNamespace(refusals=lambda plans: {})
         known = {"s": Measurement(*S)}
         self._planner = Planner(
-            holds_storage_group=lambda _: True,
+            holds_database=lambda _: True,
             matches=lambda _: False,
-            storage_group_of=lambda _: "root.g",
+            database_of=lambda _: "root.g",
             auto_create=True,
             known_series=lambda devices: device_kinds([known] * len(devices)),
         )

@@ -37,13 +37,13 @@ DEVICE = "root.sg.d"
 KNOWN = {"b": DataType.BOOLEAN, "i": DataType.INT32}
 
 
-def planner(*, auto_create=True, holds=True, storage_group="root.sg"):
+def planner(*, auto_create=True, holds=True, database="root.sg"):
     schema = {name: Measurement(name, data_type) for name, data_type in KNOWN.items()}
     return Planner(
         known_series=lambda devices: device_kinds([schema if each == DEVICE else {} for each in devices]),
-        holds_storage_group=lambda path: holds,
+        holds_database=lambda path: holds,
         matches=lambda pattern: pattern == DEVICE,
-        storage_group_of=lambda path: storage_group,
+        database_of=lambda path: database,
         auto_create=auto_create,
     )
 
@@ -138,16 +138,16 @@ def test_a_tablet_without_rows_succeeds_and_creates_no_series():
     assert ([CreateSeriesPlan("root.sg", (DEVICE,), ())], [0]) == (plans, own)
 
 
-def test_series_are_never_created_without_a_storage_group_that_the_leader_learns_meanwhile():
+def test_series_are_never_created_without_a_database_that_the_leader_learns_meanwhile():
     answers = iter([None])
-    learning = replace(planner(holds=False), storage_group_of=lambda path: next(answers, "root.sg"))
+    learning = replace(planner(holds=False), database_of=lambda path: next(answers, "root.sg"))
     first = learning.prepare([encode_plan(row(x="1"))])
     assert ([], True) == (first.plans, first.may_be_behind())
     _, creation, _ = learning.prepare([encode_plan(row(x="1"))]).plans
-    assert "root.sg" == creation.storage_group
+    assert "root.sg" == creation.database
 
 
-def test_a_storage_group_is_opened_once_in_front_of_the_first_series():
+def test_a_database_is_opened_once_in_front_of_the_first_series():
     plans, _ = prepared(row(x="1"), row("root.sg.e", x="1"), holds=False)
     assert [SetStorageGroupPlan("root.sg")] == [plan for plan in plans if isinstance(plan, SetStorageGroupPlan)]
     assert SetStorageGroupPlan("root.sg") == plans[0]
@@ -175,8 +175,8 @@ def test_what_has_no_place_in_the_log_is_refused(plan, error):
     assert error is type(own[0])
 
 
-def test_a_series_without_a_storage_group_is_refused():
-    assert StorageGroupUnknown is type(prepared(row(x="1"), storage_group=None)[1][0])
+def test_a_series_without_a_database_is_refused():
+    assert StorageGroupUnknown is type(prepared(row(x="1"), database=None)[1][0])
 
 
 def test_bytes_that_are_no_plan_are_refused_and_the_others_go_on():
@@ -198,7 +198,7 @@ def test_a_plan_that_no_follower_could_receive_is_refused_alone():
 
 
 def test_a_converted_block_keeps_only_the_bytes_of_its_entry_in_memory():
-    """It stays in memory until the next seal. The request is three times as large."""
+    """It stays in memory until the next flush. The request is three times as large."""
     texts = BlockColumn("s", None, packed_texts([b"1.25", b"2.5"]), None)
     block = Block((DEVICE,), (2).to_bytes(4, "little"), bytes(16), (texts,))
     found = planner().prepare([encode_plan(BlockPlan("root.sg", block))])
@@ -211,7 +211,7 @@ def test_a_converted_block_keeps_only_the_bytes_of_its_entry_in_memory():
     ("kind", "entry_max_bytes", "is_taken"),
     [(EntryKind.PLAN_4, 1_000, True), (EntryKind.PLAN_3, 1_000, False), (EntryKind.PLAN_4, 10, False)],
 )
-def test_a_block_for_several_storage_groups_needs_format_4_and_one_entry(kind, entry_max_bytes, is_taken):
+def test_a_block_for_several_databases_needs_format_4_and_one_entry(kind, entry_max_bytes, is_taken):
     plan = encode_plan(block_plan("root", [(DEVICE, 1, {("i", DataType.INT32): 1})]))
     found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan], None, kind)
     assert ([plan] if is_taken else []) == [payload.body for payload in found.payloads]

@@ -1,4 +1,4 @@
-"""One node with a gateway in front of it, for all tests of a folder."""
+"""One node with a gateway in front of it, for all tests of a directory."""
 
 from collections.abc import Iterator
 

@@ -67,7 +67,7 @@ def test_what_makes_a_node_unready(report: Report) -> None:
     assert {"leaders": "no leader: meta"} == faults(orphans)
 
 
-def test_reports_contain_no_names_of_storage_groups(report: Report) -> None:
+def test_reports_contain_no_names_of_databases(report: Report) -> None:
     assert {} == report.storage_groups
 
 

@@ -47,9 +47,9 @@ class Doors(NamedTuple):
 
 @pytest.fixture(scope="module", params=["us", "ns"])
 def doors(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Doors]:
-    folder = tmp_path_factory.mktemp(request.param)
+    directory = tmp_path_factory.mktemp(request.param)
     with (
-        one_node(folder, timestamp_precision=request.param) as node,
+        one_node(directory, timestamp_precision=request.param) as node,
         gateway([node.client_address]) as http,
         Session([node.client_address], time_zone="Europe/Berlin") as session,
     ):
@@ -240,10 +240,10 @@ def test_numbers_in_a_parquet_file_are_read_by_their_size(doors: Doors, tmp_path
     assert [1_706_702_400 * doors.per_second] == times_of(doors, device)
 
 
-def test_a_sealed_file_has_the_right_times(doors: Doors) -> None:
+def test_a_data_file_has_the_right_times(doors: Doors) -> None:
     doors.session.insert_row("root.files.d", NOON, ["s"], [1.5])
     doors.session.execute("FLUSH root.files")
-    (file,) = doors.node.folder.glob("data/*/root.files/*.parquet")
+    (file,) = doors.node.directory.glob("data/*/root.files/*.parquet")
     (found,) = pd.read_parquet(file)["time"]
     assert (doors.unit, doors.noon) == (found.unit, found.value * doors.per_second // 10**9)
     ((text,),) = duckdb.sql(f"SET TimeZone = 'UTC'; SELECT time::VARCHAR FROM '{file}'").fetchall()

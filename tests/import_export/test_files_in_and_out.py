@@ -217,7 +217,7 @@ def test_a_file_that_has_no_room_for_a_note_beside_it_is_imported_all_the_same(
 ) -> None:
     file = tmp_path / "some.csv"
     file.write_text("time,root.ro.d.x\n1,1\n")
-    # A folder where the note would be: as on a read-only disk, but for root, too.
+    # A directory where the note would be: as on a read-only disk, but for root, too.
     (tmp_path / (file.name + STATE_SUFFIX)).mkdir()
     done = run("import", file)
     assert (0, "1 point\n") == (done.exit_code, done.stdout)
@@ -541,7 +541,7 @@ def test_an_export_that_needs_too_much_memory_names_the_form_that_needs_less(tmp
         assert "300000 rows\n" == done.stdout
 
 
-def test_an_export_into_a_folder_that_is_not_there_or_of_no_known_form_is_refused(
+def test_an_export_into_a_directory_that_is_not_there_or_of_no_known_form_is_refused(
     run: Callable[..., Result], tmp_path: Path
 ) -> None:
     assert "there is no directory" in str(run("export", "root.out.d", tmp_path / "none" / "x.csv").exception)

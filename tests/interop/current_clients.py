@@ -38,13 +38,13 @@ def python(version: str, *others: str) -> Client:
     """The Python client, in a virtual environment of its own."""
 
     def install() -> list[str]:
-        folder = KEPT / f"python-{version}"
-        if not (folder / "ready").exists():
-            _run([sys.executable, "-m", "venv", "--clear", folder])
-            pip = [folder / "bin" / "python", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+        directory = KEPT / f"python-{version}"
+        if not (directory / "ready").exists():
+            _run([sys.executable, "-m", "venv", "--clear", directory])
+            pip = [directory / "bin" / "python", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
             _run([*pip, f"apache-iotdb=={version}", *others])
-            (folder / "ready").touch()
-        return [str(folder / "bin" / "python"), str(HERE / "python_client.py")]
+            (directory / "ready").touch()
+        return [str(directory / "bin" / "python"), str(HERE / "python_client.py")]
 
     return Client(install)
 
@@ -56,18 +56,18 @@ def java(artifact: str, version: str, program: str) -> Client:
         for command, package in JAVA.items():
             if shutil.which(command) is None:
                 raise NotToBeHad(f"{command} is not installed (Debian package {package})")
-        folder = KEPT / f"{artifact}-{version}"
-        jars = folder / "jars"
-        if not (folder / "ready").exists():
+        directory = KEPT / f"{artifact}-{version}"
+        jars = directory / "jars"
+        if not (directory / "ready").exists():
             pom = ["-f", HERE / "java" / "pom.xml", f"-Dartifact={artifact}", f"-Drelease={version}"]
             _run(["mvn", "-q", "-B", *pom, "dependency:copy-dependencies", f"-DoutputDirectory={jars}"])
-            (folder / "ready").touch()
+            (directory / "ready").touch()
         source = (HERE / "java" / f"{program}.java").read_text(encoding="utf-8")
         for new, old in IN_VERSION_1_3 if version.startswith("1.3") else ():
             source = source.replace(new, old)
-        (folder / f"{program}.java").write_text(source, encoding="utf-8")
-        class_path = f"{folder}:{jars}/*"
-        _run(["javac", "-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", class_path, folder / f"{program}.java"])
+        (directory / f"{program}.java").write_text(source, encoding="utf-8")
+        class_path = f"{directory}:{jars}/*"
+        _run(["javac", "-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", class_path, directory / f"{program}.java"])
         return ["java", "-Dfile.encoding=UTF-8", "-Xmx256m", "-cp", class_path, program]
 
     return Client(install, takes_many_nodes=False)

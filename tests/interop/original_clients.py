@@ -12,7 +12,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from iotdb_cluster.wire.idl import thrift_folder
+from iotdb_cluster.wire.idl import thrift_directory
 
 HERE = Path(__file__).parent / "java"
 STRUCTS = Path("org/apache/iotdb/service/rpc/thrift")
@@ -64,24 +64,24 @@ class NotToBeHad(Exception):
     """What the clients need is not on this machine, and cannot be fetched."""
 
 
-def built(folder: Path) -> str:
+def built(directory: Path) -> str:
     """The class path of the program `java/Clients.java` and all that it needs; raises `NotToBeHad`."""
     for command, package in NEEDED.items():
         if shutil.which(command) is None:
             raise NotToBeHad(f"{command} is not installed (Debian package {package})")
-    jars = _fetched(folder / "jars")
-    classes = folder / "classes"
+    jars = _fetched(directory / "jars")
+    classes = directory / "classes"
     classes.mkdir()
-    _generate(folder)
-    sources = [HERE / "Clients.java", *(folder / "src").rglob("*.java")]
+    _generate(directory)
+    sources = [HERE / "Clients.java", *(directory / "src").rglob("*.java")]
     class_path = ":".join([str(classes), *map(str, jars)])
     _run(["javac", "-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", class_path, "-d", str(classes), *sources])
     return class_path
 
 
-def _fetched(folder: Path) -> list[Path]:
+def _fetched(directory: Path) -> list[Path]:
     command = ["mvn", "-q", "-B", "-f", str(HERE / "pom.xml")]
-    fetch = [*command, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"]
+    fetch = [*command, "dependency:copy-dependencies", f"-DoutputDirectory={directory}"]
     try:
         done = subprocess.run(fetch, capture_output=True, text=True, timeout=FETCH_S, check=False)
     except subprocess.TimeoutExpired:
@@ -89,21 +89,21 @@ def _fetched(folder: Path) -> list[Path]:
     if done.returncode:
         raise NotToBeHad(f"Maven did not fetch the original's clients: {(done.stdout + done.stderr)[:300]}")
     # The generated structs stand in for the published ones, so their jar comes behind them.
-    return sorted(folder.glob("*.jar"))
+    return sorted(directory.glob("*.jar"))
 
 
-def _generate(folder: Path) -> None:
+def _generate(directory: Path) -> None:
     """The structs and the service, as the clients know them, in `src`."""
-    text = (thrift_folder() / "rpc.thrift").read_text()
+    text = (thrift_directory() / "rpc.thrift").read_text()
     for old, new in RENAMED.items():
         text = text.replace(old, new)
     for struct, fields in LATER_FIELDS.items():
         lines = "".join(f"  {number}: optional {field}\n" for number, field in enumerate(fields, 1_000))
         text = _once(rf"(struct {struct} \{{[^}}]*)\}}", rf"\1{lines}}}", text)
-    (folder / "rpc.thrift").write_text(text)
-    (folder / "src").mkdir()
-    _run(["thrift", "--gen", "java", "-out", folder / "src", folder / "rpc.thrift"])
-    made = folder / "src" / STRUCTS
+    (directory / "rpc.thrift").write_text(text)
+    (directory / "src").mkdir()
+    _run(["thrift", "--gen", "java", "-out", directory / "src", directory / "rpc.thrift"])
+    made = directory / "src" / STRUCTS
     for path in made.glob("*.java"):
         path.write_text(_for_thrift_0_13(path.read_text()))
     for struct, line in IN_VALIDATE.items():

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from iotdb_cluster.wire.idl import thrift_folder
+from iotdb_cluster.wire.idl import thrift_directory
 
 COMPILER = shutil.which("thrift")
 MADE = {
@@ -31,7 +31,7 @@ def test_the_interface_compiles(language: str, tmp_path: Path) -> None:
             str(tmp_path),
             "--gen",
             language,
-            str(thrift_folder() / "extension.thrift"),
+            str(thrift_directory() / "extension.thrift"),
         ],
         capture_output=True,
         text=True,
@@ -49,7 +49,7 @@ def test_the_interface_compiles(language: str, tmp_path: Path) -> None:
 def test_a_mirrored_file_compiles_without_our_extension(file: str, tmp_path: Path) -> None:
     assert COMPILER is not None
     for name in ("cluster", "rpc"):
-        shutil.copy(thrift_folder() / f"{name}.thrift", tmp_path)
+        shutil.copy(thrift_directory() / f"{name}.thrift", tmp_path)
     for language in MADE:
         command = [COMPILER, "-strict", "-out", str(tmp_path), "--gen", language, f"{file}.thrift"]
         subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=60)

@@ -1,8 +1,8 @@
-"""`check_folder` finds what is wrong with a folder and leaves it as it is."""
+"""`check_directory` finds what is wrong with a directory and leaves it as it is."""
 
 from random import Random
 
-from iotdb_cluster.logstore.check import Finding, check_folder
+from iotdb_cluster.logstore.check import Finding, check_directory
 from iotdb_cluster.logstore.identity import IdentityStore, LocalAddress, Tombstone
 from iotdb_cluster.logstore.segment import segment_name
 from iotdb_cluster.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
@@ -12,11 +12,11 @@ from tests.sim.disk import SimDisk
 
 
 def sound() -> World:
-    """A folder with several segments and a meta snapshot that the log stands on."""
+    """A directory with several segments and a meta snapshot that the log stands on."""
     world = new_world()
     store = IdentityStore(world.disk)
     store.create(NodeId(7), LocalAddress("127.0.0.1", 1, 2, 3))
-    store.found(bytes(16))
+    store.set_cluster_id(bytes(16))
     world.create(META_GROUP)
     for turn in range(6):
         world.append(META_GROUP, entries_from(1 + 10 * turn, 10, size=200))
@@ -29,18 +29,18 @@ def sound() -> World:
 
 
 def content_of(disk: SimDisk) -> dict[str, bytes]:
-    paths = ["identity", *(f"raft/{name}" for name in disk.list_folder("raft"))]
+    paths = ["identity", *(f"raft/{name}" for name in disk.list_directory("raft"))]
     return {path: disk.read(path) for path in paths if disk.exists(path)}
 
 
 def findings_of(disk: SimDisk) -> list[Finding]:
     before = content_of(disk)
-    findings = check_folder(disk)
+    findings = check_directory(disk)
     assert before == content_of(disk)
     return findings
 
 
-def test_an_undamaged_folder_has_no_findings() -> None:
+def test_an_undamaged_directory_has_no_findings() -> None:
     assert [] == findings_of(sound().disk)
     assert [] == findings_of(SimDisk(Random(0)))
 
@@ -85,7 +85,7 @@ def test_identity_and_log_belong_together() -> None:
     without_identity = disk.copy()
     without_identity.remove("identity")
     assert ["identity"] == [finding.path for finding in findings_of(without_identity)]
-    disk.remove_folder("raft")
+    disk.remove_directory("raft")
     (finding,) = findings_of(disk)
     assert "node 7 belongs to a cluster and has no log" == finding.what
 

@@ -1,4 +1,4 @@
-"""The identity of a folder: what is counted, what is refused, and what damage looks like."""
+"""The identity of a directory: what is counted, what is refused, and what damage looks like."""
 
 import json
 from random import Random
@@ -39,7 +39,7 @@ def reloaded(disk: SimDisk) -> Identity:
     return identity
 
 
-def test_a_folder_without_identity_gets_one_that_stays(disk: SimDisk) -> None:
+def test_a_directory_without_identity_gets_one_that_stays(disk: SimDisk) -> None:
     store = IdentityStore(disk)
     assert None is store.load()
     with pytest.raises(Fault):
@@ -68,7 +68,7 @@ def test_starts_are_remembered_until_one_is_acknowledged(disk: SimDisk) -> None:
 
 
 @pytest.mark.parametrize("unknown", [Start(3, 99), Start(4, 1)])
-def test_a_start_that_the_cluster_knows_and_the_folder_does_not_shows_an_old_copy(
+def test_a_start_that_the_cluster_knows_and_the_directory_does_not_shows_an_old_copy(
     disk: SimDisk, unknown: Start
 ) -> None:
     store = created(disk)
@@ -79,19 +79,24 @@ def test_a_start_that_the_cluster_knows_and_the_folder_does_not_shows_an_old_cop
     assert None is reloaded(disk).acknowledged
 
 
-def test_a_folder_belongs_to_one_cluster_and_keeps_its_identifier_there(disk: SimDisk) -> None:
+def test_a_directory_belongs_to_one_cluster_and_keeps_its_identifier_there(disk: SimDisk) -> None:
     store = created(disk)
     assert NodeId(78) == store.change_identifier(NodeId(78)).identifier
-    assert CLUSTER == store.found(CLUSTER).cluster_id == store.found(CLUSTER).cluster_id == reloaded(disk).cluster_id
+    assert (
+        CLUSTER
+        == store.set_cluster_id(CLUSTER).cluster_id
+        == store.set_cluster_id(CLUSTER).cluster_id
+        == reloaded(disk).cluster_id
+    )
     with pytest.raises(Fault, match="belongs to cluster"):
-        store.found(bytes(16))
+        store.set_cluster_id(bytes(16))
     with pytest.raises(Fault, match="belongs to a cluster"):
         store.change_identifier(NodeId(79))
     with pytest.raises(Fault, match="3 bytes"):
-        created(SimDisk(Random(1))).found(b"abc")
+        created(SimDisk(Random(1))).set_cluster_id(b"abc")
 
 
-def test_the_folder_of_a_removed_node_refuses_to_start_and_says_why(disk: SimDisk) -> None:
+def test_the_directory_of_a_removed_node_refuses_to_start_and_says_why(disk: SimDisk) -> None:
     store = created(disk)
     store.record_removal(Tombstone("removed by an operator", 1_700_000_000_000, 42))
     store.record_removal(Tombstone("again", 0, 43))

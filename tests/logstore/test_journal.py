@@ -15,7 +15,7 @@ from tests.logstore.journal_world import SMALL, THREE, World, entries_from, new_
 from tests.sim.disk import SimDisk
 
 
-def test_an_empty_folder_is_an_empty_log() -> None:
+def test_an_empty_directory_is_an_empty_log() -> None:
     assert {} == new_world().durable
 
 
@@ -116,7 +116,7 @@ def test_votes_without_end_do_not_fill_the_disk() -> None:
         world.maintain()
         assert world.journal.total_bytes < 4 * SMALL.segment_max_bytes
     assert 2999 == world.restart()[GroupId(1)].hard_state.term
-    assert len(world.disk.list_folder("raft")) <= 4
+    assert len(world.disk.list_directory("raft")) <= 4
 
 
 def test_a_slow_group_is_carried_over_while_a_busy_one_moves_on() -> None:
@@ -183,7 +183,7 @@ def test_a_start_that_saves_nothing_makes_no_segment() -> None:
     world = new_world()
     for _ in range(5):
         world.restart()
-    assert [segment_name(1)] == world.disk.list_folder("raft")
+    assert [segment_name(1)] == world.disk.list_directory("raft")
 
 
 def test_after_a_failed_sync_nothing_is_ever_written_again() -> None:
@@ -245,7 +245,7 @@ def test_a_quiet_log_gives_back_the_space_that_it_would_write_over() -> None:
         before = world.disk.used_bytes
         end(world)
         assert world.disk.used_bytes < before - SMALL.segment_max_bytes // 2
-        assert all(name.endswith(".log") for name in world.disk.list_folder("raft"))
+        assert all(name.endswith(".log") for name in world.disk.list_directory("raft"))
 
 
 def test_what_a_failed_sync_left_in_memory_only_is_written_anew_at_the_next_start() -> None:
@@ -342,7 +342,7 @@ def test_left_overs_of_a_crash_are_cleared_away() -> None:
     world.disk.put(f"raft/{segment_name(2)}.tmp", b"half")
     world.disk.put("raft/meta-snapshot", b"not mine")
     world.restart()
-    assert [segment_name(1), segment_name(2), "meta-snapshot"] == world.disk.list_folder("raft")
+    assert [segment_name(1), segment_name(2), "meta-snapshot"] == world.disk.list_directory("raft")
 
 
 def test_a_stop_whose_last_sync_fails_leaves_a_log_that_can_be_started() -> None:

@@ -161,7 +161,7 @@ def test_nothing_is_written_behind_a_tail_that_was_cut_off() -> None:
     world.vote(5, 9)
     world.sync()
     world.disk.crash()
-    assert [segment_name(1), segment_name(2)] == world.disk.list_folder("raft")
+    assert [segment_name(1), segment_name(2)] == world.disk.list_directory("raft")
     assert ends[1] == world.disk.size(FIRST)
     # Should the old tail come back, the second segment says that it does not belong there.
     with pytest.raises(Corruption, match="continues"):
@@ -207,7 +207,7 @@ def test_a_segment_that_is_missing_or_in_the_place_of_another_is_refused() -> No
 
 def test_random_flips_in_a_long_log_never_show_wrong_data() -> None:
     world = many_segments()
-    names = world.disk.list_folder("raft")
+    names = world.disk.list_directory("raft")
     for seed in range(400):
         disk = world.disk.copy(Random(seed))
         name = names[seed % len(names)]

@@ -80,15 +80,15 @@ def test_a_file_that_is_used_again_is_overwritten_from_its_beginning(disk: RealD
 def test_only_the_owner_can_read_the_log_but_everybody_the_data(disk: RealDisk) -> None:
     disk.append("raft/1.log").close()
     disk.write_durably("data/7/root.a/1.parquet", b"")
-    modes = [(disk.root / folder).stat().st_mode & 0o007 for folder in ("raft", "data", "data/7/root.a")]
+    modes = [(disk.root / directory).stat().st_mode & 0o007 for directory in ("raft", "data", "data/7/root.a")]
     assert [0, 5, 5] == modes
 
 
 def test_a_view_stays_when_the_file_is_replaced_or_removed(disk: RealDisk) -> None:
-    disk.write_durably("sealed", b"old")
-    view = disk.view("sealed")
-    disk.write_durably("sealed", b"new")
-    disk.remove("sealed")
+    disk.write_durably("flushed", b"old")
+    view = disk.view("flushed")
+    disk.write_durably("flushed", b"new")
+    disk.remove("flushed")
     assert b"old" == bytes(view)
     disk.write_durably("empty", b"")
     assert b"" == bytes(disk.view("empty"))
@@ -98,22 +98,22 @@ def test_files_are_replaced_renamed_removed_and_listed(disk: RealDisk) -> None:
     disk.write_durably("data/7/manifest", b"1")
     disk.write_durably("data/7/manifest", b"2")
     disk.write_durably("data/7/b", b"b")
-    assert ["b", "manifest"] == disk.list_folder("data/7")
-    assert ["7"] == disk.list_folder("data")
-    assert [] == disk.list_folder("none")
+    assert ["b", "manifest"] == disk.list_directory("data/7")
+    assert ["7"] == disk.list_directory("data")
+    assert [] == disk.list_directory("none")
     disk.rename("data/7/b", "data/8/c")
-    assert (["manifest"], ["c"]) == (disk.list_folder("data/7"), disk.list_folder("data/8"))
+    assert (["manifest"], ["c"]) == (disk.list_directory("data/7"), disk.list_directory("data/8"))
     disk.remove("data/8/c")
     disk.remove("data/8/c")
     disk.remove("nowhere/at/all")
-    disk.remove_folder("data/7")
-    disk.remove_folder("data/7")
+    disk.remove_directory("data/7")
+    disk.remove_directory("data/7")
     assert not disk.exists("data/7") and disk.exists("data/8")
-    assert "lock" in disk.list_folder("")
+    assert "lock" in disk.list_directory("")
     assert disk.free_bytes() > 0
 
 
-def test_every_write_and_rename_is_synced_with_its_folder(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_write_and_rename_is_synced_with_its_directory(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:
     synced: list[str] = []
 
     def recording_fsync(descriptor: int) -> None:
@@ -132,7 +132,9 @@ def test_every_write_and_rename_is_synced_with_its_folder(disk: RealDisk, monkey
     assert ["data", "data/7", "data"] == synced
 
 
-def test_opening_a_folder_syncs_what_an_earlier_process_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_opening_a_directory_syncs_what_an_earlier_process_left(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "renamed").write_bytes(b"x")
     os.mkfifo(tmp_path / "data" / "pipe")
@@ -146,7 +148,7 @@ def test_opening_a_folder_syncs_what_an_earlier_process_left(tmp_path: Path, mon
 @pytest.mark.parametrize(
     "path", ["", "/etc/passwd", "..", "../x", "a/../../x", "a//b", "a/", "./a", "a/./b", "a\0b", "a\\..\\b"]
 )
-def test_no_path_leads_out_of_the_folder(disk: RealDisk, path: str) -> None:
+def test_no_path_leads_out_of_the_directory(disk: RealDisk, path: str) -> None:
     for action in (
         disk.exists,
         disk.size,
@@ -154,7 +156,7 @@ def test_no_path_leads_out_of_the_folder(disk: RealDisk, path: str) -> None:
         disk.view,
         disk.append,
         disk.remove,
-        disk.remove_folder,
+        disk.remove_directory,
         lambda path: disk.write_durably(path, b""),
         lambda path: disk.rename(path, "a"),
         lambda path: disk.rename("a", path),
@@ -167,10 +169,10 @@ def test_a_missing_file_is_told_apart_from_a_failing_disk(disk: RealDisk) -> Non
     for action in (disk.size, disk.read, disk.view, lambda path: disk.rename(path, "other")):
         with pytest.raises(FileNotFoundError):
             action("missing")
-    disk.write_durably("folder/file", b"")
+    disk.write_durably("directory/file", b"")
     for action in (disk.read, disk.append, disk.remove, lambda path: disk.write_durably(path, b"")):
-        with pytest.raises(StorageFailure, match="folder"):
-            action("folder")
+        with pytest.raises(StorageFailure, match="directory"):
+            action("directory")
 
 
 def test_a_failed_sync_is_never_tried_again(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -235,7 +237,7 @@ def test_a_durable_write_is_synced_by_a_python_without_the_flag(
     assert 1 == len(syncs)
 
 
-def test_two_processes_cannot_use_one_folder(tmp_path: Path) -> None:
+def test_two_processes_cannot_use_one_directory(tmp_path: Path) -> None:
     disk = RealDisk(tmp_path)
     code = "import sys, pathlib; from iotdb_cluster.logstore.disk import RealDisk; RealDisk(pathlib.Path(sys.argv[1]))"
     command = [sys.executable, "-c", code, str(tmp_path)]
@@ -250,7 +252,7 @@ def test_two_processes_cannot_use_one_folder(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("error", [FileNotFoundError(2, "no such place"), PermissionError(13, "not yours")])
-def test_a_folder_that_cannot_be_made_is_a_failure_that_names_it(
+def test_a_directory_that_cannot_be_made_is_a_failure_that_names_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: OSError
 ) -> None:
     def refuse(*_: object, **__: object) -> None:
@@ -271,13 +273,13 @@ def test_a_disk_for_reading_changes_nothing(tmp_path: Path) -> None:
         lambda: reading.write_durably("file", b""),
         lambda: reading.rename("file", "b"),
         lambda: reading.remove("file"),
-        lambda: reading.remove_folder("file"),
+        lambda: reading.remove_directory("file"),
     ):
         with pytest.raises(StorageFailure, match="for reading only"):
             action()
     writing.close()
     absent = RealDisk(tmp_path / "absent", read_only=True)
-    assert [] == absent.list_folder("raft") and not (tmp_path / "absent").exists()
+    assert [] == absent.list_directory("raft") and not (tmp_path / "absent").exists()
 
 
 WRITER = """

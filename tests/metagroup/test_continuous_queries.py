@@ -4,14 +4,20 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.metagroup.continuous_queries import PointsChanged, Rollup, RollupAdvanced, Rollups, RulesAdded
+from iotdb_cluster.metagroup.continuous_queries import (
+    ContinuousQueries,
+    ContinuousQuery,
+    ContinuousQueryAdvanced,
+    PointsChanged,
+    RulesAdded,
+)
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, Span
 from iotdb_cluster.types.patterns import NodePattern, Pattern, overlap
 
 TIMES = st.integers(ALL_TIMES.first, ALL_TIMES.last)
-QUERY = Rollup("c", "text", "anna", b"id", "Z", 5, 10, ("root.a.**.s",), ("root.b.d.s",))
+QUERY = ContinuousQuery("c", "text", "anna", b"id", "Z", 5, 10, ("root.a.**.s",), ("root.b.d.s",))
 
 
 def covers(spans, time, deleted=""):
@@ -46,18 +52,24 @@ def test_one_late_row_does_not_mark_the_time_since():
 
 
 def test_a_repeated_or_late_step_has_no_effect():
-    step = RollupAdvanced(*QUERY.step, 100, True, "")
-    rollups = Rollups((QUERY,)).after(step).after(PointsChanged("root.a", (Span(50, 60),)))
-    assert Backlog(1, (Span(100, ALL_TIMES.last),), (Span(40, 60),)) == rollups.queries[0].backlog
-    assert rollups == rollups.after(step) == rollups.after(step._replace(round=1, created=4))
-    assert rollups == rollups.after(PointsChanged("root.other", (Span(1, 2),)))
+    step = ContinuousQueryAdvanced(*QUERY.step, 100, True, "")
+    continuous_queries = ContinuousQueries((QUERY,)).after(step).after(PointsChanged("root.a", (Span(50, 60),)))
+    assert Backlog(1, (Span(100, ALL_TIMES.last),), (Span(40, 60),)) == continuous_queries.queries[0].backlog
+    assert (
+        continuous_queries
+        == continuous_queries.after(step)
+        == continuous_queries.after(step._replace(round=1, created=4))
+    )
+    assert continuous_queries == continuous_queries.after(PointsChanged("root.other", (Span(1, 2),)))
     marks = Marks().after_take(0).after_change(Span(1, 2))
     assert marks == marks.after_take(0)
 
 
 def test_a_snapshot_has_everything():
     query = QUERY._replace(backlog=Backlog(3, (ALL_TIMES,), (Span(1, 2, "root.a.d"),)), error="why")
-    state = MetaState(rollups=Rollups().after(RulesAdded((query,), (("root.a.**", 7),))), ttls=(("root.**", 5),))
+    state = MetaState(
+        continuous_queries=ContinuousQueries().after(RulesAdded((query,), (("root.a.**", 7),))), ttls=(("root.**", 5),)
+    )
     assert state == MetaState.from_snapshot(state.to_snapshot())
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster.metagroup.backups import RestoreBegun, RestoreDone, encode_step
-from iotdb_cluster.metagroup.bootstrap import Founding
+from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.entries import FormatChange
 from iotdb_cluster.metagroup.generations import Dropped, Generations, Purged
 from iotdb_cluster.metagroup.placement import Spread, placement_payload
@@ -24,7 +24,7 @@ class Log:
 
     def __init__(self, format_number=FORMAT_5):
         self.state = MetaState()
-        self.enter(Founding(bytes(16), 2333, PartitionTable.initial(NODES, replica_num=3)).payload())
+        self.enter(Bootstrap(bytes(16), 2333, PartitionTable.initial(NODES, replica_num=3)).payload())
         self.raise_format(format_number)
 
     def enter(self, payload):

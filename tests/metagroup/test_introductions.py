@@ -1,4 +1,4 @@
-"""Whom a node accepts: by its settings, and by the starts that its folder remembers."""
+"""Whom a node accepts: by its settings, and by the starts that its directory remembers."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -22,7 +22,7 @@ class Known:
     def __init__(self) -> None:
         self.in_log: Start | None = None
         self.state: Any = SimpleNamespace(
-            node=lambda identifier: PEER, start_of=lambda identifier: self.in_log, is_founded=True
+            node=lambda identifier: PEER, start_of=lambda identifier: self.in_log, is_bootstrapped=True
         )
         self.mine = self._introductions(ME, (Start(1, 1),))
 
@@ -63,7 +63,7 @@ def test_a_peer_that_forgot_a_start_in_the_meta_log_is_an_old_copy(known: Known)
 
 @pytest.mark.parametrize("is_blind", [True, False])
 @pytest.mark.parametrize("setting, other, usual", [("replica_num", 5, 3), ("timestamp_precision", "ns", "ms")])
-def test_some_settings_must_only_be_equal_until_the_cluster_is_founded(
+def test_some_settings_must_only_be_equal_until_the_cluster_is_bootstrapped(
     known: Known, is_blind: bool, setting: str, other: Any, usual: Any
 ) -> None:
     mine = known._introductions(ME, (Start(1, 1),), is_blind=is_blind)

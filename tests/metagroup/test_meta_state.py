@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, StatusCode, UnreadableEntry
-from iotdb_cluster.metagroup.bootstrap import Founding
+from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.entries import decode_change
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import encode_path_keys
@@ -35,9 +35,9 @@ def node(identifier: int) -> Node:
     return Node("10.0.0.1", 9000 + identifier, NodeId(identifier), 40_000 + identifier)
 
 
-def founding(*identifiers: int) -> Founding:
+def bootstrap(*identifiers: int) -> Bootstrap:
     table = PartitionTable.initial(map(node, identifiers), replica_num=3, slot_count=100)
-    return Founding(CLUSTER, 2333, table)
+    return Bootstrap(CLUSTER, 2333, table)
 
 
 def plan(kind: PlanKind, path: str) -> Payload:
@@ -47,10 +47,10 @@ def plan(kind: PlanKind, path: str) -> Payload:
 class Story:
     """A meta log as it grows; each call applies an entry and returns the status code of its outcome."""
 
-    def __init__(self, *founders: int) -> None:
+    def __init__(self, *initial_members: int) -> None:
         self.state = MetaState()
-        if founders:
-            assert 200 == self.enter(founding(*founders).payload())
+        if initial_members:
+            assert 200 == self.enter(bootstrap(*initial_members).payload())
 
     def enter(self, payload: Payload) -> int:
         entry = Entry(1, self.state.applied + 1, payload.kind, payload.body)
@@ -75,7 +75,7 @@ def ids(*identifiers: int) -> frozenset[NodeId]:
     return frozenset(map(NodeId, identifiers))
 
 
-def test_the_first_entry_founds_the_cluster() -> None:
+def test_the_first_entry_bootstraps_the_cluster() -> None:
     story = Story(3, 1, 2)
     state = story.state
     assert CLUSTER == state.cluster_id
@@ -84,24 +84,24 @@ def test_the_first_entry_founds_the_cluster() -> None:
     assert 1 == state.table.meta_index
 
 
-def test_the_order_of_the_founders_makes_no_difference() -> None:
-    assert founding(3, 1, 2).payload() == founding(2, 3, 1).payload()
+def test_the_order_of_the_initial_members_makes_no_difference() -> None:
+    assert bootstrap(3, 1, 2).payload() == bootstrap(2, 3, 1).payload()
 
 
-def test_before_the_founding_nothing_is_taken() -> None:
+def test_before_the_bootstrap_nothing_is_taken() -> None:
     story = Story()
     assert 303 == story.set("root.a")
     assert 200 == story.enter(Payload(EntryKind.EMPTY_CONTENT, b""))
-    assert not story.state.is_founded
-    assert 200 == story.enter(founding(1).payload())
+    assert not story.state.is_bootstrapped
+    assert 200 == story.enter(bootstrap(1).payload())
 
 
-def test_a_founding_whose_voters_are_not_its_nodes_is_refused() -> None:
-    good = founding(1, 2).payload()
+def test_a_bootstrap_whose_voters_are_not_its_nodes_is_refused() -> None:
+    good = bootstrap(1, 2).payload()
     other = Membership(ids(1, 3)).encode()
     story = Story()
     assert 400 == story.enter(replace(good, body=other + good.body[len(other) :]))
-    assert not story.state.is_founded
+    assert not story.state.is_bootstrapped
 
 
 @pytest.mark.parametrize(
@@ -123,35 +123,35 @@ def test_a_founding_whose_voters_are_not_its_nodes_is_refused() -> None:
         ("root.é", 200),
     ],
 )
-def test_setting_a_storage_group(path: str, code: int) -> None:
+def test_setting_a_database(path: str, code: int) -> None:
     story = Story(1)
     assert 200 == story.set("root.a")
     assert 200 == story.set("root.x.y")
-    before = story.state.storage_groups
+    before = story.state.databases
     assert code == story.set(path)
     expected = tuple(sorted({*before, path})) if code == 200 else before
-    assert expected == story.state.storage_groups
+    assert expected == story.state.databases
 
 
-def test_the_storage_group_of_a_path_is_its_prefix_by_nodes() -> None:
+def test_the_database_of_a_path_is_its_prefix_by_nodes() -> None:
     story = Story(1)
     story.set("root.a.b")
-    assert "root.a.b" == story.state.storage_group_of("root.a.b.d.s")
-    assert "root.a.b" == story.state.storage_group_of("root.a.b")
-    assert None is story.state.storage_group_of("root.a.bb.s")
-    assert None is story.state.storage_group_of("root.a")
+    assert "root.a.b" == story.state.database_of("root.a.b.d.s")
+    assert "root.a.b" == story.state.database_of("root.a.b")
+    assert None is story.state.database_of("root.a.bb.s")
+    assert None is story.state.database_of("root.a")
 
 
-def test_deleting_a_storage_group() -> None:
+def test_deleting_a_database() -> None:
     story = Story(1)
     story.set("root.a")
     assert 303 == story.delete("root.b")
     assert 200 == story.delete("root.a")
-    assert () == story.state.storage_groups
+    assert () == story.state.databases
     assert 200 == story.set("root.a.b")
 
 
-def test_the_number_of_replicas_begins_with_the_founding_and_travels_with_the_snapshot() -> None:
+def test_the_number_of_replicas_begins_with_the_bootstrap_and_travels_with_the_snapshot() -> None:
     story = Story(1, 2, 3)
     assert 3 == story.state.table.replica_num
     assert 200 == story.enter(replicas_payload(2))
@@ -163,14 +163,14 @@ def test_the_number_of_replicas_begins_with_the_founding_and_travels_with_the_sn
 
 
 @pytest.mark.parametrize("precision", Precision)
-def test_the_precision_of_times_begins_with_the_founding_and_travels_with_the_snapshot(precision: Precision) -> None:
+def test_the_precision_of_times_begins_with_the_bootstrap_and_travels_with_the_snapshot(precision: Precision) -> None:
     story = Story()
-    assert 200 == story.enter(replace(founding(1, 2, 3), precision=precision).payload())
+    assert 200 == story.enter(replace(bootstrap(1, 2, 3), precision=precision).payload())
     assert precision is story.state.precision is MetaState.from_snapshot(story.state.to_snapshot()).precision
 
 
 def test_an_unknown_precision_of_times_is_refused() -> None:
-    payload = founding(1, 2, 3).payload()
+    payload = bootstrap(1, 2, 3).payload()
     for rest in (text("fs"), text("ns") + b"\0"):
         with pytest.raises(UnreadableEntry):
             Story().enter(replace(payload, body=payload.body + rest))
@@ -320,7 +320,7 @@ def test_the_header_of_a_group_is_asked_first() -> None:
 
 
 def a_fourth_node(*, joined: bool = True) -> Story:
-    """Three founders, and a fourth node that owns no slot yet."""
+    """Three initial members, and a fourth node that owns no slot yet."""
     story = Story(1, 2, 3)
     assert 200 == story.enter(add_node_payload(node(4)))
     assert 200 == story.members(Membership(ids(1, 2, 3), ids(4)))
@@ -403,7 +403,7 @@ def test_a_snapshot_carries_the_moves_and_one_of_another_version_is_refused() ->
         MetaState.from_snapshot((2).to_bytes(4) + story.state.to_snapshot()[4:])
 
 
-def test_the_first_tag_keys_of_each_size_get_a_path_and_go_with_its_storage_group() -> None:
+def test_the_first_tag_keys_of_each_size_get_a_path_and_go_with_its_database() -> None:
     story = Story(1)
     for path, *keys in (("root.a.m", "zone"), ("root.a.m", "host"), ("root.a.m", "host", "zone"), ("root.ab.m", "x")):
         assert 200 == story.enter(Payload(EntryKind.TAG_KEYS, encode_path_keys((path, tuple(keys)))))
@@ -413,7 +413,7 @@ def test_the_first_tag_keys_of_each_size_get_a_path_and_go_with_its_storage_grou
     assert (("root.ab.m", ("x",)),) == story.state.tag_keys.entries
 
 
-def test_a_time_to_live_belongs_to_a_storage_group_and_travels_with_the_snapshot() -> None:
+def test_a_time_to_live_belongs_to_a_database_and_travels_with_the_snapshot() -> None:
     story = Story(1)
 
     def set_ttl(path: str, ttl_ms: int | None) -> int:

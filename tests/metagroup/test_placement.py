@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, UnreadableEntry
-from iotdb_cluster.metagroup.bootstrap import Founding
+from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.placement import Measured, Planned, Spread, placement_payload, read_placement_step
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.placement import ALL_GROUPS, WEIGHED_BYTES
@@ -32,7 +32,7 @@ class Cluster(Story):
 
     def __init__(self, headers):
         super().__init__()
-        self.enter(Founding(CLUSTER, HASH_SEED, PartitionTable.initial(map(node, headers), replica_num=1)).payload())
+        self.enter(Bootstrap(CLUSTER, HASH_SEED, PartitionTable.initial(map(node, headers), replica_num=1)).payload())
 
     def step(self, step):
         return self.enter(placement_payload(step))
@@ -89,7 +89,7 @@ class Cluster(Story):
         for _ in range(1_000):
             if (slots := self.turn()) is None:
                 return moved
-            moved += sum(self.state.placement.bytes_in(database, slots) for database in self.state.storage_groups)
+            moved += sum(self.state.placement.bytes_in(database, slots) for database in self.state.databases)
         raise AssertionError("the moves do not end")
 
 
@@ -174,7 +174,7 @@ def test_changes_amid_moves_end_with_drained_nodes_and_kept_limits(seed):
             cluster.join(next(headers))
         elif chance < 0.65 and len(state.roster.staying) > 2:
             cluster.leave(random.choice(state.roster.staying))
-        elif database not in state.storage_groups:
+        elif database not in state.databases:
             cluster.create(database, limit, devices)
         elif chance < 0.7:
             cluster.delete(database)

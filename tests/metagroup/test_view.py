@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.errors import NoLeader, NotReady
-from iotdb_cluster.metagroup.bootstrap import Founding
+from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable
@@ -17,12 +17,16 @@ NODES = [Node(f"10.0.0.{number}", 9003, NodeId(number), 40010) for number in ran
 
 
 def test_the_successor_of_a_dead_node_is_asked_before_it() -> None:
-    founding = Founding(bytes(16), 2333, PartitionTable.initial(NODES, replica_num=3)).payload()
+    bootstrap = Bootstrap(bytes(16), 2333, PartitionTable.initial(NODES, replica_num=3)).payload()
     view = ClusterView()
     with pytest.raises(NotReady):
         view.members_of(GroupId(1))
     state = MetaState()
-    entries = (founding, remove_node_payload(NODES[0]), report_payload(NodeId(1), 9, frozenset(map(NodeId, (2, 3, 4)))))
+    entries = (
+        bootstrap,
+        remove_node_payload(NODES[0]),
+        report_payload(NodeId(1), 9, frozenset(map(NodeId, (2, 3, 4)))),
+    )
     for index, payload in enumerate(entries, start=1):
         state, outcome = state.apply(Entry(1, index, payload.kind, payload.body))
         assert outcome is None

@@ -14,7 +14,7 @@ DEFAULT = dict(
     staged_first=False,  # proposed only when a majority holds the files
     snapshot=False,  # who no longer has the files is brought up by a snapshot
     aborted_ack=False,  # after an abort in the applied meta log the entry is acknowledged without files
-    shared=False,  # A and B are also in the old group and share the folder: release deletes
+    shared=False,  # A and B are also in the old group and share the directory: release deletes
     terms=2,
     length=4,
 )
@@ -148,7 +148,7 @@ CASES = {
     "stored at once, snapshot": dict(snapshot=True),
     "stored at once, snapshot, no files needed after an abort": dict(snapshot=True, aborted_ack=True),
     "seeded: acknowledged without files": dict(durable_ack=False),
-    "seeded: folders shared by the groups of a node": dict(stored=False, snapshot=True, shared=True),
+    "seeded: directories shared by the groups of a node": dict(stored=False, snapshot=True, shared=True),
 }
 
 if __name__ == "__main__":

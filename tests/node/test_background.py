@@ -22,7 +22,7 @@ def background() -> Iterator[Background]:
 
 
 def test_urgent_work_does_not_wait_for_other_work(background: Background) -> None:
-    """A seal behind a fence, for which writers wait, once waited for a second for another group's seal."""
+    """A flush behind a fence, for which writers wait, once waited for a second for another group's flush."""
     done, go_on = threading.Event(), threading.Event()
     background.submit(go_on.wait)
     background.submit(done.set, is_urgent=True)

@@ -114,6 +114,6 @@ def test_a_log_file_is_rotated(tmp_path):
 
 
 def test_a_log_file_that_cannot_be_written_stops_the_start(tmp_path):
-    (tmp_path / "log").write_text("a file, not a folder")
+    (tmp_path / "log").write_text("a file, not a directory")
     with pytest.raises(StartRefused, match="log_file = 'log/node.log': cannot be written"):
         set_up_logging(Settings(data_dir=str(tmp_path), log_file="log/node.log"))

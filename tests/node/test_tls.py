@@ -26,9 +26,9 @@ FILES = ("ca.pem", "node.pem", "node.key")
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    """Requires TLS and client certificates. Its `folder.parent` has the authority."""
-    folder = tmp_path_factory.mktemp("tls")
-    nodes = new_nodes(folder, 1, **ALONE, **as_settings(issued(folder, "a", IP)), tls_client_certificates=True)
+    """Requires TLS and client certificates. Its `directory.parent` has the authority."""
+    directory = tmp_path_factory.mktemp("tls")
+    nodes = new_nodes(directory, 1, **ALONE, **as_settings(issued(directory, "a", IP)), tls_client_certificates=True)
     remember_configuration(nodes[0].settings)
     with running(nodes):
         yield nodes[0]
@@ -41,7 +41,7 @@ def stranger(node, monkeypatch):
 
 
 def test_sessions_and_the_db_api_connect_by_arguments_or_variables(node, monkeypatch):
-    files = issued(node.folder.parent, "anna")
+    files = issued(node.directory.parent, "anna")
     with Session([node.client_address], **files) as session:
         session.insert_row("root.tls.d", 1, ["v"], [7])
     with closing(iotdb_cluster.connect([node.client_address], **files)) as connection:
@@ -68,7 +68,7 @@ def test_a_caller_that_knows_the_secret_is_a_node_only_by_its_certificate(node):
     claim = replace(own, node=replace(own.node, identifier=own.node.identifier ^ 1, ip="db2"))
 
     def probe(introduction, *hosts):
-        tls = Tls(Certificates(**issued(node.folder.parent, "db2", *hosts)))
+        tls = Tls(Certificates(**issued(node.directory.parent, "db2", *hosts)))
         with closing(ThriftClient(node.meta_address, "MetaExtension", tls=tls)) as client:
             greeting = Greeting(b"", introduction)
             client.call("prove", (greeting.accepted(client.call("hello", (greeting.request(),), 9_000))[1],), 9_000)

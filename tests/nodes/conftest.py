@@ -1,4 +1,4 @@
-"""One cluster of one node and one of three, for all these tests; each test writes to storage groups of its own."""
+"""One cluster of one node and one of three, for all these tests; each test writes to databases of its own."""
 
 import itertools
 from collections.abc import Callable, Iterator, Sequence
@@ -69,7 +69,7 @@ def session(node: RunningNode) -> Iterator[LoggedIn]:
 
 @pytest.fixture(scope="session")
 def new_name() -> Callable[[], str]:
-    """Names of storage groups that nobody has used, each with a slot of its own: what is in a slot is the test's."""
+    """Names of databases that nobody has used, each with a slot of its own: what is in a slot is the test's."""
     numbers = itertools.count(1)
     taken: set[Slot] = set()
 
@@ -82,8 +82,8 @@ def new_name() -> Callable[[], str]:
 
 
 @pytest.fixture
-def sg(session: LoggedIn, new_name: Callable[[], str]) -> str:
-    """A storage group of the one node, empty."""
+def database(session: LoggedIn, new_name: Callable[[], str]) -> str:
+    """A database of the one node, empty."""
     name = new_name()
     assert 200 == code(session.set_storage_group(name))
     return name

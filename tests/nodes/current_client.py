@@ -9,10 +9,10 @@ import thriftpy2
 from thriftpy2.rpc import make_client
 
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.idl import thrift_folder
+from iotdb_cluster.wire.idl import thrift_directory
 from tests.nodes.rig import PROTOCOLS, TIMEOUT_S, RunningNode
 
-IDL = thriftpy2.load(str(thrift_folder() / "client.thrift"), module_name="current_client_thrift")
+IDL = thriftpy2.load(str(thrift_directory() / "client.thrift"), module_name="current_client_thrift")
 
 V1: dict[str, str] = {"version": "V_1_0", "sql_dialect": "tree"}
 V0_13: dict[str, str] = {"version": "V_0_13"}

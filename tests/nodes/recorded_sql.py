@@ -17,7 +17,7 @@ from thriftpy2.transport import TFramedTransportFactory, TTransportException
 from iotdb_cluster.types.schema import LogicalType
 from tests.nodes.current_client import IDL, BlockReader, CurrentSession, open_session, rows_of
 
-FOLDER = Path(__file__).parents[1] / "golden" / "iotdb_2_0_1"
+DIRECTORY = Path(__file__).parents[1] / "golden" / "iotdb_2_0_1"
 STATEMENT = "> "
 REFUSED = "refused"
 RUN = 4
@@ -100,7 +100,7 @@ def _shown(cell: Any) -> Any:
 
 def _record(host: str, port: str, names: list[str]) -> None:
     for name in names:
-        file = FOLDER / f"{name}.txt"
+        file = DIRECTORY / f"{name}.txt"
         session = _session(host, port)
         for left in (f"root.{name}", f"root.{name}.**"):
             session.run(f"DROP DATABASE {left}")

@@ -33,7 +33,7 @@ from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.report import GroupReport, Report
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
-from iotdb_cluster.wire.idl import thrift_folder
+from iotdb_cluster.wire.idl import thrift_directory
 from tests.ports import unused_ports
 
 T = TypeVar("T")
@@ -41,7 +41,7 @@ T = TypeVar("T")
 IP = "127.0.0.1"
 TIMEOUT_S = 60.0
 NO_SUCH_HEADER = 4_711
-IDL = thriftpy2.load(str(thrift_folder() / "extension.thrift"), module_name="services_rig_thrift")
+IDL = thriftpy2.load(str(thrift_directory() / "extension.thrift"), module_name="services_rig_thrift")
 CLUSTER, RPC = IDL.cluster, IDL.rpc
 
 QUICK: dict[str, Any] = {
@@ -94,7 +94,7 @@ class RunningNode:
         self.meta_address = (IP, settings.local_meta_port)
         self.data_address = (IP, settings.local_data_port)
         self.client_address = (IP, settings.local_client_port)
-        self.folder = Path(settings.data_dir)
+        self.directory = Path(settings.data_dir)
         remember_secret([self.meta_address, self.data_address], settings.cluster_secret)
         self.exit_status: int | None = None
         self._error: BaseException | None = None
@@ -127,7 +127,7 @@ class RunningNode:
         return self
 
     def stop(self) -> int | None:
-        """End it in good order; nothing is sealed for that. Its exit status."""
+        """End it in good order; nothing is flushed for that. Its exit status."""
         if self._process is not None:
             self._process.stop("the test is over")
             self._thread.join(TIMEOUT_S)
@@ -195,13 +195,13 @@ class RunningNode:
         return self._table
 
     def header_of(self, path: str) -> Node:
-        """The node whose group holds a path; here storage groups have two levels."""
+        """The node whose group holds a path; here databases have two levels."""
         slot = slot_of(".".join(path.split(".")[:2]))
         return next(node for node, slots in self.table().nodes if slot in slots)
 
 
 def close_unstarted(process: NodeProcess) -> None:
-    """Let go of ports and folder of a node whose start was refused, as the end of its process would."""
+    """Let go of ports and directory of a node whose start was refused, as the end of its process would."""
     for server in process._servers:
         server.close(1)
     process._disk.close()
@@ -212,8 +212,8 @@ def free_ports(count: int) -> list[int]:
     return list(itertools.islice(unused_ports(), count))
 
 
-def new_nodes(folder: Path, count: int, **more: Any) -> list[RunningNode]:
-    """Nodes of one cluster, not started yet; each with a folder below `folder`."""
+def new_nodes(directory: Path, count: int, **more: Any) -> list[RunningNode]:
+    """Nodes of one cluster, not started yet; each with a directory below `directory`."""
     ports = free_ports(3 * count)
     trios = [ports[3 * i : 3 * i + 3] for i in range(count)]
     seeds = ",".join(f"{IP}:{meta}:{data}" for meta, data, _ in trios)
@@ -225,7 +225,7 @@ def new_nodes(folder: Path, count: int, **more: Any) -> list[RunningNode]:
                 local_data_port=data,
                 local_client_port=client,
                 seed_nodes=seeds,
-                data_dir=str(folder / f"node-{number}"),
+                data_dir=str(directory / f"node-{number}"),
                 **{"replica_num": count, **QUICK, **more},
             )
         )
@@ -262,9 +262,9 @@ def wait_until_settled(nodes: Sequence[RunningNode]) -> None:
 
 
 @contextmanager
-def one_node(folder: Path, **more: Any) -> Iterator[RunningNode]:
+def one_node(directory: Path, **more: Any) -> Iterator[RunningNode]:
     """A cluster of one node, ready."""
-    with running(new_nodes(folder, 1, **ALONE, **more)) as nodes:
+    with running(new_nodes(directory, 1, **ALONE, **more)) as nodes:
         yield nodes[0]
 
 
@@ -456,7 +456,7 @@ def members_of(nodes: Sequence[RunningNode], header: Node) -> list[RunningNode]:
 
 
 def spread_names(node: RunningNode, new_name: Callable[[], str], count: int) -> list[str]:
-    """Names of `count` storage groups, at least one for each data group: where a name falls depends on the ports."""
+    """Names of `count` databases, at least one for each data group: where a name falls depends on the ports."""
     missing = {each.identifier for each, _ in node.table().nodes}
     assert len(missing) <= count
     names: list[str] = []

@@ -39,7 +39,7 @@ class Recorded:
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_every_method_of_the_client_port(node, new_name, protocol):
-    sg, called = new_name(), set()
+    database, called = new_name(), set()
     with stock("TSIService", node.client_address, protocol) as plain:
         client = Recorded(plain, called)
         session = LoggedIn(client)
@@ -48,14 +48,14 @@ def test_every_method_of_the_client_port(node, new_name, protocol):
         assert "ms" == client.getProperties().timestampPrecision
         assert 200 == code(client.setTimeZone(RPC.TSSetTimeZoneReq(sessionId=session.id, timeZone="Asia/Tokyo")))
         assert "Asia/Tokyo" == client.getTimeZone(session.id).timeZone
-        assert 200 == code(session.set_storage_group(sg))
-        assert 200 == code(session.create(f"{sg}.d.ä", DataType.TEXT))
-        assert 200 == code(session.insert(f"{sg}.d", 1, ä="'ü'"))
+        assert 200 == code(session.set_storage_group(database))
+        assert 200 == code(session.create(f"{database}.d.ä", DataType.TEXT))
+        assert 200 == code(session.insert(f"{database}.d", 1, ä="'ü'"))
         packed = struct.pack(">2i", 1, 2)
-        batch = session.insert_batch(f"{sg}.d", ["i"], [DataType.INT32], 2, struct.pack(">2q", 1, 2), packed)
+        batch = session.insert_batch(f"{database}.d", ["i"], [DataType.INT32], 2, struct.pack(">2q", 1, 2), packed)
         assert [200, 200] == batch.result
-        assert [200] == [code(each) for each in session.insert_rows((f"{sg}.d", 3, ["i"], ["3"])).statusList]
-        assert 200 == code(session.delete(1, f"{sg}.d.i"))
+        assert [200] == [code(each) for each in session.insert_rows((f"{database}.d", 3, ["i"], ["3"])).statusList]
+        assert 200 == code(session.delete(1, f"{database}.d.i"))
         row = RPC.TSInsertReq(sessionId=1, deviceId="x", measurements=[], values=[], timestamp=1)
         assert 200 == code(client.testInsertRow(row))
         empty = RPC.TSBatchInsertionReq(
@@ -105,25 +105,25 @@ def test_every_method_of_the_meta_port(node, new_name, protocol):
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-def test_every_method_of_the_data_port(node, session, sg, protocol):
-    session.insert(f"{sg}.d", 1, s="7")
-    header, called = node.header_of(sg), set()
+def test_every_method_of_the_data_port(node, session, database, protocol):
+    session.insert(f"{database}.d", 1, s="7")
+    header, called = node.header_of(database), set()
     head = struct_of(header)
     with stock("TSDataService", node.data_address, protocol) as plain:
         client = Recorded(plain, called)
-        reader = client.querySingleSeries(query(header, f"{sg}.d.s", DataType.INT64))
+        reader = client.querySingleSeries(query(header, f"{database}.d.s", DataType.INT64))
         _, times, values = decode_batch(client.fetchSingleSeries(head, reader))
         assert ([1], [7]) == (list(times), list(values))
-        single = client.querySingleSeriesByTimestamp(query(header, f"{sg}.d.s", DataType.INT64))
+        single = client.querySingleSeriesByTimestamp(query(header, f"{database}.d.s", DataType.INT64))
         assert 7 == decode_scalar(client.fetchSingleSeriesByTimestamp(head, single, 1)).value
         client.endQuery(head, stranger(), 1)
-        assert [f"{sg}.d.s"] == client.getAllPaths(head, sg)
-        found = client.pullTimeSeriesSchema(CLUSTER.PullSchemaRequest(prefixPath=sg, header=head))
-        assert [f"{sg}.d.s"] == [schema.path for schema in decode_schemas(found.schemaBytes)]
-        slot = slot_of(sg)
+        assert [f"{database}.d.s"] == client.getAllPaths(head, database)
+        found = client.pullTimeSeriesSchema(CLUSTER.PullSchemaRequest(prefixPath=database, header=head))
+        assert [f"{database}.d.s"] == [schema.path for schema in decode_schemas(found.schemaBytes)]
+        slot = slot_of(database)
         pulled = client.pullSnapshot(CLUSTER.PullSnapshotRequest(requiredSlots=[slot], header=head))
         assert [slot] == list(pulled.snapshotBytes)
-        plan = encode_plan(SetStorageGroupPlan(sg))
+        plan = encode_plan(SetStorageGroupPlan(database))
         assert 200 == code(client.executeNonQueryPlan(CLUSTER.ExecutNonQueryReq(planBytes=plan, header=head)))
         raft_calls(client, head)
     assert set(SERVICES["TSDataService"].methods) == called

@@ -21,17 +21,17 @@ RUN = threading.Lock()
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    advance = continuous_queries.RollupController._advance
+    advance = continuous_queries.ContinuousQueryController._advance
 
     async def locked(*arguments):
         with RUN:
             return await advance(*arguments)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(continuous_queries.RollupController, "_advance", locked)
+        patch.setattr(continuous_queries.ContinuousQueryController, "_advance", locked)
         patch.setattr(continuous_queries, "CHECK_MS", 20)
         patch.setattr(continuous_queries, "GRACE_MS", 40)
-        with one_node(tmp_path_factory.mktemp("rollups"), enable_auto_create_schema=True) as running:
+        with one_node(tmp_path_factory.mktemp("continuous_queries"), enable_auto_create_schema=True) as running:
             yield running
 
 
@@ -349,7 +349,7 @@ def test_a_delete_before_the_first_report_of_its_database_removes_the_result(db,
         pass
 
     with monkeypatch.context() as patch:
-        patch.setattr(continuous_queries.RollupController, "_report", no_report)
+        patch.setattr(continuous_queries.ContinuousQueryController, "_report", no_report)
         run(
             db,
             f"INSERT INTO root.raw.d(time, s) VALUES (1, 1), ({HOUR}, 2)",

@@ -55,32 +55,34 @@ def meant_for(node, database, *plans):
     return [of_generations(generation, plan if isinstance(plan, bytes) else encode_plan(plan)) for plan in plans]
 
 
-def test_plans_of_a_data_group_are_carried_out_by_its_leader(node, session, sg):
+def test_plans_of_a_data_group_are_carried_out_by_its_leader(node, session, database):
     plans = [
-        InsertPlan(1, f"{sg}.d", ("s",), ("1",)),
-        InsertPlan(2, f"{sg}.d", ("s",), ("odd",)),
-        CreateTimeseriesPlan(f"{sg}.d.t", DataType.TEXT, Encoding.PLAIN, Compression.SNAPPY),
-        InsertPlan(3, f"{sg}.d", ("s",), ("3",)),
-        DeletePlan(1, f"{sg}.d.s"),
+        InsertPlan(1, f"{database}.d", ("s",), ("1",)),
+        InsertPlan(2, f"{database}.d", ("s",), ("odd",)),
+        CreateTimeseriesPlan(f"{database}.d.t", DataType.TEXT, Encoding.PLAIN, Compression.SNAPPY),
+        InsertPlan(3, f"{database}.d", ("s",), ("3",)),
+        DeletePlan(1, f"{database}.d.s"),
         b"\xff",
-        SetStorageGroupPlan(sg),
+        SetStorageGroupPlan(database),
     ]
     for service, address in (("MetaExtension", node.meta_address), ("DataExtension", node.data_address)):
         with stock(service, address) as client:
-            answer = propose(client, node.node, *meant_for(node, sg, *plans))
+            answer = propose(client, node.node, *meant_for(node, database, *plans))
             assert (False, None) == (answer.not_leader, answer.leader)
-            plans[2] = CreateTimeseriesPlan(f"{sg}.d.u", DataType.TEXT, Encoding.PLAIN, Compression.SNAPPY)
+            plans[2] = CreateTimeseriesPlan(f"{database}.d.u", DataType.TEXT, Encoding.PLAIN, Compression.SNAPPY)
         assert [200, 400, 200, 200] == [code(status) for status in answer.statuses[:4]]
         assert [400, 703] == [code(status) for status in answer.statuses[5:]]
-    assert [(3, 3)] == read(node, f"{sg}.d.s", DataType.INT64)
+    assert [(3, 3)] == read(node, f"{database}.d.s", DataType.INT64)
 
 
 def test_plans_of_the_meta_group_are_carried_out_by_its_leader(port, new_name):
     client, _, node = port
-    sg = new_name()
-    answer = propose(client, None, SetStorageGroupPlan(sg), SetStorageGroupPlan("root"), b"", DeletePlan(1, "root.x"))
+    database = new_name()
+    answer = propose(
+        client, None, SetStorageGroupPlan(database), SetStorageGroupPlan("root"), b"", DeletePlan(1, "root.x")
+    )
     assert [200, 314, 400, 703] == [code(status) for status in answer.statuses]
-    assert sg in node.report().storage_groups
+    assert database in node.report().storage_groups
 
 
 def test_what_this_node_does_not_lead_was_certainly_not_appended(port):
@@ -90,14 +92,16 @@ def test_what_this_node_does_not_lead_was_certainly_not_appended(port):
 
 
 def test_a_follower_names_its_leader(trio, new_name):
-    sg = new_name()
+    database = new_name()
     with logged_in(trio[0]) as session:
-        session.insert(f"{sg}.d", 1, s="1")
-    header = trio[0].header_of(sg)
+        session.insert(f"{database}.d", 1, s="1")
+    header = trio[0].header_of(database)
     for node in members_of(trio, header)[:2]:
         leader = node.group(header).leader
         with stock("DataExtension", node.data_address) as client:
-            answer = propose(client, header, *meant_for(trio[0], sg, InsertPlan(2, f"{sg}.d", ("s",), ("2",))))
+            answer = propose(
+                client, header, *meant_for(trio[0], database, InsertPlan(2, f"{database}.d", ("s",), ("2",)))
+            )
             index = client.readIndex(struct_of(header), SOON_MS)
         if leader == node.node.identifier:
             assert [200] == [code(status) for status in answer.statuses]
@@ -107,11 +111,11 @@ def test_a_follower_names_its_leader(trio, new_name):
             assert (True, leader) == (index.not_leader, index.leader.nodeIdentifier)
 
 
-def test_without_time_the_outcome_is_unknown_or_nothing_was_done(node, sg):
+def test_without_time_the_outcome_is_unknown_or_nothing_was_done(node, database):
     with stock("DataExtension", node.data_address) as client:
         for deadline_ms in (0, -5):
-            row = InsertPlan(1, f"{sg}.d", ("s",), ("1",))
-            answer = propose(client, node.node, *meant_for(node, sg, row), deadline_ms=deadline_ms)
+            row = InsertPlan(1, f"{database}.d", ("s",), ("1",))
+            answer = propose(client, node.node, *meant_for(node, database, row), deadline_ms=deadline_ms)
             assert code(answer.statuses[0]) in (200, 701, 702), "702: refused before it was proposed"
 
 
@@ -159,36 +163,38 @@ def test_a_stranger_cannot_make_a_member_campaign(port):
     assert node.is_ready
 
 
-def test_a_snapshot_that_reaches_no_further_is_taken_and_changes_nothing(node, data, session, sg):
-    session.insert(f"{sg}.d", 1, s="1")
-    head = struct_of(node.header_of(sg))
+def test_a_snapshot_that_reaches_no_further_is_taken_and_changes_nothing(node, data, session, database):
+    session.insert(f"{database}.d", 1, s="1")
+    head = struct_of(node.header_of(database))
     old = encode_data_snapshot(DataSnapshot(slots=(), last_index=1, last_term=0))
     assert data.sendSnapshot(CLUSTER.SendSnapshotRequest(snapshotBytes=old, header=head)) is None
-    assert [(1, 1)] == read(node, f"{sg}.d.s", DataType.INT64)
+    assert [(1, 1)] == read(node, f"{database}.d.s", DataType.INT64)
 
 
-def test_a_snapshot_without_all_that_a_group_knows_is_refused(node, data, session, sg):
-    session.insert(f"{sg}.d", 1, s="1")
-    head = struct_of(node.header_of(sg))
+def test_a_snapshot_without_all_that_a_group_knows_is_refused(node, data, session, database):
+    session.insert(f"{database}.d", 1, s="1")
+    head = struct_of(node.header_of(database))
     far = encode_data_snapshot(DataSnapshot(slots=(), last_index=10**9, last_term=10**6))
     for snapshot in (far, far + b"manifest", far[:-1]):
         request = CLUSTER.SendSnapshotRequest(snapshotBytes=snapshot, header=head)
         assert "400 EXECUTE_STATEMENT_ERROR" in refused(lambda request=request: data.sendSnapshot(request))
-    assert [(1, 1)] == read(node, f"{sg}.d.s", DataType.INT64)
+    assert [(1, 1)] == read(node, f"{database}.d.s", DataType.INT64)
 
 
-def test_a_refused_plan_says_what_and_why(node, sg):
+def test_a_refused_plan_says_what_and_why(node, database):
     with stock("DataExtension", node.data_address) as client:
-        answer = propose(client, node.node, *meant_for(node, sg, InsertPlan(1, f"{sg}.d", ("s",), ("odd",))))
+        answer = propose(
+            client, node.node, *meant_for(node, database, InsertPlan(1, f"{database}.d", ("s",), ("odd",)))
+        )
     assert "'odd'" in said(answer.statuses[0])[1]
 
 
-def test_a_block_that_must_be_split_is_refused_with_its_kind(node, session, sg):
-    session.insert(f"{sg}.d", 1, s="1")
-    row = InsertPlan(2, f"{sg}.d", ("new",), ("2",))
+def test_a_block_that_must_be_split_is_refused_with_its_kind(node, session, database):
+    session.insert(f"{database}.d", 1, s="1")
+    row = InsertPlan(2, f"{database}.d", ("new",), ("2",))
     (placed,) = blocks_of_plans([row]).blocks
     with stock("DataExtension", node.data_address) as client:
-        answer = propose(client, node.node, *meant_for(node, sg, row, BlockPlan("root", placed.block)))
+        answer = propose(client, node.node, *meant_for(node, database, row, BlockPlan("root", placed.block)))
     assert [200, 312] == [code(status) for status in answer.statuses]
     assert {1: ErrorKind.BLOCK_MUST_BE_SPLIT} == answer.error_kinds
 

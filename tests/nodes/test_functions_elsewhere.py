@@ -19,7 +19,7 @@ TEXTS = ("a", "b\0", "", "é")
 
 @pytest.fixture(scope="module")
 def devices(trio, new_name):
-    """Twelve devices in as many storage groups, with a number, a text and a series that is empty where it matters."""
+    """Twelve devices in as many databases, with a number, a text and a series that is empty where it matters."""
     names = [f"{name}.d" for name in spread_names(trio[0], new_name, 12)]
     with logged_in(trio[0]) as session:
         for number, device in enumerate(names):
@@ -112,14 +112,14 @@ def of(path, data_type=DataType.INT64, functions=("count",), condition=None):
     return IDL.GatherSeries(path=path, dataTypeOrdinal=int(data_type), functions=list(functions), filterBytes=condition)
 
 
-def test_invalid_requests_are_refused(node, session, sg):
-    assert 200 == code(session.insert(f"{sg}.d", 1, s="1"))
+def test_invalid_requests_are_refused(node, session, database):
+    assert 200 == code(session.insert(f"{database}.d", 1, s="1"))
     over_text = encode_filter(Compare(CompareOp.EQ, FilterKind.VALUE, Scalar(ValueClass.BINARY, b"1")))
-    path = f"{sg}.d.s"
+    path = f"{database}.d.s"
     me = struct_of(node.node)
     for words, series, more in (
         ("is INT64", of(path, DataType.TEXT), {}),
-        ("needs numbers", of(f"{sg}.d.no", DataType.TEXT, ["sum"]), {}),
+        ("needs numbers", of(f"{database}.d.no", DataType.TEXT, ["sum"]), {}),
         ("median", of(path, functions=["median"]), {}),
         ("99", IDL.GatherSeries(path=path, dataTypeOrdinal=99, functions=["count"]), {}),
         ("BINARY", of(path, condition=over_text), {}),
@@ -131,7 +131,7 @@ def test_invalid_requests_are_refused(node, session, sg):
     ):
         assert words in refused(lambda series=series, more=more: gather(node, series, **{"header": me} | more))
     assert 1 == len(gather(node, of(path), header=me).gathered)
-    assert [b"\0" * 16] == gather(node, of(f"{sg}.d.no"), header=me).gathered, (
+    assert [b"\0" * 16] == gather(node, of(f"{database}.d.no"), header=me).gathered, (
         "of a series that does not exist: nothing"
     )
 

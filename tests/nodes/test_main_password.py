@@ -17,7 +17,7 @@ def login(node, password, username="root"):
 
 
 def log_of(node):
-    return b"".join(path.read_bytes() for path in (node.folder / "raft").iterdir())
+    return b"".join(path.read_bytes() for path in (node.directory / "raft").iterdir())
 
 
 @pytest.mark.slow
@@ -46,9 +46,9 @@ def test_a_new_password_counts_on_all_nodes_and_after_restarts(tmp_path):
 
 
 def test_an_added_node_has_the_password_of_the_cluster(tmp_path):
-    with running(new_nodes(tmp_path / "founders", 1, password="initial", **ALONE)) as founders:
+    with running(new_nodes(tmp_path / "initial_members", 1, password="initial", **ALONE)) as initial_members:
         (added,) = new_nodes(tmp_path / "added", 1)
-        added.settings = replace(added.settings, seed_nodes=founders[0].settings.seed_nodes)
+        added.settings = replace(added.settings, seed_nodes=initial_members[0].settings.seed_nodes)
         added.start(joins=True)
         try:
             answers = []
@@ -59,7 +59,7 @@ def test_an_added_node_has_the_password_of_the_cluster(tmp_path):
             added.stop()
 
 
-def test_the_setting_no_longer_counts_after_the_founding(tmp_path):
+def test_the_setting_no_longer_counts_after_the_bootstrap(tmp_path):
     with one_node(tmp_path, password="initial") as node:
         wait_for(lambda: b"scrypt$" in log_of(node), "the log has the hash")
         assert b"initial" not in log_of(node)

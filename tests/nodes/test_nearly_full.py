@@ -13,7 +13,7 @@ from tests.nodes.rig import CLUSTER, RPC, code, logged_in, one_node, read, said,
 
 MIB = 1024 * 1024
 GONE = ["root.gone1", "root.gone2"]
-"""Storage groups that will be deleted."""
+"""Databases that will be deleted."""
 
 
 @pytest.fixture
@@ -102,13 +102,13 @@ def test_reads_and_deletes_go_on(full):
     assert 301 == code(session.delete(11, "root.full.nothing"))
 
 
-def test_deletes_of_whole_storage_groups_free_the_disk_at_once(full):
+def test_deletes_of_whole_databases_free_the_disk_at_once(full):
     node, session = full
     for name, statement in zip(GONE, ("DELETE STORAGE GROUP {}", "DELETE FROM {}"), strict=True):
-        assert 1 == len(list(node.folder.rglob(f"{name}/*.parquet")))
+        assert 1 == len(list(node.directory.rglob(f"{name}/*.parquet")))
         request = RPC.TSExecuteStatementReq(sessionId=session.id, statement=statement.format(name), statementId=1)
         assert 200 == code(session.client.executeStatement(request).status)
-        wait_for(lambda name=name: not list(node.folder.rglob(f"{name}/*.parquet")), f"the file of {name} is gone")
+        wait_for(lambda name=name: not list(node.directory.rglob(f"{name}/*.parquet")), f"the file of {name} is gone")
 
 
 def test_a_node_takes_writes_again_when_its_disk_has_room(small, full):

@@ -27,15 +27,17 @@ def plain(node, request):
 
 def test_a_session_without_frames_writes_and_reads(plain, new_name):
     session = LoggedIn(plain)
-    sg = new_name()
-    assert 200 == code(session.set_storage_group(sg))
-    rows = [(f"{sg}.d", time, ["s", "t"], [str(time * time), f"'{time} é'"]) for time in range(2_000)]
+    database = new_name()
+    assert 200 == code(session.set_storage_group(database))
+    rows = [(f"{database}.d", time, ["s", "t"], [str(time * time), f"'{time} é'"]) for time in range(2_000)]
     assert {200} == {code(status) for status in session.insert_rows(*rows).statusList}
     request = RPC.TSExecuteStatementReq(
-        sessionId=session.id, statement=f"select s, t from {sg}.d", statementId=plain.requestStatementId(session.id)
+        sessionId=session.id,
+        statement=f"select s, t from {database}.d",
+        statementId=plain.requestStatementId(session.id),
     )
     request.fetchSize = 2_000
     answer = plain.executeQueryStatement(request)
-    assert [f"{sg}.d.s", f"{sg}.d.t"] == answer.columns
+    assert [f"{database}.d.s", f"{database}.d.t"] == answer.columns
     assert 8 * 2_000 == len(answer.queryDataSet.time)
     assert 200 == code(session.close())

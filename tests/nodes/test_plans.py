@@ -32,38 +32,40 @@ def port_of(node, port):
     return stock("TSDataService", node.data_address)
 
 
-def every_plan(sg):
+def every_plan(database):
     """Plans that build on each other, one of each type that the interface knows."""
     return [
-        SetStorageGroupPlan(sg),
-        CreateTimeseriesPlan(f"{sg}.d.a", DataType.INT32, Encoding.RLE, Compression.SNAPPY),
-        InsertPlan(1, f"{sg}.d", ("a", "b"), ("1", "'x'")),
-        TabletPlan(f"{sg}.d", ("a",), (DataType.INT32,), 2, struct.pack(">2q", 2, 3), (struct.pack(">2i", 2, 3),)),
-        DeletePlan(1, f"{sg}.*.a"),
+        SetStorageGroupPlan(database),
+        CreateTimeseriesPlan(f"{database}.d.a", DataType.INT32, Encoding.RLE, Compression.SNAPPY),
+        InsertPlan(1, f"{database}.d", ("a", "b"), ("1", "'x'")),
+        TabletPlan(
+            f"{database}.d", ("a",), (DataType.INT32,), 2, struct.pack(">2q", 2, 3), (struct.pack(">2i", 2, 3),)
+        ),
+        DeletePlan(1, f"{database}.*.a"),
     ]
 
 
 @pytest.mark.parametrize("port", PORTS)
 @pytest.mark.parametrize("header", ["none", "right", "wrong"])
 def test_every_plan_finds_its_group(node, new_name, port, header):
-    sg = new_name()
+    database = new_name()
     head = {"none": None, "right": struct_of(node.node), "wrong": stranger()}[header]
     with port_of(node, port) as client:
-        for plan in every_plan(sg):
+        for plan in every_plan(database):
             assert (200, plan) == (code(execute(client, plan, head)), plan)
-    assert [(2, 2), (3, 3)] == read(node, f"{sg}.d.a", DataType.INT32)
-    assert [(1, b"x")] == read(node, f"{sg}.d.b", DataType.TEXT)
+    assert [(2, 2), (3, 3)] == read(node, f"{database}.d.a", DataType.INT32)
+    assert [(1, b"x")] == read(node, f"{database}.d.b", DataType.TEXT)
 
 
 @pytest.mark.parametrize("port", PORTS)
 def test_every_plan_finds_its_group_at_every_node_of_a_cluster(trio, new_name, port):
     for node in trio:
-        sg = new_name()
+        database = new_name()
         with port_of(node, port) as client:
-            for plan in every_plan(sg):
+            for plan in every_plan(database):
                 assert (200, plan) == (code(execute(client, plan, stranger())), plan)
-        for member in members_of(trio, node.header_of(sg))[:2]:
-            assert [(2, 2), (3, 3)] == read(member, f"{sg}.d.a", DataType.INT32)
+        for member in members_of(trio, node.header_of(database))[:2]:
+            assert [(2, 2), (3, 3)] == read(member, f"{database}.d.a", DataType.INT32)
 
 
 @pytest.mark.parametrize("port", PORTS)
@@ -107,8 +109,11 @@ def test_an_unknown_plan_type_is_named(data):
 
 def test_what_was_set_on_one_node_is_usable_at_once_on_another(trio, new_name):
     for first, second in [(0, 1), (1, 2), (2, 0)]:
-        sg = new_name()
+        database = new_name()
         with port_of(trio[first], "meta") as one, port_of(trio[second], "data") as other:
-            assert 200 == code(execute(one, SetStorageGroupPlan(sg)))
-            assert 200 == code(execute(other, InsertPlan(1, f"{sg}.d", ("s",), ("1",))))
-        wait_for(lambda sg=sg: all(sg in node.report().storage_groups for node in trio), "all nodes know the group")
+            assert 200 == code(execute(one, SetStorageGroupPlan(database)))
+            assert 200 == code(execute(other, InsertPlan(1, f"{database}.d", ("s",), ("1",))))
+        wait_for(
+            lambda database=database: all(database in node.report().storage_groups for node in trio),
+            "all nodes know the group",
+        )

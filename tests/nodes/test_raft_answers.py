@@ -84,11 +84,11 @@ def test_a_live_leader_keeps_its_place(led):
     assert NOT_IN_GROUP == append(client, group.term, empty(group.term, 2), EntryId(0, 1), head)
 
 
-def test_the_commit_index_is_what_was_committed_when_the_question_came(led, session, sg):
+def test_the_commit_index_is_what_was_committed_when_the_question_came(led, session, database):
     client, head, group = led
     before = client.requestCommitIndex(head)
     assert before >= group.commit_index
-    session.insert(f"{sg}.d", 1, s="1")
+    session.insert(f"{database}.d", 1, s="1")
     assert client.requestCommitIndex(head) >= (before if head is None else before + 1)
 
 

@@ -8,11 +8,11 @@ import pytest
 
 from iotdb_cluster.query.scan import reverse_scan, sources
 from tests.nodes.current_client import current_session
-from tests.nodes.recorded_sql import FOLDER, REFUSED, answer_of, comparable, recorded
+from tests.nodes.recorded_sql import DIRECTORY, REFUSED, answer_of, comparable, recorded
 from tests.nodes.rig import CALM, new_nodes, one_node, running
 
-DIFFERENCES = FOLDER / "differences.md"
-FILES = sorted(FOLDER.glob("*.txt"))
+DIFFERENCES = DIRECTORY / "differences.md"
+FILES = sorted(DIRECTORY.glob("*.txt"))
 
 OWN_WORDS = (
     "Error occurred while parsing SQL",  # lists the tokens of a grammar
@@ -69,7 +69,7 @@ def test_answers_equal_those_of_the_real_server(today, file):
 def test_answers_do_not_depend_on_data_groups_or_batch_sizes(trio, name, monkeypatch):
     monkeypatch.setattr(sources, "BATCH_ROWS", 1)
     monkeypatch.setattr(reverse_scan, "ROWS_AT_ONCE", 1)
-    file = FOLDER / f"{name}.txt"
+    file = DIRECTORY / f"{name}.txt"
     devices = set(
         re.findall(rf"(?:INTO|TIMESERIES) (root\.{name}(?:\.[a-z]+\d*)+)(?=\(|\.\w+ )", file.read_text("utf-8"))
     )

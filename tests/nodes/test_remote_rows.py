@@ -22,7 +22,7 @@ TEXTS = ("a", "b\0", "", "é")
 
 @pytest.fixture(scope="module")
 def devices(trio, new_name):
-    """Nine devices in as many storage groups: a number at each time, a text at every second, a truth at every fifth."""
+    """Nine devices in as many databases: a number at each time, a text at every second, a truth at every fifth."""
     names = [f"{name}.d" for name in spread_names(trio[0], new_name, 9)]
     with logged_in(trio[0]) as session:
         for number, device in enumerate(names):
@@ -185,9 +185,9 @@ def over(position, value_class=ValueClass.LONG, value=1, kind=FilterKind.VALUE):
     return ValueTest(position, DataType.INT64, Compare(CompareOp.EQ, kind, Scalar(value_class, value)))
 
 
-def test_invalid_requests_are_refused(node, session, sg):
-    assert 200 == code(session.insert(f"{sg}.d", 1, s="1"))
-    path = f"{sg}.d.s"
+def test_invalid_requests_are_refused(node, session, database):
+    assert 200 == code(session.insert(f"{database}.d", 1, s="1"))
+    path = f"{database}.d.s"
     deep = time_test(CompareOp.EQ, 1)
     for _ in range(300):
         deep = AllOf((deep,))
@@ -207,6 +207,6 @@ def test_invalid_requests_are_refused(node, session, sg):
     ):
         assert words in refused(lambda series=series, more=more: open_rows(node, series, **more)), words
     both = AllOf((AnyOf((over(0), Never())), TimeTest(time_test(CompareOp.GTEQ, 1).test)))
-    answer = open_rows(node, of(path), of(f"{sg}.d.no"), condition=encode_condition(both))
+    answer = open_rows(node, of(path), of(f"{database}.d.no"), condition=encode_condition(both))
     assert (0, (1).to_bytes(8, "big"), [(1).to_bytes(8, "big")]) == (answer.reader, answer.time, answer.values)
     assert 0 == node.kept[0]

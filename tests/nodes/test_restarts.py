@@ -1,4 +1,4 @@
-"""A node that stops and starts again has everything; one whose folder is damaged does not start, and says where."""
+"""A node that stops and starts again has everything; one whose directory is damaged does not start, and says where."""
 
 import re
 import struct
@@ -79,8 +79,8 @@ def check(node, *times):
     assert not set(times) & {time for time, _ in read(node, f"{DEVICE}.gone", DataType.INT64)}
 
 
-def seal(node):
-    """Everything goes to files: pulling a snapshot seals first."""
+def flush(node):
+    """Everything goes to files: pulling a snapshot flushes first."""
     slot = slot_of("root.kept")
     with stock("TSDataService", node.data_address) as data:
         head = struct_of(node.header_of("root.kept"))
@@ -106,15 +106,15 @@ def test_what_is_in_the_log_alone_comes_back(tmp_path):
 def test_files_and_the_log_behind_them_come_back(tmp_path):
     with one_node(tmp_path) as node:
         fill(node, 100)
-        seal(node)
+        flush(node)
         started_again(node)
         check(node, 100)
         fill(node, 200)
         started_again(node)
         check(node, 100, 200)
-        seal(node)
+        flush(node)
         fill(node, 300)
-        seal(node)
+        flush(node)
         started_again(node)
         check(node, 100, 200, 300)
 
@@ -133,7 +133,7 @@ def test_sessions_and_readers_do_not_outlive_their_node(tmp_path):
 def test_a_cluster_that_was_stopped_as_a_whole_has_everything(tmp_path):
     with running(new_nodes(tmp_path, 3)) as nodes:
         fill(nodes[0], 100)
-        seal(nodes[1])
+        flush(nodes[1])
         fill(nodes[2], 200)
         for node in nodes:
             assert 0 == node.stop()
@@ -153,7 +153,7 @@ def stopped(tmp_path_factory):
     """A node that has files and a log behind them, stopped."""
     with one_node(tmp_path_factory.mktemp("damage")) as node:
         fill(node, 100)
-        seal(node)
+        flush(node)
         fill(node, 200)
     return node
 
@@ -166,8 +166,8 @@ def flip(path, offset):
 
 
 def named(node, pattern):
-    """The first file that matches, below the node's folder."""
-    return min(path for path in node.folder.rglob(pattern) if path.is_file())
+    """The first file that matches, below the node's directory."""
+    return min(path for path in node.directory.rglob(pattern) if path.is_file())
 
 
 @pytest.mark.parametrize(
@@ -191,7 +191,7 @@ def test_a_damaged_file_refuses_the_start_and_is_named_with_the_offset(stopped, 
         with pytest.raises(Corruption) as caught:
             stopped.start()
         message = str(caught.value)
-        assert str(path.relative_to(stopped.folder)) in message
+        assert str(path.relative_to(stopped.directory)) in message
         found = re.search(r"offset (\d+)", message)
         assert found
         assert int(found[1]) <= offset
@@ -213,22 +213,22 @@ def test_a_missing_file_refuses_the_start(stopped, pattern):
         path.write_bytes(whole)
 
 
-def test_refused_starts_leave_the_folder_unchanged(stopped):
+def test_refused_starts_leave_the_directory_unchanged(stopped):
     with running([stopped]):
         check(stopped, 100, 200)
 
 
-def test_two_nodes_never_share_a_folder_or_a_port(node):
+def test_two_nodes_never_share_a_directory_or_a_port(node):
     meta, data, client = free_ports(3)
     settings = replace(node.settings, local_meta_port=meta, local_data_port=data, local_client_port=client)
     with pytest.raises(StartRefused, match="in use|another"):
         RunningNode(settings).start()
     with pytest.raises(StartRefused, match=str(node.settings.local_meta_port)):
-        RunningNode(replace(node.settings, data_dir=str(node.folder) + "-other")).start()
+        RunningNode(replace(node.settings, data_dir=str(node.directory) + "-other")).start()
     assert node.is_ready
 
 
-def test_a_folder_belongs_to_its_addresses(stopped):
+def test_a_directory_belongs_to_its_addresses(stopped):
     meta, data, client = free_ports(3)
     seeds = f"127.0.0.1:{meta}:{data}"
     other = replace(
@@ -238,16 +238,16 @@ def test_a_folder_belongs_to_its_addresses(stopped):
         RunningNode(other).start()
 
 
-@pytest.mark.parametrize("keeps_founding", [True, False])
-def test_the_unit_of_times_is_that_of_the_founding_whatever_a_node_is_set_to_later(tmp_path, keeps_founding):
-    """The founding is in the log, or only in a snapshot."""
-    with one_node(tmp_path, timestamp_precision="ns", log_keep_entries=20_000 if keeps_founding else 2) as node:
+@pytest.mark.parametrize("keeps_bootstrap", [True, False])
+def test_the_unit_of_times_is_that_of_the_bootstrap_whatever_a_node_is_set_to_later(tmp_path, keeps_bootstrap):
+    """The bootstrap is in the log, or only in a snapshot."""
+    with one_node(tmp_path, timestamp_precision="ns", log_keep_entries=20_000 if keeps_bootstrap else 2) as node:
         with Session([node.client_address]) as session:
             session.insert_row(DEVICE, 1, ["s"], [1.0])
             for number in range(4):
                 session.set_storage_group(f"root.g{number}")
         node.stop()
-        assert keeps_founding != (node.folder / META_SNAPSHOT_FILE).exists()
+        assert keeps_bootstrap != (node.directory / META_SNAPSHOT_FILE).exists()
         with (
             capture_logs() as said,
             running([RunningNode(replace(node.settings, timestamp_precision="us"))]),
@@ -259,7 +259,7 @@ def test_the_unit_of_times_is_that_of_the_founding_whatever_a_node_is_set_to_lat
             assert [1, 2] == [row[0] for row in session.query(f"SELECT s FROM {DEVICE}")]
         (warning,) = [each for each in said if each["event"] == "timestamp_precision_ignored"]
         assert ("us", "ns") == (warning["setting"], warning["cluster"])
-    files = node.folder.glob("data/*/*/*.parquet")
+    files = node.directory.glob("data/*/*/*.parquet")
     assert {"timestamp[ns, tz=UTC]"} == {str(pq.read_schema(file).field("time").type) for file in files}
 
 
@@ -267,5 +267,5 @@ def test_a_clean_stop_flushes_a_few_points(tmp_path, monkeypatch):
     monkeypatch.setattr("iotdb_cluster.node.cluster_node.FLUSH_AT_STOP_MS", 60_000)
     with one_node(tmp_path, flush_interval_s=3_600) as node, Session([node.client_address]) as session:
         session.insert_row("root.a.d", 1, ["s"], [1.5])
-        assert not list(node.folder.glob("data/*/root.a/*.parquet"))
-    assert 1 == len(list(node.folder.glob("data/*/root.a/*.parquet")))
+        assert not list(node.directory.glob("data/*/root.a/*.parquet"))
+    assert 1 == len(list(node.directory.glob("data/*/root.a/*.parquet")))

@@ -8,21 +8,21 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from tests.nodes.rig import LoggedIn, code, logged_in, one_node, read, said
 
 
-def test_a_storage_group_may_be_made_again(session, new_name):
+def test_a_database_may_be_made_again(session, new_name):
     name = new_name()
     assert [200, 200] == [code(session.set_storage_group(name)) for _ in range(2)]
 
 
-def test_storage_groups_do_not_nest(session, sg):
-    assert 303 == code(session.set_storage_group(f"{sg}.inner"))
-    deep = f"{sg}x.a.b"
+def test_databases_do_not_nest(session, database):
+    assert 303 == code(session.set_storage_group(f"{database}.inner"))
+    deep = f"{database}x.a.b"
     assert 200 == code(session.set_storage_group(deep))
-    assert 300 == code(session.set_storage_group(f"{sg}x.a"))
-    assert 300 == code(session.set_storage_group(f"{sg}x"))
+    assert 300 == code(session.set_storage_group(f"{database}x.a"))
+    assert 300 == code(session.set_storage_group(f"{database}x"))
 
 
 @pytest.mark.parametrize("path", ["root", "", "x.y", "root..a", "root.a.", ".root.a", "root.*", "root.a/b", "ROOT.a"])
-def test_what_can_be_no_storage_group_is_314(session, path):
+def test_what_can_be_no_database_is_314(session, path):
     number, message = said(session.set_storage_group(path))
     assert 314 == number
     assert message
@@ -35,8 +35,8 @@ def test_names_of_other_scripts_are_names(node, session, new_name):
 
 
 @pytest.mark.parametrize("data_type", list(DataType))
-def test_a_series_of_each_type_is_made_once(session, sg, data_type):
-    path = f"{sg}.d.s"
+def test_a_series_of_each_type_is_made_once(session, database, data_type):
+    path = f"{database}.d.s"
     assert 200 == code(session.create(path, data_type))
     number, message = said(session.create(path, data_type))
     assert 300 == number
@@ -45,37 +45,37 @@ def test_a_series_of_each_type_is_made_once(session, sg, data_type):
 
 @pytest.mark.parametrize("encoding", list(Encoding))
 @pytest.mark.parametrize("compressor", [Compression.UNCOMPRESSED, Compression.PLA])
-def test_the_call_does_not_ask_whether_type_and_encoding_suit(session, sg, encoding, compressor):
-    assert 200 == code(session.create(f"{sg}.d.s", DataType.TEXT, encoding, compressor))
+def test_the_call_does_not_ask_whether_type_and_encoding_suit(session, database, encoding, compressor):
+    assert 200 == code(session.create(f"{database}.d.s", DataType.TEXT, encoding, compressor))
 
 
 @pytest.mark.parametrize(
     ("ordinals", "what"),
     [((6, 0, 0), "data type"), ((-1, 0, 0), "data type"), ((0, 8, 0), "encoding"), ((0, 0, 10), "compressor")],
 )
-def test_an_ordinal_without_a_meaning_is_400_and_named(session, sg, ordinals, what):
-    number, message = said(session.create(f"{sg}.d.s", *ordinals))
+def test_an_ordinal_without_a_meaning_is_400_and_named(session, database, ordinals, what):
+    number, message = said(session.create(f"{database}.d.s", *ordinals))
     assert 400 == number
     assert what in message
     assert str(next(each for each in ordinals if each)) in message
 
 
-def test_neither_above_nor_below_a_series_is_another(session, sg):
-    assert 200 == code(session.create(f"{sg}.d.e.s"))
-    assert 300 == code(session.create(f"{sg}.d.e"))
-    assert 300 == code(session.create(f"{sg}.d"))
-    assert 300 == code(session.create(f"{sg}.d.e.s.x"))
+def test_neither_above_nor_below_a_series_is_another(session, database):
+    assert 200 == code(session.create(f"{database}.d.e.s"))
+    assert 300 == code(session.create(f"{database}.d.e"))
+    assert 300 == code(session.create(f"{database}.d"))
+    assert 300 == code(session.create(f"{database}.d.e.s.x"))
 
 
-def test_a_missing_storage_group_is_made_at_level_two(session, new_name):
+def test_a_missing_database_is_made_at_level_two(session, new_name):
     name = new_name()
     assert 200 == code(session.create(f"{name}.a.b.s"))
     assert 303 == code(session.set_storage_group(f"{name}.a"))
 
 
-def test_a_storage_group_and_what_lies_above_one_is_no_series(session, sg):
-    assert 200 == code(session.set_storage_group(f"{sg}x.a.b"))
-    assert [300] * 4 == [code(session.create(path)) for path in ("root", sg, f"{sg}x", f"{sg}x.a")]
+def test_a_database_and_what_lies_above_one_is_no_series(session, database):
+    assert 200 == code(session.set_storage_group(f"{database}x.a.b"))
+    assert [300] * 4 == [code(session.create(path)) for path in ("root", database, f"{database}x", f"{database}x.a")]
 
 
 @pytest.mark.parametrize("path", ["root.s", "", "x.y.z", "root..s", "root.a.*", "root.a.b.", "root.a.b\x00"])
@@ -83,9 +83,9 @@ def test_what_can_be_no_series_is_314(session, path):
     assert 314 == code(session.create(path))
 
 
-def test_a_name_may_have_another_type_in_another_device(session, sg):
-    assert 200 == code(session.create(f"{sg}.d1.s", DataType.INT32))
-    assert 200 == code(session.create(f"{sg}.d2.s", DataType.TEXT))
+def test_a_name_may_have_another_type_in_another_device(session, database):
+    assert 200 == code(session.create(f"{database}.d1.s", DataType.INT32))
+    assert 200 == code(session.create(f"{database}.d2.s", DataType.TEXT))
 
 
 @pytest.fixture(scope="module")
@@ -100,7 +100,7 @@ def strict(tmp_path_factory):
         yield node, session
 
 
-def test_without_auto_create_a_series_needs_its_storage_group(strict):
+def test_without_auto_create_a_series_needs_its_database(strict):
     _, session = strict
     number, message = said(session.create("root.other.d.s"))
     assert 312 == number

@@ -47,27 +47,27 @@ def value_is(op, value, value_class=ValueClass.LONG):
 
 
 @pytest.fixture
-def ten(node, session, sg):
+def ten(node, session, database):
     """A series with the values 0 to 9 at the times 0, 10, ... 90."""
-    rows = [(f"{sg}.d", 10 * value, ["s"], [str(value)]) for value in range(10)]
+    rows = [(f"{database}.d", 10 * value, ["s"], [str(value)]) for value in range(10)]
     assert {200} == {code(status) for status in session.insert_rows(*rows).statusList}
-    return f"{sg}.d.s"
+    return f"{database}.d.s"
 
 
 @pytest.mark.parametrize("data_type", list(DataType))
-def test_a_series_of_each_type_is_read(node, session, sg, data_type):
-    session.create(f"{sg}.d.s", data_type)
+def test_a_series_of_each_type_is_read(node, session, database, data_type):
+    session.create(f"{database}.d.s", data_type)
     for time, text in enumerate(VALUES[data_type]):
-        session.insert(f"{sg}.d", time, s=text)
-    assert list(range(4)) == [time for time, _ in read(node, f"{sg}.d.s", data_type)]
+        session.insert(f"{database}.d", time, s=text)
+    assert list(range(4)) == [time for time, _ in read(node, f"{database}.d.s", data_type)]
 
 
-def test_batches_have_at_most_fetch_size_pairs_in_ascending_order(node, data, session, sg):
+def test_batches_have_at_most_fetch_size_pairs_in_ascending_order(node, data, session, database):
     count = 2 * FETCH_SIZE + 50
-    rows = [(f"{sg}.d", time, ["s"], ["1"]) for time in reversed(range(count))]
+    rows = [(f"{database}.d", time, ["s"], ["1"]) for time in reversed(range(count))]
     session.insert_rows(*rows)
-    header = node.header_of(sg)
-    reader = data.querySingleSeries(query(header, f"{sg}.d.s", DataType.INT64))
+    header = node.header_of(database)
+    reader = data.querySingleSeries(query(header, f"{database}.d.s", DataType.INT64))
     batches = fetched(data, header, reader)
     assert [FETCH_SIZE, FETCH_SIZE, 50] == [len(batch) for batch in batches]
     assert list(range(count)) == [time for batch in batches for time, _ in batch]
@@ -110,12 +110,12 @@ def test_every_filter_is_pushed_down(node, ten, condition, expected):
         (DataType.DOUBLE, Scalar(ValueClass.DOUBLE, 1e300), [3]),
     ],
 )
-def test_values_of_other_types_are_compared(node, session, sg, data_type, constant, expected):
-    session.create(f"{sg}.d.s", data_type)
+def test_values_of_other_types_are_compared(node, session, database, data_type, constant, expected):
+    session.create(f"{database}.d.s", data_type)
     for time, text in enumerate(VALUES[data_type]):
-        session.insert(f"{sg}.d", time, s=text)
+        session.insert(f"{database}.d", time, s=text)
     condition = Compare(CompareOp.EQ, FilterKind.VALUE, constant)
-    assert expected == [time for time, _ in read(node, f"{sg}.d.s", data_type, condition)]
+    assert expected == [time for time, _ in read(node, f"{database}.d.s", data_type, condition)]
 
 
 def test_the_flag_for_value_filters_is_not_asked(node, data, ten):
@@ -167,9 +167,9 @@ def test_a_filter_that_cannot_be_is_an_exception(node, data, ten, filter_bytes):
     assert "400 EXECUTE_STATEMENT_ERROR" in refused(lambda: data.querySingleSeries(request))
 
 
-def test_what_does_not_exist_has_a_reader_without_points(node, data, ten, sg):
+def test_what_does_not_exist_has_a_reader_without_points(node, data, ten, database):
     header = node.header_of(ten)
-    for path in (f"{sg}.d.other", "root.nosuchgroup.d.s"):
+    for path in (f"{database}.d.other", "root.nosuchgroup.d.s"):
         reader = data.querySingleSeries(query(header, path, DataType.TEXT))
         assert reader > 0
         assert b"" == data.fetchSingleSeries(struct_of(header), reader)
@@ -286,32 +286,34 @@ def test_texts_that_together_are_larger_than_a_frame_are_read_in_more_batches(tm
 
 
 @pytest.fixture
-def tree(node, session, sg):
-    """A few series of one storage group."""
+def tree(node, session, database):
+    """A few series of one database."""
     for path in ("d1.a", "d1.b", "d2.a", "d2.deep.a"):
-        assert 200 == code(session.create(f"{sg}.{path}"))
-    return sg
+        assert 200 == code(session.create(f"{database}.{path}"))
+    return database
 
 
 @pytest.mark.parametrize(
     ("pattern", "expected"),
     [
-        ("{sg}", ["d1.a", "d1.b", "d2.a", "d2.deep.a"]),
-        ("{sg}.*", ["d1.a", "d1.b", "d2.a", "d2.deep.a"]),
-        ("{sg}.d1", ["d1.a", "d1.b"]),
-        ("{sg}.d1.b", ["d1.b"]),
-        ("{sg}.*.a", ["d1.a", "d2.a"]),
-        ("{sg}.d2.*.a", ["d2.deep.a"]),
-        ("{sg}.d2.deep.a.more", []),
-        ("{sg}.nothing", []),
+        ("{database}", ["d1.a", "d1.b", "d2.a", "d2.deep.a"]),
+        ("{database}.*", ["d1.a", "d1.b", "d2.a", "d2.deep.a"]),
+        ("{database}.d1", ["d1.a", "d1.b"]),
+        ("{database}.d1.b", ["d1.b"]),
+        ("{database}.*.a", ["d1.a", "d2.a"]),
+        ("{database}.d2.*.a", ["d2.deep.a"]),
+        ("{database}.d2.deep.a.more", []),
+        ("{database}.nothing", []),
         ("root.nosuchgroup", []),
     ],
 )
 def test_paths_and_schemas_match_a_prefix_or_pattern(node, data, tree, pattern, expected):
     header = struct_of(node.header_of(tree))
     wanted = [f"{tree}.{path}" for path in expected]
-    assert wanted == data.getAllPaths(header, pattern.format(sg=tree))
-    answer = data.pullTimeSeriesSchema(CLUSTER.PullSchemaRequest(prefixPath=pattern.format(sg=tree), header=header))
+    assert wanted == data.getAllPaths(header, pattern.format(database=tree))
+    answer = data.pullTimeSeriesSchema(
+        CLUSTER.PullSchemaRequest(prefixPath=pattern.format(database=tree), header=header)
+    )
     assert wanted == [schema.path for schema in schemas_in(answer)]
 
 
@@ -337,11 +339,11 @@ def test_the_meta_port_has_no_series(meta):
     assert "data port" in refused(lambda: meta.pullTimeSeriesSchema(CLUSTER.PullSchemaRequest(prefixPath="root")))
 
 
-def test_a_schema_says_type_encoding_and_compression(node, data, session, sg):
-    session.create(f"{sg}.d.s", 5, 0, 2)
-    header = struct_of(node.header_of(sg))
-    (schema,) = schemas_in(data.pullTimeSeriesSchema(CLUSTER.PullSchemaRequest(prefixPath=sg, header=header)))
-    assert (f"{sg}.d.s", 5, 0, 2, ()) == (
+def test_a_schema_says_type_encoding_and_compression(node, data, session, database):
+    session.create(f"{database}.d.s", 5, 0, 2)
+    header = struct_of(node.header_of(database))
+    (schema,) = schemas_in(data.pullTimeSeriesSchema(CLUSTER.PullSchemaRequest(prefixPath=database, header=header)))
+    assert (f"{database}.d.s", 5, 0, 2, ()) == (
         schema.path,
         schema.data_type,
         schema.encoding,
@@ -356,12 +358,12 @@ def test_a_schema_says_type_encoding_and_compression(node, data, session, sg):
 @pytest.fixture
 def spread(trio, new_name):
     """A series in a cluster, its header, two nodes that keep it and one that does not."""
-    sg = new_name()
+    database = new_name()
     with logged_in(trio[0]) as session:
-        assert 200 == code(session.insert(f"{sg}.d", 1, s="7"))
-    header = trio[0].header_of(sg)
+        assert 200 == code(session.insert(f"{database}.d", 1, s="7"))
+    header = trio[0].header_of(database)
     *members, outsider = members_of(trio, header)
-    return f"{sg}.d.s", header, members, outsider
+    return f"{database}.d.s", header, members, outsider
 
 
 def test_every_member_of_the_group_reads_what_was_acknowledged(spread):
@@ -394,11 +396,11 @@ def test_a_reader_elsewhere_is_refused_with_the_addresses_of_those_who_have_it(s
 
 def test_what_needs_no_reader_is_passed_on_to_those_who_have_it(spread):
     path, header, members, outsider = spread
-    sg = ".".join(path.split(".")[:2])
+    database = ".".join(path.split(".")[:2])
     with stock("TSDataService", outsider.data_address) as data:
         head = struct_of(header)
-        assert [path] == data.getAllPaths(head, sg)
-        answer = data.pullTimeSeriesSchema(CLUSTER.PullSchemaRequest(prefixPath=sg, header=head))
+        assert [path] == data.getAllPaths(head, database)
+        answer = data.pullTimeSeriesSchema(CLUSTER.PullSchemaRequest(prefixPath=database, header=head))
         assert [path] == [schema.path for schema in schemas_in(answer)]
         assert data.requestCommitIndex(head) >= members[0].group(header).last_applied
         assert "314 PATH_ILLEGAL" in refused(lambda: data.getAllPaths(head, "nowhere"))
@@ -420,12 +422,12 @@ def test_a_series_of_another_group_is_an_error_also_right_after_it_was_made(trio
     with logged_in(trio[0]) as session, ExitStack() as open_ones:
         ports = [open_ones.enter_context(stock("TSDataService", node.data_address)) for node in trio]
         for _ in range(20):
-            sg = new_name()
-            assert 200 == code(session.insert(f"{sg}.d", 1, s="7"))
-            header = trio[0].header_of(sg)
+            database = new_name()
+            assert 200 == code(session.insert(f"{database}.d", 1, s="7"))
+            header = trio[0].header_of(database)
             for data, known in zip(ports, here, strict=True):
                 wrong = headers[next(each for each in known if each != header.identifier)]
-                request = query(wrong, f"{sg}.d.s", DataType.INT64)
+                request = query(wrong, f"{database}.d.s", DataType.INT64)
                 message = refused(lambda data=data, request=request: data.querySingleSeries(request))
                 assert str(header.identifier) in message
 

@@ -44,22 +44,22 @@ def whole(client, file, header=None):
 
 
 @pytest.fixture
-def offered(node, data, session, sg):
+def offered(node, data, session, database):
     """One file that a snapshot offered just now."""
-    session.insert_rows(*((f"{sg}.d", time, ["a", "b"], [str(time), "'x'"]) for time in range(500)))
-    head = struct_of(node.header_of(sg))
-    (file,) = pulled(data, head, slot_of(sg))[slot_of(sg)].files
+    session.insert_rows(*((f"{database}.d", time, ["a", "b"], [str(time), "'x'"]) for time in range(500)))
+    head = struct_of(node.header_of(database))
+    (file,) = pulled(data, head, slot_of(database))[slot_of(database)].files
     return file
 
 
-def test_a_slot_comes_with_its_series_and_files(node, data, sg, offered):
-    snapshot = pulled(data, struct_of(node.header_of(sg)), slot_of(sg))[slot_of(sg)]
-    assert [f"{sg}.d.a", f"{sg}.d.b"] == [schema.path for schema in snapshot.schemas]
+def test_a_slot_comes_with_its_series_and_files(node, data, database, offered):
+    snapshot = pulled(data, struct_of(node.header_of(database)), slot_of(database))[slot_of(database)]
+    assert [f"{database}.d.a", f"{database}.d.b"] == [schema.path for schema in snapshot.schemas]
     (file,) = snapshot.files
     assert node.node == file.source
-    assert f"{sg}/" in file.path
-    assert ((f"{sg}.d", 0),) == file.start_times
-    assert ((f"{sg}.d", 499),) == file.end_times
+    assert f"{database}/" in file.path
+    assert ((f"{database}.d", 0),) == file.start_times
+    assert ((f"{database}.d", 499),) == file.end_times
     assert not file.with_modification
 
 
@@ -68,10 +68,10 @@ def test_an_offered_file_is_read_in_parts(data, meta, offered):
         assert 500 == pyarrow.parquet.read_table(io.BytesIO(whole(client, offered))).num_rows
 
 
-def test_a_snapshot_holds_what_was_acknowledged_and_says_where_deletions_are(node, data, session, sg, offered):
-    session.delete(100, f"{sg}.d.a")
-    session.insert(f"{sg}.d", 1_000, a="7")
-    snapshot = pulled(data, struct_of(node.header_of(sg)), slot_of(sg))[slot_of(sg)]
+def test_a_snapshot_holds_what_was_acknowledged_and_says_where_deletions_are(node, data, session, database, offered):
+    session.delete(100, f"{database}.d.a")
+    session.insert(f"{database}.d", 1_000, a="7")
+    snapshot = pulled(data, struct_of(node.header_of(database)), slot_of(database))[slot_of(database)]
     assert 1_000 in [end for file in snapshot.files for _, end in file.end_times]
     assert [True] == [file.with_modification for file in snapshot.files if file.path == offered.path]
 
@@ -81,21 +81,21 @@ def test_slots_that_are_not_here_are_left_out(node, data, slots):
     assert pulled(data, struct_of(node.node), *slots) is None
 
 
-def test_a_slot_asked_for_twice_comes_once(node, data, sg, offered):
-    slot = slot_of(sg)
-    assert [slot] == list(pulled(data, struct_of(node.header_of(sg)), slot, slot, -1))
+def test_a_slot_asked_for_twice_comes_once(node, data, database, offered):
+    slot = slot_of(database)
+    assert [slot] == list(pulled(data, struct_of(node.header_of(database)), slot, slot, -1))
 
 
 def test_every_node_gives_what_the_leader_has(trio, new_name):
-    sg = new_name()
+    database = new_name()
     with logged_in(trio[0]) as session:
-        assert 200 == code(session.insert(f"{sg}.d", 1, s="1"))
-    header = trio[0].header_of(sg)
+        assert 200 == code(session.insert(f"{database}.d", 1, s="1"))
+    header = trio[0].header_of(database)
     leader = trio[0].group(header) if trio[0] in members_of(trio, header)[:2] else None
     for node in trio:
         with stock("TSDataService", node.data_address) as client:
-            snapshot = pulled(client, struct_of(header), slot_of(sg))[slot_of(sg)]
-        assert [f"{sg}.d.s"] == [schema.path for schema in snapshot.schemas]
+            snapshot = pulled(client, struct_of(header), slot_of(database))[slot_of(database)]
+        assert [f"{database}.d.s"] == [schema.path for schema in snapshot.schemas]
         (source,) = {file.source for file in snapshot.files}
         assert leader is None or leader.leader == source.identifier
         at_source = next(each for each in trio if each.node == source)
@@ -130,7 +130,7 @@ def test_4_mib_and_nothing_are_lengths(data, offered):
         "identity",
         "raft",
         "/etc/passwd",
-        "{folder}/../../identity",
+        "{directory}/../../identity",
         "{path}/../x",
         "./{path}",
         "{path}\x00",
@@ -138,17 +138,17 @@ def test_4_mib_and_nothing_are_lengths(data, offered):
     ],
 )
 def test_what_no_snapshot_offered_is_an_exception(data, meta, offered, path):
-    wanted = path.format(path=offered.path, folder=offered.path.rsplit("/", 1)[0])
+    wanted = path.format(path=offered.path, directory=offered.path.rsplit("/", 1)[0])
     for client in (data, meta):
         message = refused(lambda client=client: client.readFile(wanted, 0, 10, None))
         assert "301 PATH_NOT_EXIST_ERROR" in message
         assert len(message) < 400
 
 
-def test_a_failed_read_leaves_the_node_as_it_was(node, data, session, sg, offered):
+def test_a_failed_read_leaves_the_node_as_it_was(node, data, session, database, offered):
     refused(lambda: data.readFile("/etc/passwd", 0, 1, None))
-    session.insert(f"{sg}.d", 7_000, a="7")
-    assert (7_000, 7) == read(node, f"{sg}.d.a", DataType.INT64)[-1]
+    session.insert(f"{database}.d", 7_000, a="7")
+    assert (7_000, 7) == read(node, f"{database}.d.a", DataType.INT64)[-1]
 
 
 def test_forgotten_readers_and_files_are_released_without_another_call(tmp_path):

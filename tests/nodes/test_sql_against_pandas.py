@@ -21,7 +21,7 @@ FUNCTIONS = ("count", "sum", "avg", "min_time", "max_time", "min_value", "max_va
 BOUNDED = settings(
     max_examples=25,
     database=None,
-    # The storage group is a new one for each example.
+    # The database is a new one for each example.
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
     phases=[Phase.explicit, Phase.generate, Phase.shrink],
 )

@@ -41,50 +41,50 @@ def without(method, original):
 # -- habits ----------------------------------------------------------------------------------------------------------
 
 
-def test_all_of_a_thousand_series(session, sg):
+def test_all_of_a_thousand_series(session, database):
     for device in range(10):
-        fill(session, f"{sg}.d{device}", 3, names=[f"s{number}" for number in range(100)])
-    result = ask(session, f"SELECT * FROM {sg};")
+        fill(session, f"{database}.d{device}", 3, names=[f"s{number}" for number in range(100)])
+    result = ask(session, f"SELECT * FROM {database};")
     assert 1_000 == len(result.columns)
     assert [[0, *[0] * 1_000], [1, *[1] * 1_000], [2, *[2] * 1_000]] == result.rows
-    assert 1_000 == len(ask(session, f"select last_value(*) from {sg}").rows[0]) - 1
-    assert {f"{sg}.d0.s0", f"{sg}.d9.s99"} <= set(ask(session, "select * from root limit 1").columns)
+    assert 1_000 == len(ask(session, f"select last_value(*) from {database}").rows[0]) - 1
+    assert {f"{database}.d0.s0", f"{database}.d9.s99"} <= set(ask(session, "select * from root limit 1").columns)
 
 
-def test_the_last_day(session, sg):
+def test_the_last_day(session, database):
     now_ms = int(time.time() * 1000)
     for age in (2 * DAY_MS, DAY_MS // 2, 1_000):
-        fill(session, f"{sg}.d", 1, first=now_ms - age)
-    result = ask(session, f"select s from {sg}.d where time > now() - 1d")
+        fill(session, f"{database}.d", 1, first=now_ms - age)
+    result = ask(session, f"select s from {database}.d where time > now() - 1d")
     assert [now_ms - DAY_MS // 2, now_ms - 1_000] == [row[0] for row in result.rows]
 
 
-def test_texts_that_end_with_nul_are_themselves(session, sg):
+def test_texts_that_end_with_nul_are_themselves(session, database):
     texts = [b"\xc3\xa9", b"\xc3\xa9\0", b"\xc3\xa9\0\0", b"\0"]
     times = struct.pack(">4q", *range(4))
     column = b"".join(struct.pack(">i", len(text)) + text for text in texts)
-    assert 200 == code(session.insert_batch(f"{sg}.d", ["t"], [int(DataType.TEXT)], 4, times, column).status)
+    assert 200 == code(session.insert_batch(f"{database}.d", ["t"], [int(DataType.TEXT)], 4, times, column).status)
     for _ in range(2):
-        assert [[1, "é\0"]] == ask(session, f"SELECT t FROM {sg}.d WHERE t = 'é\0'").rows
-        assert [0, 2, 3] == [row[0] for row in ask(session, f"SELECT t FROM {sg}.d WHERE t != 'é\0'").rows]
+        assert [[1, "é\0"]] == ask(session, f"SELECT t FROM {database}.d WHERE t = 'é\0'").rows
+        assert [0, 2, 3] == [row[0] for row in ask(session, f"SELECT t FROM {database}.d WHERE t != 'é\0'").rows]
         assert [["\0", "é\0\0", "é", "\0"]] == ask(
-            session, f"SELECT min_value(t), max_value(t), first_value(t), last_value(t) FROM {sg}.d"
+            session, f"SELECT min_value(t), max_value(t), first_value(t), last_value(t) FROM {database}.d"
         ).values
-        do(session, f"flush {sg}")
+        do(session, f"flush {database}")
 
 
-def test_statistics_answer_aggregates_of_large_parts_of_files(session, sg, monkeypatch):
+def test_statistics_answer_aggregates_of_large_parts_of_files(session, database, monkeypatch):
     read = []
     column = FileReader.column
     monkeypatch.setattr(FileReader, "column", lambda *args, **more: read.append(args) or column(*args, **more))
-    device, count = f"{sg}.d", 5_000
+    device, count = f"{database}.d", 5_000
     fill(session, device, count)
     halves = struct.pack(f">{count}d", *[float("nan") if at == 7 else -at / 2 for at in range(count)])
     truths = bytes(at % 2 for at in range(count))
     times = struct.pack(f">{count}q", *range(count))
     types = [int(DataType.DOUBLE), int(DataType.BOOLEAN)]
     assert 200 == code(session.insert_batch(device, ["f", "b"], types, count, times, halves + truths).status)
-    do(session, f"flush {sg}")
+    do(session, f"flush {database}")
     for functions, values in (
         ("count({s}), min_time({s}), max_time({s})", [5_000, 0, 4_999]),
         ("min_value({s}), max_value({s})", [0, 4_999]),
@@ -123,14 +123,14 @@ def points_read(monkeypatch):
 
 
 @pytest.fixture
-def press(node, session, sg):
+def press(node, session, database):
     """A session of today's SQL and a device with 1000 rows. `on` is always true, `hot` only in the last 10 rows."""
-    fill(session, f"{sg}.press", 1_000)
+    fill(session, f"{database}.press", 1_000)
     times, truths = struct.pack(">1000q", *range(1_000)), b"\1" * 1_000 + b"\0" * 990 + b"\1" * 10
-    answer = session.insert_batch(f"{sg}.press", ["on", "hot"], [int(DataType.BOOLEAN)] * 2, 1_000, times, truths)
+    answer = session.insert_batch(f"{database}.press", ["on", "hot"], [int(DataType.BOOLEAN)] * 2, 1_000, times, truths)
     assert 200 == code(answer.status)
     with current_session(node, zoneId="UTC") as current:
-        yield current, f"{sg}.press"
+        yield current, f"{database}.press"
 
 
 @pytest.mark.parametrize(
@@ -193,12 +193,12 @@ def test_a_truth_as_a_condition_is_tested_where_the_points_are(press, points_rea
         ("LIMIT 3", [(0, 0), (1, 0), (2, 0)]),
     ],
 )
-def test_of_each_device_only_the_first_rows_are_read(node, session, sg, points_read, clauses, expected):
+def test_of_each_device_only_the_first_rows_are_read(node, session, database, points_read, clauses, expected):
     for number in range(3):
-        fill(session, f"{sg}.d{number}", 1_000)
+        fill(session, f"{database}.d{number}", 1_000)
     with current_session(node) as current:
-        found = current.rows(f"SELECT s FROM {sg}.* {clauses} ALIGN BY DEVICE")
-    assert [[time, f"{sg}.d{number}".encode(), time] for time, number in expected] == found
+        found = current.rows(f"SELECT s FROM {database}.* {clauses} ALIGN BY DEVICE")
+    assert [[time, f"{database}.d{number}".encode(), time] for time, number in expected] == found
     assert sum(points_read) <= 24
 
 
@@ -216,23 +216,23 @@ def test_show_builds_only_the_rows_that_the_limit_leaves(press, monkeypatch):
 # -- own statements --------------------------------------------------------------------------------------------------
 
 
-def test_explain_shows_the_amount_of_data(node, session, sg):
-    fill(session, f"{sg}.d", 100, names=("s", "t"))
-    do(session, f"flush {sg}")
-    fill(session, f"{sg}.d", 10, first=100)
-    result = ask(session, f"explain select s, t from {sg}.d")
+def test_explain_shows_the_amount_of_data(node, session, database):
+    fill(session, f"{database}.d", 100, names=("s", "t"))
+    do(session, f"flush {database}")
+    fill(session, f"{database}.d", 10, first=100)
+    result = ask(session, f"explain select s, t from {database}.d")
     assert ["group", "read at", "series", "files", "rows in files", "rows in memory"] == result.columns
     place = "{}:{}".format(*node.data_address)
     assert [[str(node.node.identifier), place, 2, 1, 200, 10]] == result.values
     assert [[2, 0, 0, 10]] == [
-        row[2:] for row in ask(session, f"explain select s, t from {sg}.d where time > 99").values
+        row[2:] for row in ask(session, f"explain select s, t from {database}.d where time > 99").values
     ]
-    nothing = ask(session, f"explain select s from {sg}.d where time < 0")
+    nothing = ask(session, f"explain select s from {database}.d where time < 0")
     assert [[str(node.node.identifier), place, 1, 0, 0, 0]] == nothing.values
 
 
-def test_explain_needs_existing_series(session, sg):
-    assert 401 == ask(session, f"explain select nothing from {sg}").code
+def test_explain_needs_existing_series(session, database):
+    assert 401 == ask(session, f"explain select nothing from {database}").code
 
 
 def test_explain_asks_the_members_of_groups_elsewhere(trio, new_name):
@@ -250,10 +250,10 @@ def test_explain_asks_the_members_of_groups_elsewhere(trio, new_name):
 
 
 @pytest.mark.parametrize("level", ["strong", "mid", "weak"])
-def test_the_consistency_level_of_a_session(session, sg, level):
-    fill(session, f"{sg}.d", 1)
+def test_the_consistency_level_of_a_session(session, database, level):
+    fill(session, f"{database}.d", 1)
     do(session, f"set consistency level {level}")
-    assert [[0, 0]] == ask(session, f"select s from {sg}.d").rows
+    assert [[0, 0]] == ask(session, f"select s from {database}.d").rows
     assert 401 == ask(session, "set consistency level some").code
 
 
@@ -261,36 +261,36 @@ def test_the_consistency_level_of_a_session(session, sg, level):
 
 
 @pytest.fixture
-def limited(node, session, sg):
+def limited(node, session, database):
     """A session of a user without privileges, who may be granted some."""
-    user = f"user_{sg.removeprefix('root.')}"
+    user = f"user_{database.removeprefix('root.')}"
     do(session, f"create user {user} 'secret'")
     with logged_in(node, username=user, password="secret") as opened:
         yield opened, user
 
 
-def test_nothing_is_allowed_that_was_not_granted(session, sg, limited):
+def test_nothing_is_allowed_that_was_not_granted(session, database, limited):
     other, _ = limited
-    fill(session, f"{sg}.d", 1)
-    assert 602 == ask(other, f"select s from {sg}.d").code
-    assert 602 == ask(other, f"explain select s from {sg}.d").code
-    assert 602 == code(other.insert(f"{sg}.d", 1, s="1"))
-    assert 602 == code(other.delete(5, f"{sg}.d.s"))
-    assert 602 == code(other.create(f"{sg}.d.t"))
-    assert 602 == code(other.client.deleteTimeseries(other.id, [f"{sg}.d.s"]))
-    assert 602 == code(other.client.deleteStorageGroups(other.id, [sg]))
-    assert [602] == [code(each) for each in other.insert_rows((f"{sg}.d", 1, ["s"], ["1"])).statusList]
+    fill(session, f"{database}.d", 1)
+    assert 602 == ask(other, f"select s from {database}.d").code
+    assert 602 == ask(other, f"explain select s from {database}.d").code
+    assert 602 == code(other.insert(f"{database}.d", 1, s="1"))
+    assert 602 == code(other.delete(5, f"{database}.d.s"))
+    assert 602 == code(other.create(f"{database}.d.t"))
+    assert 602 == code(other.client.deleteTimeseries(other.id, [f"{database}.d.s"]))
+    assert 602 == code(other.client.deleteStorageGroups(other.id, [database]))
+    assert [602] == [code(each) for each in other.insert_rows((f"{database}.d", 1, ["s"], ["1"])).statusList]
     for statement in ("list user", "flush", "create user other 'secret'", "grant user root privileges 'ALL' on root"):
         assert 602 == ask(other, statement).code, statement
-    assert [[0, 0]] == ask(session, f"select s from {sg}.d").rows
+    assert [[0, 0]] == ask(session, f"select s from {database}.d").rows
 
 
-def test_a_privilege_in_a_condition_is_needed_too(session, sg, limited):
+def test_a_privilege_in_a_condition_is_needed_too(session, database, limited):
     other, user = limited
-    fill(session, f"{sg}.d", 2, names=("s", "t"))
-    do(session, f"grant user {user} privileges 'READ_TIMESERIES' on {sg}.d.s")
-    assert [[0, 0], [1, 1]] == ask(other, f"select s from {sg}.d").rows
-    assert 602 == ask(other, f"select s from {sg}.d where t > 0").code
+    fill(session, f"{database}.d", 2, names=("s", "t"))
+    do(session, f"grant user {user} privileges 'READ_TIMESERIES' on {database}.d.s")
+    assert [[0, 0], [1, 1]] == ask(other, f"select s from {database}.d").rows
+    assert 602 == ask(other, f"select s from {database}.d where t > 0").code
 
 
 def test_a_user_may_change_the_own_password_only(node, session, limited):
@@ -326,9 +326,9 @@ def cancelled(session, query_id):
     return session.client.cancelOperation(RPC.TSCancelOperationReq(sessionId=session.id, queryId=query_id))
 
 
-def test_a_cancelled_query_has_no_more_pages(session, sg):
-    fill(session, f"{sg}.d", 10)
-    query = ask(session, f"select s from {sg}.d", fetch_size=3)
+def test_a_cancelled_query_has_no_more_pages(session, database):
+    fill(session, f"{database}.d", 10)
+    query = ask(session, f"select s from {database}.d", fetch_size=3)
     assert 3 == len(query.rows)
     assert 200 == code(cancelled(session, query.query_id))
     answer = fetch(session, query.query_id)
@@ -342,16 +342,16 @@ def extension_query(client, session, statement, fetch_size):
 
 
 @pytest.mark.parametrize("align", ["", " disable align"])
-def test_a_query_of_one_page_is_closed_at_once(node, session, sg, align):
-    fill(session, f"{sg}.d", 10, names=("s", "t"))
+def test_a_query_of_one_page_is_closed_at_once(node, session, database, align):
+    fill(session, f"{database}.d", 10, names=("s", "t"))
     with stock("ClientExtension", node.client_address) as client:
         for fetch_size, is_all in ((11, True), (10, False), (3, False), (0, False)):
-            *found, query_id = extension_query(client, session, f"select s, t from {sg}.d{align}", fetch_size)
+            *found, query_id = extension_query(client, session, f"select s, t from {database}.d{align}", fetch_size)
             assert [200, is_all] == found
             again = fetch(session, query_id, fetch_size=10)
             assert (400 if is_all else 200, fetch_size in (0, 3)) == (code(again.status), again.hasResultSet)
-        assert (401, False, None) == extension_query(client, session, f"select nothing from {sg}.d", 10)
-        assert (400, False, None) == extension_query(client, session, f"set storage group to {sg}.x", 10)
+        assert (401, False, None) == extension_query(client, session, f"select nothing from {database}.d", 10)
+        assert (400, False, None) == extension_query(client, session, f"set storage group to {database}.x", 10)
 
 
 def test_a_query_that_needs_too_much_memory_is_closed(small):

@@ -18,8 +18,8 @@ NO_MATTER = 7
 @pytest.fixture(scope="module", params=["false", "true"])
 def guarded(request, tmp_path_factory):
     """A node with a secret, its cluster ports closed or open to strangers."""
-    folder = tmp_path_factory.mktemp(f"open-{request.param}")
-    with one_node(folder, cluster_secret=SECRET, open_cluster_ports=request.param) as node:
+    directory = tmp_path_factory.mktemp(f"open-{request.param}")
+    with one_node(directory, cluster_secret=SECRET, open_cluster_ports=request.param) as node:
         yield node
 
 

@@ -27,7 +27,7 @@ def group_slots(group: int, log: tuple[tuple[object, ...], ...]) -> GroupSlots:
     for entry in log:
         match entry:
             case ("init", *_):
-                slots = GroupSlots.founded([SLOT])
+                slots = GroupSlots.bootstrapped([SLOT])
             case ("w", _):
                 assert slots.state_of(SLOT).is_serving, "the model applied a write that the code would refuse"
             case (step, int(number), *_):
@@ -129,7 +129,7 @@ def test_logs_states_and_proposals_are_those_of_the_model(options: dict[str, obj
 
 def test_the_fence_waits_for_the_copy() -> None:
     book = MoveBook().plan(A, B, [1, 2])
-    source = GroupSlots.founded([1, 2, 3])
+    source = GroupSlots.bootstrapped([1, 2, 3])
     assert () == due_steps(source, book, A)
     assert [(MoveStep.FENCE, book.records[0].move)] == list(due_steps(source, book.report_copied(1), A))
 
@@ -155,7 +155,7 @@ def test_fenced_slots_are_read_only_while_their_move_may_still_abort() -> None:
 
 
 def test_slots_of_one_move_are_judged_one_by_one() -> None:
-    slots, changed = GroupSlots.founded([1, 2]).after(MoveStep.FENCE, 4, [1])
+    slots, changed = GroupSlots.bootstrapped([1, 2]).after(MoveStep.FENCE, 4, [1])
     assert (1,) == changed
     slots, changed = slots.after(MoveStep.FENCE, 4, [1, 2])
     assert (2,) == changed

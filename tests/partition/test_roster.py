@@ -18,7 +18,7 @@ def ids(*identifiers):
 
 
 def roster_of(*identifiers, replica_num=3):
-    return Roster.founded(PartitionTable.initial(map(node, identifiers), replica_num=replica_num, slot_count=100))
+    return Roster.bootstrapped(PartitionTable.initial(map(node, identifiers), replica_num=replica_num, slot_count=100))
 
 
 def promoted(roster, new):
@@ -49,9 +49,9 @@ def test_a_group_is_its_header_and_the_nodes_behind_it():
     assert {1: {1, 2}, 2: {1, 2}} == members(roster_of(1, 2))
 
 
-def test_a_node_that_joined_founds_a_group_and_the_others_have_to_follow():
+def test_a_node_that_joined_bootstraps_a_group_and_the_others_have_to_follow():
     roster = promoted(roster_of(10, 20, 30, 40), node(25))
-    assert ids(25, 30, 40) == roster.group(NodeId(25)).founders
+    assert ids(25, 30, 40) == roster.group(NodeId(25)).initial_members
     assert () == roster.table.slots_of(NodeId(25))
     assert 6 == roster.table.meta_index
     assert ids(20, 25, 30) == roster.wanted_members(NodeId(20))
@@ -159,7 +159,7 @@ def test_an_identifier_is_used_once():
         roster.after_removing(node(4), is_urgent=False).after_adding(node(4))
 
 
-def test_a_joining_node_that_lost_its_folder_replaces_its_old_identity():
+def test_a_joining_node_that_lost_its_directory_replaces_its_old_identity():
     roster = roster_of(1, 2, 3).after_adding(node(4)).after_adding(node(5, 9004))
     assert ((node(5, 9004),), ids(4)) == (roster.joining, roster.tombstones)
     # One that is on the ring stays: it is removed by name.

@@ -29,8 +29,8 @@ def test_a_chain_is_read_with_what_stands_before_it() -> None:
 
 
 def test_the_first_entry_of_a_data_group_may_have_term_zero() -> None:
-    founding = Entry(0, 1, EntryKind.MEMBERSHIP, b"members")
-    assert (BEFORE_FIRST, (founding,)) == decode_chain(chain(founding))
+    bootstrap = Entry(0, 1, EntryKind.MEMBERSHIP, b"members")
+    assert (BEFORE_FIRST, (bootstrap,)) == decode_chain(chain(bootstrap))
 
 
 NO_CHAINS: dict[str, tuple[list[bytes], str]] = {

@@ -73,7 +73,7 @@ def test_every_step_comes_back_and_an_install_with_its_content(
 def test_the_slots_of_a_group_come_back(
     steps: list[tuple[MoveStep, int, tuple[int, ...]]], own: tuple[int, ...]
 ) -> None:
-    held = GroupSlots.founded(own)
+    held = GroupSlots.bootstrapped(own)
     for step, move, moved in steps:
         held, _ = held.after(step, move, moved)
     reader = PayloadReader(encode_group_slots(held), "test")
@@ -111,9 +111,9 @@ def test_an_adoption_comes_back_and_no_part_of_it_is_taken() -> None:
 
 
 def test_a_group_adopts_each_database_once_and_in_order() -> None:
-    founded, first = GroupSlots.founded([5]), Adoption(0, ("root.a",), (10_000, 10_001))
-    assert founded == founded.after_adoption(Adoption(1, ("root.b",), (10_120,)))
-    released, _ = founded.after_adoption(first).after(MoveStep.RELEASE, 1, [10_001])
+    bootstrapped, first = GroupSlots.bootstrapped([5]), Adoption(0, ("root.a",), (10_000, 10_001))
+    assert bootstrapped == bootstrapped.after_adoption(Adoption(1, ("root.b",), (10_120,)))
+    released, _ = bootstrapped.after_adoption(first).after(MoveStep.RELEASE, 1, [10_001])
     assert released == released.after_adoption(first)
     both = released.after_adoption(Adoption(0, ("root.a", "root.b"), (10_000, 10_001, 10_002, 10_120)))
     assert ([10_000], [10_120]) == (both.served("root.a"), both.served("root.b"))

@@ -117,11 +117,11 @@ def owners_of_slots(cluster):
 
 
 def orphans(cluster):
-    """Folders with data of a group that the node is not in, or of a storage group that the group does not own."""
+    """Directories with data of a group that the node is not in, or of a database that the group does not own."""
     found = []
     for node in running(cluster).values():
         report = report_of(node)
-        for group in (node.folder / "data").iterdir():
+        for group in (node.directory / "data").iterdir():
             members = report.group_members.get(int(group.name), ())
             if report.node.identifier not in members:
                 found.append(group)
@@ -130,7 +130,9 @@ def orphans(cluster):
             headers = {path: report.buckets.get(path, [header]) for path, header in report.storage_groups.items()}
             owned = {path for path in headers if int(group.name) in headers[path]}
             found.extend(
-                folder for folder in group.glob("root.*") if folder.name not in owned and any(folder.iterdir())
+                directory
+                for directory in group.glob("root.*")
+                if directory.name not in owned and any(directory.iterdir())
             )
     return found
 
@@ -156,9 +158,9 @@ def address(node):
 
 
 def last_line(node):
-    return (node.folder / "output.txt").read_text().strip().splitlines()[-1]
+    return (node.directory / "output.txt").read_text().strip().splitlines()[-1]
 
 
 def log_of(node):
-    path = node.folder / "log" / "node.log"
+    path = node.directory / "log" / "node.log"
     return path.read_text() if path.exists() else ""

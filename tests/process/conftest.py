@@ -1,4 +1,4 @@
-"""Real node processes on loopback, each test in a folder of its own."""
+"""Real node processes on loopback, each test in a directory of its own."""
 
 import subprocess
 import sys
@@ -12,7 +12,7 @@ import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import note_cluster
-from iotdb_cluster.cli.local.single_node import FOLDER, SETTINGS
+from iotdb_cluster.cli.local.single_node import DIRECTORY, SETTINGS
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.node.config_text import as_yaml
 from tests.process.clusters import GROUPS, Watcher, Writer, has_settled
@@ -26,13 +26,13 @@ def cluster_of(tmp_path) -> Iterator[Callable[..., LocalCluster]]:
     """Starts clusters, ready to use; all their processes are gone after the test."""
     opened: list[LocalCluster] = []
 
-    def start(node_count: int = 3, folder: Path | None = None, **settings: object) -> LocalCluster:
-        cluster = LocalCluster.open(folder or tmp_path / "cluster", node_count=node_count, settings=settings)
+    def start(node_count: int = 3, directory: Path | None = None, **settings: object) -> LocalCluster:
+        cluster = LocalCluster.open(directory or tmp_path / "cluster", node_count=node_count, settings=settings)
         opened.append(cluster)
         cluster.start()
         cluster.wait_until_ready()
         # Commands in processes of their own find its secret there.
-        note_cluster(cluster.folder)
+        note_cluster(cluster.directory)
         return cluster
 
     yield start
@@ -104,8 +104,8 @@ def home_with_free_ports(home: Path) -> dict[str, object]:
     ((meta, data, client), (http, _, _)) = choose_ports(2, None)
     ports = {"local_meta_port": meta, "local_data_port": data, "local_client_port": client, "http_port": http}
     settings = {**SETTINGS, **ports, "rpc_port": 0, "seed_nodes": f"127.0.0.1:{meta}:{data}"}
-    (home / FOLDER / "conf").mkdir(parents=True)
-    (home / FOLDER / "conf" / "iotdb-cluster.yaml").write_text(as_yaml(settings))
+    (home / DIRECTORY / "conf").mkdir(parents=True)
+    (home / DIRECTORY / "conf" / "iotdb-cluster.yaml").write_text(as_yaml(settings))
     return settings
 
 

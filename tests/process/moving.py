@@ -1,4 +1,4 @@
-"""Storage groups whose slots will move, and what the process tests see of a move from the outside."""
+"""Databases whose slots will move, and what the process tests see of a move from the outside."""
 
 import itertools
 
@@ -16,7 +16,7 @@ UNWEIGHED_POINTS = 90_000
 
 
 def moving_groups(cluster, *, without=None):
-    """Storage groups that move, with source and target, when a node comes, or when the node `without` goes."""
+    """Databases that move, with source and target, when a node comes, or when the node `without` goes."""
     owners = [owner for _, owner in sorted(owners_of_slots(cluster).items())]
     staying = {*owners, STRANGER} if without is None else {*owners} - {without}
     after = balanced(owners, sorted(staying))
@@ -28,7 +28,7 @@ def moving_groups(cluster, *, without=None):
 
 
 def groups_that_will_move(cluster, count):
-    """Storage groups in slots that the next node gets, of different groups as far as there are."""
+    """Databases in slots that the next node gets, of different groups as far as there are."""
     donors = len(set(owners_of_slots(cluster).values()))
     moving = moving_groups(cluster)
     found = []
@@ -43,7 +43,7 @@ def groups_that_will_move(cluster, count):
 
 
 def random_points(groups, count):
-    """Values that no encoding makes small. Each storage group shares them with others in nearby slots."""
+    """Values that no encoding makes small. Each database shares them with others in nearby slots."""
     generator, found = np.random.default_rng(7), {}
     for group in groups:
         names = (f"{group}n{number}" for number in itertools.count())
@@ -56,7 +56,7 @@ def random_points(groups, count):
 
 
 def written(cluster, values):
-    """Write the values of each storage group to its series `bulk.v`, at times from 0 on, and into files."""
+    """Write the values of each database to its series `bulk.v`, at times from 0 on, and into files."""
     with Session([(node.ip, node.client_port) for node in cluster.nodes], timeout_ms=30_000) as session:
         for group, column in values.items():
             session.execute(f"CREATE DATABASE {group} WITH DATA_REGION_GROUP_NUM=1")

@@ -12,7 +12,9 @@ pytestmark = [pytest.mark.process, pytest.mark.long]
 
 @pytest.fixture
 def confs(tmp_path):
-    """The configuration folders of two nodes that are to found a cluster, with their meta ports; stopped at the end."""
+    """The configuration directories of two nodes that will bootstrap a cluster, with their meta ports; stopped at the
+    end.
+    """
     ports = choose_ports(2, None)
     seeds = ",".join(f"{LOOPBACK}:{meta}:{data}" for meta, data, _ in ports)
     made = []

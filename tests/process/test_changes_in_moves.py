@@ -27,7 +27,7 @@ STEP = 97
 
 
 class Changer:
-    """Writes and deletes in one storage group, round after round, and knows what has to be there at the end.
+    """Writes and deletes in one database, round after round, and knows what has to be there at the end.
 
     What may not have been carried out is repeated until it has been, and nothing comes behind it: the first attempt may
     still take effect.
@@ -207,7 +207,7 @@ def test_what_is_deleted_while_its_slot_moves_is_gone_on_every_replica_and_nothi
 
 
 def change_everything(session, points, groups):
-    """Delete points, a series of each storage group, and a storage group; let one expire. The series that are gone."""
+    """Delete points, a series of each database, and a database; let one expire. The series that are gone."""
     steady, _, expiring, dropped, _ = groups
     carried_out_once(lambda: session.delete_data(f"{steady}.bulk.v", 1_999))
     points[f"{steady}.bulk.v"] = later_than(1_999, points[f"{steady}.bulk.v"])

@@ -96,7 +96,7 @@ def test_status_shows_a_lost_node_and_the_groups_that_go_on(cluster_of, run_comm
 
 @pytest.fixture
 def alone(tmp_path):
-    """The configuration folder, in the original's form, of a node that is its own cluster."""
+    """The configuration directory, in the original's form, of a node that is its own cluster."""
     ((meta, data, client),) = choose_ports(1, None)
     conf = tmp_path / "home" / "conf"
     conf.mkdir(parents=True)
@@ -135,17 +135,17 @@ def nothing_reaps():
 def test_a_node_is_started_and_stopped_by_script(alone, reaped, request):
     if not reaped:
         request.getfixturevalue("nothing_reaps")
-    conf, meta, folder = alone
+    conf, meta, directory = alone
     begun = script("start-node.sh", "-c", str(conf), "-d")
     assert 0 == begun.returncode, begun.stderr
-    pid = int((folder / "node.pid").read_text())
+    pid = int((directory / "node.pid").read_text())
     try:
         assert f"process {pid}" in begun.stdout
         report = ask_report((LOOPBACK, meta))
         assert pid == report.pid
         again = script("start-node.sh", "-c", str(conf), "-d")
         assert (1, True) == (again.returncode, f"runs already as process {pid}" in again.stderr)
-        assert any((folder / "log").iterdir())
+        assert any((directory / "log").iterdir())
     finally:
         stopped = script("stop-node.sh", "-c", str(conf))
     assert (0, f"node stopped (process {pid})\n") == (stopped.returncode, stopped.stdout)

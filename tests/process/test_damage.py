@@ -19,18 +19,18 @@ VALUES = np.cos(np.arange(3_000) / 50)
 SERIES = "root.weather.station.temperature"
 
 
-def sealed_files(node):
-    return sorted(node.folder.glob("data/*/root.weather/*.parquet"))
+def data_files(node):
+    return sorted(node.directory.glob("data/*/root.weather/*.parquet"))
 
 
-def write_until_sealed(cluster, node):
-    """Points in files, also in those of `node`: a short log makes a node seal its memory soon."""
+def write_until_flushed(cluster, node):
+    """Points in files, also in those of `node`: a short log makes a node flush its memory soon."""
     with Session([(each.ip, each.client_port) for each in cluster.nodes]) as session:
         for part in np.array_split(np.arange(len(TIMES)), 50):
             session.insert_tablet(
                 "root.weather.station", ["temperature"], [DataType.DOUBLE], TIMES[part], [VALUES[part]]
             )
-    wait_for(lambda: sealed_files(node), "a sealed file")
+    wait_for(lambda: data_files(node), "a data file")
 
 
 def flip_a_byte(path):
@@ -39,16 +39,16 @@ def flip_a_byte(path):
     path.write_bytes(data)
 
 
-def test_a_damaged_sealed_file_is_set_aside_and_pulled_again(cluster_of, run_command):
+def test_a_damaged_data_file_is_set_aside_and_pulled_again(cluster_of, run_command):
     cluster = cluster_of(3, log_keep_entries=20)
     node = cluster.nodes[1]
-    write_until_sealed(cluster, node)
+    write_until_flushed(cluster, node)
     cluster.kill(node)
-    damaged = sealed_files(node)[0]
+    damaged = data_files(node)[0]
     flip_a_byte(damaged)
-    name = str(damaged.relative_to(node.folder))
+    name = str(damaged.relative_to(node.directory))
 
-    checked = run_command("check", str(node.folder))
+    checked = run_command("check", str(node.directory))
     assert (1, True) == (checked.returncode, f"damaged: {name}, offset " in checked.stdout)
 
     cluster.start_node(node)
@@ -60,19 +60,19 @@ def test_a_damaged_sealed_file_is_set_aside_and_pulled_again(cluster_of, run_com
     with SeriesReader((node.ip, node.meta_port)) as reader:
         series = reader.read(SERIES)
     assert (TIMES.tolist(), VALUES.tolist()) == (series.times.tolist(), series.values.tolist())
-    assert (node.folder / "damaged" / name).exists()
+    assert (node.directory / "damaged" / name).exists()
     cluster.stop()
-    checked = run_command("check", str(node.folder))
-    assert (0, f"{node.folder}: nothing is damaged\n") == (checked.returncode, checked.stdout)
+    checked = run_command("check", str(node.directory))
+    assert (0, f"{node.directory}: nothing is damaged\n") == (checked.returncode, checked.stdout)
 
 
 def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(cluster_of):
     cluster = cluster_of(3, log_keep_entries=20)
     node = cluster.nodes[1]
-    write_until_sealed(cluster, node)
-    damaged = sealed_files(node)[0]
+    write_until_flushed(cluster, node)
+    damaged = data_files(node)[0]
     flip_a_byte(damaged)
-    aside = node.folder / "damaged" / damaged.relative_to(node.folder)
+    aside = node.directory / "damaged" / damaged.relative_to(node.directory)
 
     def is_repaired():
         # Reads find the damage; the regular check would come in a month.
@@ -88,21 +88,21 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(cluster_of):
     assert node.process.poll() is None
 
 
-def test_without_another_replica_a_damaged_sealed_file_stops_the_start_until_it_is_set_aside(cluster_of, run_command):
+def test_without_another_replica_a_damaged_data_file_stops_the_start_until_it_is_set_aside(cluster_of, run_command):
     cluster = cluster_of(1, log_keep_entries=20)
     node = cluster.nodes[0]
-    write_until_sealed(cluster, node)
+    write_until_flushed(cluster, node)
     cluster.stop()
-    flip_a_byte(sealed_files(node)[0])
+    flip_a_byte(data_files(node)[0])
     cluster.start_node(node)
     assert 2 == node.process.wait(120)
-    last = (node.folder / "output.txt").read_text().strip().splitlines()[-1]
+    last = (node.directory / "output.txt").read_text().strip().splitlines()[-1]
     assert "checksum" in last
-    assert sealed_files(node)[0].name in last
+    assert data_files(node)[0].name in last
     assert "offset" in last
     assert "--set-aside" in last
 
-    done = run_command("check", "--set-aside", str(node.folder))
+    done = run_command("check", "--set-aside", str(node.directory))
     assert (0, True) == (done.returncode, "rows of root.weather, now in" in done.stdout), done.stdout + done.stderr
     cluster.start_node(node)
     cluster.wait_until_ready()

@@ -78,7 +78,7 @@ def test_the_last_of_three_directories_gives_everything_back(cluster_of, writers
         assert sum(map(len, promised)) <= sum(next(iter(session.query("SELECT count(v) FROM root.*.d"))))
     for node in burnt:
         cluster.kill(node)
-        shutil.rmtree(node.folder)
+        shutil.rmtree(node.directory)
 
     assert "--from-dir" in run_command("backup", str(backup), "--node", client_port(survivor)).stderr
     assert "--from-dir" in run_command("replicas", "1", "--timeout", "1", "--meta", address(survivor)).stderr
@@ -88,7 +88,7 @@ def test_the_last_of_three_directories_gives_everything_back(cluster_of, writers
     assert "--from-dir" in run_command("sql", "-e", "SHOW DATABASES", "--node", client_port(survivor)).stderr
     assert "--from-dir" in run_command("status", "--meta", address(survivor)).stdout
     cluster.kill(survivor)
-    done = run_command("backup", str(backup), "--from-dir", str(survivor.folder))
+    done = run_command("backup", str(backup), "--from-dir", str(survivor.directory))
 
     assert 0 == done.returncode, done.stderr
     check_restored(cluster_of(1, tmp_path / "new"), promised, rows, run_command, backup)

@@ -19,7 +19,7 @@ VALUES = np.sin(np.arange(5_000) / 100)
 
 
 def test_pandas_reads_the_files_that_a_node_flushes_by_itself(cluster_of):
-    # A short log makes the node seal its memory soon.
+    # A short log makes the node flush its memory soon.
     cluster = cluster_of(3, log_keep_entries=20)
     node = cluster.nodes[0]
     with Session([(node.ip, node.client_port)]) as session:
@@ -27,8 +27,8 @@ def test_pandas_reads_the_files_that_a_node_flushes_by_itself(cluster_of):
             session.insert_tablet(
                 "root.weather.station", ["temperature"], [DataType.DOUBLE], TIMES[part], [VALUES[part]]
             )
-    wait_for(lambda: list(node.folder.glob("data/*/root.weather/*.parquet")), "a sealed file")
-    files = [pandas.read_parquet(path) for path in sorted(Path(node.folder).glob("data/*/root.weather/*.parquet"))]
+    wait_for(lambda: list(node.directory.glob("data/*/root.weather/*.parquet")), "a data file")
+    files = [pandas.read_parquet(path) for path in sorted(Path(node.directory).glob("data/*/root.weather/*.parquet"))]
     frame = pandas.concat(files)
     assert {"device", "time", "temperature"} == set(frame.columns)
     expected = dict(zip(TIMES.tolist(), VALUES.tolist(), strict=True))

@@ -54,7 +54,7 @@ def test_three_nodes_are_deployed_by_the_page(tmp_path):
     reader = Reader(tmp_path, {"10.0.0.": network}, {})
     (password,) = re.findall(r"the password of root is (\w+)", reader.run(init))
     machines = [
-        replace(reader, folder=tmp_path / f"{network}{n}", actual={"PRINTED_PASSWORD": password}) for n in "123"
+        replace(reader, directory=tmp_path / f"{network}{n}", actual={"PRINTED_PASSWORD": password}) for n in "123"
     ]
 
     first, second, last = (machine.run(start) for machine in machines)
@@ -87,7 +87,7 @@ def test_one_node_grows_to_three_by_the_page(tmp_path, begins_single, with_tls):
         said = first.run(move)
         assert "nothing listens on 127.0.0.1" in said
         assert "the password of root is" not in said
-        first = replace(first, folder=tmp_path / f"{network}1")
+        first = replace(first, directory=tmp_path / f"{network}1")
         first.run(remove)
     else:
         http_port = 18080
@@ -98,7 +98,7 @@ def test_one_node_grows_to_three_by_the_page(tmp_path, begins_single, with_tls):
     assert (0 if begins_single else 1) == len(restarts)
     for command in restarts:
         first.shell(command)
-    others = [replace(first, folder=first.folder / f"{network}{number}") for number in "23"]
+    others = [replace(first, directory=first.directory / f"{network}{number}") for number in "23"]
     for machine in others:
         machine.run(add)
     first.run(replicate)

@@ -15,7 +15,7 @@ import psutil
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
-from iotdb_cluster.cli.local.single_node import FOLDER, conf_to_start
+from iotdb_cluster.cli.local.single_node import DIRECTORY, conf_to_start
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import StartRefused
 from tests.gateway.rig import Http, gateway
@@ -94,7 +94,7 @@ def test_the_first_start_writes_a_configuration_and_later_ones_keep_it(
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
     conf = conf_to_start(single=False)
-    assert tmp_path / FOLDER / "conf" == conf
+    assert tmp_path / DIRECTORY / "conf" == conf
     (conf / "iotdb-cluster.yaml").write_text("replica_num: 3\n")
     assert "replica_num: 3\n" == (conf_to_start(single=False) / "iotdb-cluster.yaml").read_text()
     Path("conf").mkdir()

@@ -1,4 +1,4 @@
-"""`iotdb-cluster local`: one line when ready, runs until told, remembers its folder."""
+"""`iotdb-cluster local`: one line when ready, runs until told, remembers its directory."""
 
 import json
 import os
@@ -155,7 +155,7 @@ def first_of_two_free_ports():
         return port
 
 
-def test_the_same_folder_again_is_the_same_cluster(local, run_command, tmp_path):
+def test_the_same_directory_again_is_the_same_cluster(local, run_command, tmp_path):
     first = first_of_two_free_ports()
     process, before = local("--nodes", "2", "--client-port", str(first))
     assert [first, first + 1] == [node["client_port"] for node in before]

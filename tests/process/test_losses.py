@@ -114,7 +114,7 @@ def test_a_node_that_was_away_for_long_comes_back_by_snapshot(cluster_of, writer
     for writer in rows:
         writer.stop()
     check_all(cluster, rows)
-    assert '"event": "snapshot_installed"' in (lost.folder / "log" / "node.log").read_text()
+    assert '"event": "snapshot_installed"' in (lost.directory / "log" / "node.log").read_text()
 
 
 def test_without_a_majority_nothing_is_acknowledged(cluster_of):
@@ -132,7 +132,7 @@ def test_without_a_majority_nothing_is_acknowledged(cluster_of):
 
 @pytest.mark.long
 def test_twenty_losses_in_a_row(cluster_of, writers):
-    # Small files, so that seals, compaction and catch-up by snapshot take part.
+    # Small files, so that flushes, compaction and catch-up by snapshot take part.
     cluster = cluster_of(3, log_keep_entries=200, log_keep_mb=1, segment_max_mb=1, memtable_limit_mb=1)
     chance = random.Random(4)
     rows = writers(cluster)

@@ -14,9 +14,9 @@ pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.usefixtures("no
 
 
 class Machine:
-    def __init__(self, folder, host, ports, run_command):
+    def __init__(self, directory, host, ports, run_command):
         meta, data, client = ports
-        self.conf, self.data = folder / host / "conf", folder / host / "data"
+        self.conf, self.data = directory / host / "conf", directory / host / "data"
         self.client_address = (host, client)
         self._run_command = run_command
         settings = {

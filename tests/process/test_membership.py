@@ -62,7 +62,7 @@ def test_a_node_joins_and_the_meta_leader_leaves_while_clients_write_and_read(cl
     check_on_every_member(cluster, rows)
     assert [] == watcher.missing
     wait_for(lambda: not orphans(cluster), f"nothing is left of released slots: {orphans(cluster)}")
-    # Its folder is never started again, and says why.
+    # Its directory is never started again, and says why.
     for mode in ("-s", "-a"):
         cluster.start_node(leader, mode=mode)
         assert 2 == leader.process.wait(120)
@@ -98,7 +98,7 @@ def test_a_removed_node_that_was_down_learns_of_it_when_it_starts(cluster, run_c
 def test_a_join_that_is_cut_off_goes_on_however_the_node_is_started(cluster):
     size = len(cluster.nodes)
     added = cluster.add_node()
-    wait_for(lambda: (added.folder / "identity").exists(), "it has begun")
+    wait_for(lambda: (added.directory / "identity").exists(), "it has begun")
     cluster.kill(added)
     cluster.start_node(added)
     wait_for(lambda: has_settled(cluster, size + 1), "the new node is in")
@@ -231,7 +231,7 @@ def test_a_node_with_other_settings_is_told_both_values(cluster):
     other = cluster.add_node(cluster_name="another")
     assert 2 == other.process.wait(120)
     cluster.nodes.remove(other)
-    log = (other.folder / "log" / "node.log").read_text()
+    log = (other.directory / "log" / "node.log").read_text()
     assert "cluster_name is 'another' there and 'default' here" in log
     assert has_settled(cluster, size)
 
@@ -247,7 +247,7 @@ def test_what_can_not_be_removed_is_said_in_words(cluster_of, run_command):
 def script(name, node, *arguments):
     """Run a script with a node's configuration, in an environment as poor as that of a service."""
     return subprocess.run(
-        [str(PROJECT / "sbin" / name), "-c", str(node.folder / "conf"), *arguments],
+        [str(PROJECT / "sbin" / name), "-c", str(node.directory / "conf"), *arguments],
         env={"IOTDB_PYTHON": sys.executable, "PATH": "/usr/bin:/bin"},
         capture_output=True,
         text=True,
@@ -266,7 +266,7 @@ def test_the_scripts_add_a_node_in_the_background_and_remove_it(cluster):
         wait_for(lambda: report_of(node) and len(report_of(node).groups) == 4, "the new node is in")
         done = script("remove-node.sh", cluster.nodes[1], node.ip, str(node.meta_port))
         assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
-        wait_for(lambda: not (node.folder / "node.pid").exists(), "the node has stopped itself")
+        wait_for(lambda: not (node.directory / "node.pid").exists(), "the node has stopped itself")
     finally:
         script("stop-node.sh", node)
     wait_for(lambda: has_settled(cluster, size), "the others are settled")

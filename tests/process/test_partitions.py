@@ -43,7 +43,7 @@ def shell(script):
     subprocess.run(["sh", "-ec", script], check=True)
 
 
-def start_node(ip, folder):
+def start_node(ip, directory):
     name = f"n{ip[-1]}"
     shell(f"""
         ip netns add {name}
@@ -53,13 +53,13 @@ def start_node(ip, folder):
         ip -n {name} link set eth0 up
         ip -n {name} link set lo up
     """)
-    (folder / "conf").mkdir(parents=True)
-    (folder / "conf" / "iotdb-cluster.yaml").write_text(
-        f"local_ip: {ip}\nseed_nodes: {','.join(f'{each}:9003:40010' for each in IPS)}\ndata_dir: {folder}\n"
-        f"cluster_secret: {'s' * 32}\npassword: {PASSWORD}\nhttp_port: 0\nrpc_port: 0\nlog_file: {folder}/node.log\n"
+    (directory / "conf").mkdir(parents=True)
+    (directory / "conf" / "iotdb-cluster.yaml").write_text(
+        f"local_ip: {ip}\nseed_nodes: {','.join(f'{each}:9003:40010' for each in IPS)}\ndata_dir: {directory}\n"
+        f"cluster_secret: {'s' * 32}\npassword: {PASSWORD}\nhttp_port: 0\nrpc_port: 0\nlog_file: {directory}/node.log\n"
     )
     return subprocess.Popen(
-        ["ip", "netns", "exec", name, sys.executable, "-m", "iotdb_cluster", "-s", "-c", folder / "conf"]
+        ["ip", "netns", "exec", name, sys.executable, "-m", "iotdb_cluster", "-s", "-c", directory / "conf"]
     )
 
 
@@ -79,11 +79,11 @@ def takes_writes(ip):
     return True
 
 
-def play(cut, folder):
+def play(cut, directory):
     shell("mount -t tmpfs none /run; ip link add switch type bridge; ip address add 10.77.0.9/24 dev switch")
     shell("ip link set switch up; ip link set lo up")
     with ExitStack() as stack:
-        nodes = [start_node(ip, folder / ip) for ip in IPS]
+        nodes = [start_node(ip, directory / ip) for ip in IPS]
         for node in nodes:
             stack.callback(node.kill)
         wait_for(lambda: any(node.poll() for node in nodes) or all(map(takes_writes, IPS)), "all nodes take writes")

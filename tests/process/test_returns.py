@@ -1,4 +1,4 @@
-"""Nodes that come back: with an empty folder, from an old copy, damaged, or as another node in their old place."""
+"""Nodes that come back: with an empty directory, from an old copy, damaged, or as another node in their old place."""
 
 import shutil
 
@@ -31,40 +31,40 @@ def move(names, source, target):
             (source / name).rename(target / name)
 
 
-def test_a_seed_node_with_an_empty_folder_is_refused_with_the_way_out(cluster, tmp_path):
+def test_a_seed_node_with_an_empty_directory_is_refused_with_the_way_out(cluster, tmp_path):
     node = cluster.nodes[2]
     identifier = report_of(node).node.identifier
     cluster.kill(node)
-    move(OF_THE_NODE, node.folder, tmp_path / "kept")
+    move(OF_THE_NODE, node.directory, tmp_path / "kept")
     cluster.start_node(node)
     assert 2 == node.process.wait(120)
     assert f"'iotdb-cluster replace {identifier}'" in log_of(node)
-    # With its own folder it is welcome.
-    move(OF_THE_NODE, node.folder, tmp_path / "empty")
-    move(OF_THE_NODE, tmp_path / "kept", node.folder)
+    # With its own directory it is welcome.
+    move(OF_THE_NODE, node.directory, tmp_path / "empty")
+    move(OF_THE_NODE, tmp_path / "kept", node.directory)
     cluster.start_node(node)
     wait_for(lambda: has_settled(cluster, 3), "it is back")
     assert identifier == report_of(node).node.identifier
 
 
-def test_an_old_copy_of_a_folder_is_refused_by_those_who_know_of_a_later_start(cluster, tmp_path):
+def test_an_old_copy_of_a_directory_is_refused_by_those_who_know_of_a_later_start(cluster, tmp_path):
     node = cluster.nodes[2]
     cluster.kill(node)
-    shutil.copytree(node.folder, tmp_path / "copy")
+    shutil.copytree(node.directory, tmp_path / "copy")
     known = log_of(node).count("start_known")
     cluster.start_node(node)
     wait_for(lambda: log_of(node).count("start_known") > known, "the others know of this start")
     cluster.kill(node)
-    move(OF_THE_NODE, node.folder, tmp_path / "kept")
-    move(OF_THE_NODE, tmp_path / "copy", node.folder)
+    move(OF_THE_NODE, node.directory, tmp_path / "kept")
+    move(OF_THE_NODE, tmp_path / "copy", node.directory)
     cluster.start_node(node)
     assert 2 == node.process.wait(120)
     assert "its directory is an old copy" in log_of(node)
-    move(OF_THE_NODE, node.folder, tmp_path / "old")
-    move(OF_THE_NODE, tmp_path / "kept", node.folder)
+    move(OF_THE_NODE, node.directory, tmp_path / "old")
+    move(OF_THE_NODE, tmp_path / "kept", node.directory)
 
 
-def test_a_dead_founder_is_replaced_at_its_own_address_in_a_cluster_of_as_many_nodes_as_replicas(
+def test_a_dead_initial_member_is_replaced_at_its_own_address_in_a_cluster_of_as_many_nodes_as_replicas(
     cluster, writers, run_command, tmp_path
 ):
     node = cluster.nodes[2]
@@ -72,12 +72,12 @@ def test_a_dead_founder_is_replaced_at_its_own_address_in_a_cluster_of_as_many_n
     rows = writers(cluster, GROUPS[:4])
     wait_for(all_written(rows, 10), "rows before")
     cluster.kill(node)
-    conf = str(node.folder / "conf")
+    conf = str(node.directory / "conf")
     refused = run_command("replace", str(old), "-c", conf)
     assert (1, True) == (refused.returncode, "'iotdb-cluster rejoin'" in refused.stderr), refused
     unknown = run_command("replace", str(old + 1), "-c", conf)
     assert (1, True) == (unknown.returncode, f"the cluster has no node {old + 1}" in unknown.stderr), unknown
-    move(OF_THE_NODE, node.folder, tmp_path / "lost")
+    move(OF_THE_NODE, node.directory, tmp_path / "lost")
     try:
         done = run_command("replace", str(old), "-c", conf)
         assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
@@ -104,17 +104,17 @@ def test_a_node_with_a_damaged_log_comes_back_as_a_new_one(cluster, run_command)
     wait_for(lambda: has_settled(cluster, 4), "the new node is in")
     old = report_of(node).node.identifier
     cluster.kill(node)
-    segment = max((node.folder / "raft").iterdir(), key=lambda path: path.stat().st_size)
+    segment = max((node.directory / "raft").iterdir(), key=lambda path: path.stat().st_size)
     data = bytearray(segment.read_bytes())
     data[len(data) // 3] ^= 0x40
     segment.write_bytes(data)
     cluster.start_node(node)
     assert 2 == node.process.wait(120)
     try:
-        done = run_command("rejoin", "-c", str(node.folder / "conf"))
+        done = run_command("rejoin", "-c", str(node.directory / "conf"))
         assert (0, True) == (done.returncode, done.stdout.endswith("\nremoved\n")), done
         assert old != report_of(node).node.identifier
-        assert (node.folder / f"left-{old}" / "raft" / segment.name).read_bytes() == data
+        assert (node.directory / f"left-{old}" / "raft" / segment.name).read_bytes() == data
         assert {old} & set(running(cluster)) == set()
     finally:
         cluster.nodes.remove(node)
@@ -125,13 +125,13 @@ def leave(cluster, node, run_command):
     """Remove a node that runs in the background; it stops itself."""
     asked = cluster.nodes[0]
     run_command("remove", f"{node.ip}:{node.meta_port}", "--meta", f"{asked.ip}:{asked.meta_port}")
-    wait_for(lambda: not (node.folder / "node.pid").exists(), "it has stopped itself")
+    wait_for(lambda: not (node.directory / "node.pid").exists(), "it has stopped itself")
 
 
 def test_nodes_with_different_seed_lists_say_so_and_found_nothing(tmp_path):
     cluster = LocalCluster.open(tmp_path / "c", node_count=2)
     first, second = cluster.nodes
-    path = second.folder / "conf" / "iotdb-cluster.yaml"
+    path = second.directory / "conf" / "iotdb-cluster.yaml"
     values = yaml.safe_load(path.read_text())
     values["seed_nodes"] += f",127.0.0.1:{second.meta_port + 1}:{second.data_port + 1}"
     path.write_text(yaml.safe_dump(values))

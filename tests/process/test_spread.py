@@ -47,7 +47,9 @@ class Batches:
 def is_even(cluster):
     """True if the files of each node are within 30 % of an even share."""
     try:
-        sizes = [sum(file.stat().st_size for file in node.folder.glob("data/*/root.plant/*")) for node in cluster.nodes]
+        sizes = [
+            sum(file.stat().st_size for file in node.directory.glob("data/*/root.plant/*")) for node in cluster.nodes
+        ]
     except FileNotFoundError:
         return False
     return all(0.7 <= size * len(sizes) / sum(sizes) <= 1.3 for size in sizes)

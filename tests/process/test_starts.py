@@ -42,12 +42,12 @@ def test_a_port_in_use_stops_the_start(cluster_of):
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         taken.bind(("127.0.0.1", node.data_port))
         taken.listen()
-        line = refusal(start(node.folder / "conf"))
+        line = refusal(start(node.directory / "conf"))
     assert str(node.data_port) in line
 
 
 def test_a_disk_that_fails_is_worth_another_start(tmp_path):
-    (tmp_path / "file").write_text("where a folder should be")
+    (tmp_path / "file").write_text("where a directory should be")
     (tmp_path / "iotdb-cluster.yaml").write_text(f"data_dir: {tmp_path / 'file' / 'data'}\n")
     done = start(tmp_path)
     assert 1 == done.returncode, done.stderr
@@ -72,25 +72,25 @@ def test_a_node_may_open_as_many_files_as_the_system_allows(cluster_of):
     assert (hard, hard) == resource.prlimit(node.pid, resource.RLIMIT_NOFILE)
 
 
-def test_a_folder_of_a_running_node_stops_the_start(cluster_of, tmp_path):
+def test_a_directory_of_a_running_node_stops_the_start(cluster_of, tmp_path):
     node = cluster_of(1).nodes[0]
     conf = tmp_path / "other" / "conf"
     conf.mkdir(parents=True)
-    text = (node.folder / "conf" / "iotdb-cluster.yaml").read_text()
+    text = (node.directory / "conf" / "iotdb-cluster.yaml").read_text()
     for port in (node.meta_port, node.data_port, node.client_port):
         text = text.replace(str(port), str(port + 1))
-    (conf / "iotdb-cluster.yaml").write_text(text.replace("data_dir: .", f"data_dir: {node.folder}"))
-    assert str(node.folder) in refusal(start(conf))
+    (conf / "iotdb-cluster.yaml").write_text(text.replace("data_dir: .", f"data_dir: {node.directory}"))
+    assert str(node.directory) in refusal(start(conf))
 
 
 @pytest.mark.parametrize("stop_signal", [signal.SIGTERM, signal.SIGINT])
 def test_a_node_ends_in_good_order_when_told(cluster_of, stop_signal):
     cluster = cluster_of(3)
     node = cluster.nodes[1]
-    assert (node.folder / "node.pid").read_text().strip() == str(node.pid)
+    assert (node.directory / "node.pid").read_text().strip() == str(node.pid)
     node.process.send_signal(stop_signal)
     assert 0 == node.process.wait(timeout=120)
-    assert not (node.folder / "node.pid").exists()
+    assert not (node.directory / "node.pid").exists()
 
 
 def test_a_damaged_log_stops_the_start_with_file_and_offset(cluster_of, run_command):
@@ -98,32 +98,32 @@ def test_a_damaged_log_stops_the_start_with_file_and_offset(cluster_of, run_comm
     node = cluster.nodes[0]
     cluster.stop()
     segment = max(
-        (path for path in (node.folder / "raft").rglob("*") if path.is_file()), key=lambda p: p.stat().st_size
+        (path for path in (node.directory / "raft").rglob("*") if path.is_file()), key=lambda p: p.stat().st_size
     )
     data = bytearray(segment.read_bytes())
     data[len(data) // 3] ^= 0x40
     segment.write_bytes(data)
-    line = refusal(start(node.folder / "conf"))
+    line = refusal(start(node.directory / "conf"))
     assert segment.name in line
     assert "offset" in line
     # The way out that the message names says the same.
-    done = run_command("check", str(node.folder))
+    done = run_command("check", str(node.directory))
     assert 1 == done.returncode
     assert f"damaged: raft/{segment.name}, offset " in done.stdout
 
 
-def test_a_folder_in_order_is_said_to_be(cluster_of, run_command, tmp_path):
+def test_a_directory_in_order_is_said_to_be(cluster_of, run_command, tmp_path):
     cluster = cluster_of(1)
     node = cluster.nodes[0]
-    done = run_command("check", str(node.folder))
+    done = run_command("check", str(node.directory))
     assert (1, True) == (done.returncode, "the node runs; stop it first" in done.stderr)
     cluster.stop()
-    done = run_command("check", str(node.folder))
-    assert (0, f"{node.folder}: nothing is damaged\n") == (done.returncode, done.stdout)
+    done = run_command("check", str(node.directory))
+    assert (0, f"{node.directory}: nothing is damaged\n") == (done.returncode, done.stdout)
     done = run_command("check", str(tmp_path))
     assert (1, True) == (done.returncode, "is not the directory of a node" in done.stderr)
 
 
-def test_the_log_goes_to_the_nodes_folder(cluster_of):
+def test_the_log_goes_to_the_nodes_directory(cluster_of):
     node = cluster_of(1).nodes[0]
-    wait_for(lambda: (node.folder / "log" / "node.log").stat().st_size > 0, "a line in the log")
+    wait_for(lambda: (node.directory / "log" / "node.log").stat().st_size > 0, "a line in the log")

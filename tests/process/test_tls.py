@@ -81,8 +81,10 @@ def test_local_serves_every_door_with_tls_and_takes_a_renewed_certificate(run_co
         assert 0 == done.returncode, done.stderr
         return done.stdout
 
-    folder = tmp_path / "cluster"
-    with subprocess.Popen([*COMMAND, "local", "--nodes=1", "--dir", folder, "--tls"], stdout=subprocess.PIPE) as local:
+    directory = tmp_path / "cluster"
+    with subprocess.Popen(
+        [*COMMAND, "local", "--nodes=1", "--dir", directory, "--tls"], stdout=subprocess.PIPE
+    ) as local:
         try:
             printed = json.loads(local.stdout.readline())
             (node,), trusting = printed["nodes"], ssl.create_default_context(cafile=printed["ca_file"])
@@ -107,17 +109,17 @@ def test_local_serves_every_door_with_tls_and_takes_a_renewed_certificate(run_co
             assert "requires TLS" in run_command("status", "--tls", "off").stderr
 
             for host in ("another-machine", IP):
-                output("cert", host, "--dir", folder / "authority", "--days", 20)
+                output("cert", host, "--dir", directory / "authority", "--days", 20)
                 for name in ("node.pem", "node.key"):
-                    (folder / "authority" / host / name).replace(folder / "tls" / name)
+                    (directory / "authority" / host / name).replace(directory / "tls" / name)
                 https("/ping")
             assert "expires in 20 days" in output("status")
             assert "iotdb_certificate_expiry_days 20.0" in https("/metrics")
             served = ssl.get_server_certificate((IP, node["http_port"]))
-            assert (folder / "tls" / "node.pem").read_text() == served
+            assert (directory / "tls" / "node.pem").read_text() == served
 
             # An idle HTTP port does not see the steps between two authorities.
-            Authority(tmp_path / "new").issue(folder / "tls", hosts=[IP])
+            Authority(tmp_path / "new").issue(directory / "tls", hosts=[IP])
             ssl.get_server_certificate((IP, node["http_port"]), ca_certs=str(tmp_path / "new" / "ca.pem"))
         finally:
             local.terminate()

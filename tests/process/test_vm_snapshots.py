@@ -29,14 +29,17 @@ def copy_while_frozen(node, target):
     node.process.send_signal(signal.SIGSTOP)
     try:
         wait_for(lambda: psutil.Process(node.pid).status() == psutil.STATUS_STOPPED, "the node stands still")
-        shutil.copytree(node.folder, target)
+        shutil.copytree(node.directory, target)
     finally:
         node.process.send_signal(signal.SIGCONT)
 
 
 def put_back(node, copy):
     for name in OF_THE_NODE:
-        for source, target in ((node.folder / name, copy / f"replaced-{name}"), (copy / name, node.folder / name)):
+        for source, target in (
+            (node.directory / name, copy / f"replaced-{name}"),
+            (copy / name, node.directory / name),
+        ):
             if source.exists():  # there is no `data` before the first flush
                 source.rename(target)
 
@@ -72,9 +75,9 @@ def test_the_node_with_the_lost_writes_stops_and_its_message_leads_to_all_points
 
     rescued, node = str(tmp_path / "rescued"), ("--node", client_address(absent))
     for command in (
-        ("backup", rescued, "--from-dir", str(keeper.folder)),
+        ("backup", rescued, "--from-dir", str(keeper.directory)),
         ("restore", rescued, "--database", "root.plant", "--as", "root.rescued", *node),
-        ("rejoin", "-c", str(keeper.folder / "conf")),
+        ("rejoin", "-c", str(keeper.directory / "conf")),
         ("sql", "-e", "SELECT v INTO root.plant.press(v) FROM root.rescued.press", *node),
     ):
         done = run_command(*command)
@@ -102,7 +105,7 @@ def test_the_node_that_has_forgotten_writes_stops_and_rejoins(cluster, run_comma
     status = run_command("status", "--check", "--meta", f"{leader.ip}:{leader.meta_port}")
     assert (True, True) == (status.returncode != 0, "rejoin" in status.stdout + status.stderr), status
 
-    done = run_command("rejoin", "-c", str(copied.folder / "conf"))
+    done = run_command("rejoin", "-c", str(copied.directory / "conf"))
     assert 0 == done.returncode, done
     count = run_command("sql", "-e", "SELECT count(v) FROM root.plant.press", "--node", client_address(copied))
     assert "50" in count.stdout, count

@@ -73,7 +73,7 @@ def test_a_dead_node_is_replaced_although_a_removal_waits_for_it(cluster_of, run
     new = cluster.add_node()
     wait_for(lambda: report_of(new), "the new node runs")
 
-    done = run_command("replace", str(old), "-c", str(new.folder / "conf"), "--timeout", "150")
+    done = run_command("replace", str(old), "-c", str(new.directory / "conf"), "--timeout", "150")
 
     assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
     assert 0 == leaving.process.wait(90)

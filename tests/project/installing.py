@@ -15,26 +15,29 @@ PROJECT = Path(__file__).resolve().parents[2]
 PIP = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
 
 
-def build_wheel(folder: Path) -> Path:
-    subprocess.run([*PIP, "wheel", "--no-deps", "-w", folder, PROJECT], check=True)
-    (path,) = folder.glob("*.whl")
+def build_wheel(directory: Path) -> Path:
+    subprocess.run([*PIP, "wheel", "--no-deps", "-w", directory, PROJECT], check=True)
+    (path,) = directory.glob("*.whl")
     return path
 
 
-def install(folder: Path, *arguments: str | Path) -> Path:
-    """Run `pip install` for the environment in a folder, which is made if it is new. Returns its Python."""
-    python = folder / "bin" / "python"
+def install(directory: Path, *arguments: str | Path) -> Path:
+    """Run `pip install` for the environment in a directory, which is made if it is new. Returns its Python."""
+    python = directory / "bin" / "python"
     if not python.exists():
-        venv.create(folder)
+        venv.create(directory)
     subprocess.run([*PIP, "--python", python, "install", "--no-compile", *arguments], check=True)
     return python
 
 
 @contextmanager
-def local_node(command: Path, folder: Path) -> Iterator[tuple[dict, Http]]:
+def local_node(command: Path, directory: Path) -> Iterator[tuple[dict, Http]]:
     """Run `iotdb-cluster local` with one node. Gives what it prints, and its gateway."""
-    arguments = [command, "local", "--nodes", "1", "--dir", folder]
-    with default_ports(), subprocess.Popen(arguments, cwd=folder.parent, stdout=subprocess.PIPE, text=True) as process:
+    arguments = [command, "local", "--nodes", "1", "--dir", directory]
+    with (
+        default_ports(),
+        subprocess.Popen(arguments, cwd=directory.parent, stdout=subprocess.PIPE, text=True) as process,
+    ):
         try:
             printed = json.loads(process.stdout.readline())
             yield printed, Http("http://{ip}:{http_port}".format(**printed["nodes"][0]))

@@ -56,7 +56,7 @@ def examples_of(page: Path) -> list[Example]:
 class Reader:
     """Types examples in a directory that is also the home directory. `actual` replaces addresses and paths in them."""
 
-    folder: Path
+    directory: Path
     actual: Mapping[str, str]
     environment: Mapping[str, str]
 
@@ -82,10 +82,10 @@ class Reader:
 
     def shell(self, code: str) -> str:
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-        environment = {**os.environ, "PATH": path, "HOME": str(self.folder), "TZ": ZONE, **self.environment}
+        environment = {**os.environ, "PATH": path, "HOME": str(self.directory), "TZ": ZONE, **self.environment}
         done = subprocess.run(
             ["bash", "-e", "-o", "pipefail", "-c", code],
-            cwd=self.folder,
+            cwd=self.directory,
             env=environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -97,7 +97,7 @@ class Reader:
         return done.stdout
 
     def _python(self, code: str) -> str:
-        with chdir(self.folder), redirect_stdout(io.StringIO()) as output:
+        with chdir(self.directory), redirect_stdout(io.StringIO()) as output:
             exec(code, {})  # noqa: S102
         return output.getvalue()
 

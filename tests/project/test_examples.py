@@ -20,7 +20,7 @@ def test_the_examples_of_a_page_work(page, tmp_path):
             NODE: client,
             "127.0.0.1:55561": client,
             "http://127.0.0.1:18080": http.url,
-            "/var/lib/iotdb-cluster": str(node.folder),
+            "/var/lib/iotdb-cluster": str(node.directory),
         }
         environment = {"IOTDB_NODE": client, "IOTDB_META": meta, "IOTDB_CLUSTER_SECRET": node.settings.cluster_secret}
         reader = Reader(tmp_path, actual, environment)

@@ -50,7 +50,7 @@ def test_a_python_without_the_libraries_is_told_how_to_get_them(tmp_path: Path) 
     assert f"start-node.sh: {bare}: lacks what a node needs: run '{bare} -m pip install {PROJECT}'" in line
 
 
-def test_a_configuration_folder_that_is_not_there_is_named(tmp_path: Path) -> None:
+def test_a_configuration_directory_that_is_not_there_is_named(tmp_path: Path) -> None:
     line = complaint("start-node.sh", Path(sys.executable), "-c", str(tmp_path / "none"))
     assert f"start-node.sh: {tmp_path / 'none'}: there is no such configuration directory; -c names one" == line
 

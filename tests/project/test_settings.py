@@ -35,15 +35,15 @@ MAX_REMOVED_LOG_SIZE=100000
 """
 
 
-def written(folder: Path, text: str, name: str = "iotdb-cluster.yaml") -> Path:
-    conf = folder / "conf"
+def written(directory: Path, text: str, name: str = "iotdb-cluster.yaml") -> Path:
+    conf = directory / "conf"
     conf.mkdir(exist_ok=True)
     (conf / name).write_text(text)
     return conf
 
 
-def refusal(folder: Path, text: str, name: str = "iotdb-cluster.yaml") -> str:
-    conf = written(folder, text, name)
+def refusal(directory: Path, text: str, name: str = "iotdb-cluster.yaml") -> str:
+    conf = written(directory, text, name)
     with pytest.raises(StartRefused) as caught:
         load(conf)
     message = str(caught.value)
@@ -190,7 +190,7 @@ def test_a_bad_line_of_properties_is_named(tmp_path, text, expected):
     assert expected in refusal(tmp_path, text, "iotdb-cluster.properties")
 
 
-def test_a_folder_without_or_with_two_configurations_is_refused(tmp_path):
+def test_a_directory_without_or_with_two_configurations_is_refused(tmp_path):
     with pytest.raises(StartRefused, match="has neither"):
         load(tmp_path)
     written(tmp_path, "replica_num: 3")
@@ -267,7 +267,7 @@ def test_the_originals_properties_are_taken_as_they_are(tmp_path):
     assert [f"{line}: has no effect here" for line in taken] == sorted(configuration.notices)
 
 
-def test_a_folder_is_counted_from_above_the_configuration_folder(tmp_path):
+def test_a_directory_is_counted_from_above_the_configuration_directory(tmp_path):
     assert str(tmp_path / "disk1" / "n1") == load(written(tmp_path, "data_dir: disk1/n1")).settings.data_dir
     assert "/srv/n1" == load(written(tmp_path, "data_dir: /srv/n1")).settings.data_dir
 

@@ -138,7 +138,7 @@ def test_last_rows_do_not_need_old_files(monkeypatch: pytest.MonkeyPatch) -> Non
         bench.write(
             *(tablet(device, {"x": (DataType.DOUBLE, [1.0])}, [number]) for device in devices[: 2 - number // 8])
         )
-        bench.seal()
+        bench.flush()
     asked: list[tuple[str, ...]] = []
     parts_of = FileSource.parts_of
     monkeypatch.setattr(FileSource, "parts_of", lambda self, names: asked.append(names) or parts_of(self, names))
@@ -175,7 +175,7 @@ def test_sums_beyond_all_numbers_print_no_warning(files: list[list[float]]) -> N
     bench.device("root.sg.d", x=DataType.DOUBLE)
     for first, values in enumerate(files):
         bench.write(tablet("root.sg.d", {"x": (DataType.DOUBLE, values)}, range(first, first + len(values))))
-        bench.seal()
+        bench.flush()
     np.testing.assert_equal(sums_of(bench, ["root.sg.d"]), [sum(map(sum, files))])
 
 
@@ -185,7 +185,7 @@ def test_one_merge_takes_a_limited_number_of_runs(monkeypatch: pytest.MonkeyPatc
     for number, device in enumerate(devices):
         bench.device(device, x=DataType.DOUBLE)
         bench.write(tablet(device, {"x": (DataType.DOUBLE, [number, 0.5])}, [1, 2]))
-    bench.seal()
+    bench.flush()
     merged: list[int] = []
     merge = PartialAggregates.merge
     monkeypatch.setattr(

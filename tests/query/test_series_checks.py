@@ -32,7 +32,7 @@ def test_a_fenced_slot_is_refused_even_if_the_meta_log_is_old() -> None:
     schema = TimeseriesSchema(f"{HERE}.d.s", DataType.INT32)
     slots = HeldSlots([slot_of(HERE)], [HERE].__contains__, lambda: [HERE])
     member: Any = SimpleNamespace(group=7, slots=slots, store=SimpleNamespace(find=lambda path: schema))
-    state = SimpleNamespace(storage_group_of=lambda path: None, moves=MoveBook())
+    state = SimpleNamespace(database_of=lambda path: None, moves=MoveBook())
     node: Any = SimpleNamespace(cluster=Cluster(state))
     clock = MonotonicClock()
 

@@ -48,7 +48,7 @@ from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, LeftM
 from iotdb_cluster.types.membership import Membership
 from tests.sim.group.disk import SimulatedDisk
 
-FOUNDING = EntryId(0, 1)
+BOOTSTRAP = EntryId(0, 1)
 RUN_STEP_MS = 10
 SETTINGS = RaftSettings(
     heartbeat_interval_ms=100,
@@ -120,7 +120,7 @@ class Group:
         *voters: int,
         learners: Iterable[int] = (),
         outside: Iterable[int] = (),
-        founding: bool = False,
+        bootstrap: bool = False,
         settings: RaftSettings = SETTINGS,
         logs: dict[int, list[Entry]] | None = None,
         terms: dict[int, int] | None = None,
@@ -130,14 +130,14 @@ class Group:
         self.now_ms = 10_000
         self.calls: list[Call] = []
         self.membership = members(voters, learners)
-        self.founders = ids(*voters) if founding else frozenset()
+        self.initial_members = ids(*voters) if bootstrap else frozenset()
         self.members: dict[int, Member] = {}
         self.note: Callable[[str, Member, Any], None] = lambda what, member, value: None
         for number in [*voters, *learners]:
             self.add(
                 number,
-                snapshot=BEFORE_FIRST if founding else FOUNDING,
-                membership=None if founding else self.membership,
+                snapshot=BEFORE_FIRST if bootstrap else BOOTSTRAP,
+                membership=None if bootstrap else self.membership,
                 entries=(logs or {}).get(number, []),
                 term=(terms or {}).get(number, 0),
             )
@@ -176,8 +176,8 @@ class Group:
             hard_state=disk.hard_state,
             # Time-outs differ by node and never by chance: the lower number first.
             draw=lambda low, high: min(high, low + 50 * number),
-            founders=self.founders,
-            founded=disk.is_founded or not self.founders,
+            initial_members=self.initial_members,
+            bootstrapped=disk.is_bootstrapped or not self.initial_members,
             mark=disk.mark,
             now_ms=self.now_ms,
             stored_commit_index=disk.commit_index,
@@ -231,7 +231,7 @@ class Group:
                 member.disk.write(effect)
             case Committed(entries):
                 member.applied += entries
-                member.disk.is_founded = True
+                member.disk.is_bootstrapped = True
                 self.note("applies", member, entries)
             case (
                 Accepted()

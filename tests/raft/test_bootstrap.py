@@ -9,7 +9,7 @@ FIRST = (Payload(EntryKind.MEMBERSHIP, members([1, 2, 3]).encode() + b"cluster i
 
 
 def seeds() -> Group:
-    return Group(1, 2, 3, founding=True)
+    return Group(1, 2, 3, bootstrap=True)
 
 
 def test_a_quorum_is_all_seed_nodes() -> None:
@@ -18,7 +18,7 @@ def test_a_quorum_is_all_seed_nodes() -> None:
     group.settle(1, 2)
     assert not group[1].is_leader
     group.elect(1)
-    assert group[1].is_leader and not group[1].is_founded
+    assert group[1].is_leader and not group[1].is_bootstrapped
 
 
 def test_the_leader_takes_the_first_membership_and_nothing_before_or_beside_it() -> None:
@@ -45,7 +45,7 @@ def test_the_first_entry_is_committed_by_all_and_only_then_followed() -> None:
     assert [] == refusals(group.propose(1, "a"))
 
 
-def test_after_the_founding_a_majority_is_enough() -> None:
+def test_after_the_bootstrap_a_majority_is_enough() -> None:
     group = seeds()
     group.elect(1)
     group.step(1, Propose("found", FIRST))
@@ -80,16 +80,16 @@ def test_a_log_with_a_second_entry_proves_the_first_one_committed_after_a_restar
     group.step(1, Propose("found", FIRST))
     group.settle()
     for number in (1, 2, 3):
-        group.members[number].disk.is_founded = False  # nobody remembers but the log
+        group.members[number].disk.is_bootstrapped = False  # nobody remembers but the log
     group.crash(1, 2, 3)
     group.start(2, 3)
-    assert group[2].is_founded
+    assert group[2].is_bootstrapped
     group.elect(2, 2, 3)
     assert group[2].is_leader
 
 
 def test_a_lone_seed_node_that_restarts_behind_its_first_entry_goes_on() -> None:
-    group = Group(1, founding=True)
+    group = Group(1, bootstrap=True)
     group.elect(1)
     group.hold_syncs(1)
     group.step(1, Propose("found", (Payload(EntryKind.MEMBERSHIP, members([1]).encode()),)))

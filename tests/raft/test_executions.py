@@ -8,7 +8,7 @@ from iotdb_cluster.raft.messages import AppendRequest, Verdict, VoteRequest
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, NodeId
 from iotdb_cluster.types.membership import Membership
-from tests.raft.group import FOUNDING, Group, entry, members, refusals
+from tests.raft.group import BOOTSTRAP, Group, entry, members, refusals
 
 
 def change(term: int, index: int, membership: Membership) -> Entry:
@@ -45,7 +45,7 @@ def test_a_member_with_an_old_membership_hears_a_stranger_whose_log_is_newer() -
     log = [*new, change(1, 4, members([1, 4, 5])), entry(1, 5)]
     group = Group(1, 2, 3)
     for number in (4, 5):
-        group.add(number, snapshot=FOUNDING, membership=members([1, 2, 3]), entries=log)
+        group.add(number, snapshot=BOOTSTRAP, membership=members([1, 2, 3]), entries=log)
     group.crash(2, 3, 5)
     assert 4 == elect_somebody(group, 1, 4)
     assert group[1].last_id == group[4].last_id

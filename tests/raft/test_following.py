@@ -7,7 +7,7 @@ from iotdb_cluster.raft.effects import SaveEntries
 from iotdb_cluster.raft.messages import AppendRequest, Heartbeat, HeartbeatAnswer, Verdict
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, NodeId
-from tests.raft.group import FOUNDING, Group, entry
+from tests.raft.group import BOOTSTRAP, Group, entry
 
 OLD = [entry(1, 2, "a"), entry(1, 3, "b"), entry(1, 4, "c")]
 
@@ -47,7 +47,7 @@ def test_a_delayed_append_that_matches_truncates_nothing() -> None:
 
 def test_only_what_is_new_is_saved() -> None:
     group = follower()
-    append(group, FOUNDING, *OLD, entry(2, 5, "d"))
+    append(group, BOOTSTRAP, *OLD, entry(2, 5, "d"))
     assert [(entry(2, 5, "d"),)] == [e.entries for e in group.members[2].of(SaveEntries)]
 
 
@@ -81,7 +81,7 @@ def test_entries_that_are_no_chain_are_refused_as_a_whole(entries: tuple[Entry, 
 
 def test_a_truncation_at_or_below_the_commit_index_stops_the_node() -> None:
     group = follower()
-    append(group, FOUNDING, *OLD)
+    append(group, BOOTSTRAP, *OLD)
     beat(group, 3)
     assert 3 == group[2].commit_index
     with pytest.raises(LogDiverged, match="has committed the entries up to 3"):
@@ -95,21 +95,21 @@ def test_it_never_commits_past_what_it_matched_however_far_the_leader_is() -> No
     group = follower()
     beat(group, 99)
     assert 1 == group[2].commit_index  # its entries may be those of a dead leader
-    append(group, FOUNDING, OLD[0])
+    append(group, BOOTSTRAP, OLD[0])
     assert ["a"] == group.texts(2)
 
 
 def test_it_commits_when_the_match_grows_after_the_heartbeat() -> None:
     group = follower()
     beat(group, 3)
-    append(group, FOUNDING, *OLD)
+    append(group, BOOTSTRAP, *OLD)
     assert ["a", "b"] == group.texts(2)
 
 
 def test_it_commits_when_the_sync_comes_last() -> None:
     group = Group(1, 2, 3)
     group.hold_syncs(2)
-    beat_request = AppendRequest(2, FOUNDING, (entry(2, 2, "a"),))
+    beat_request = AppendRequest(2, BOOTSTRAP, (entry(2, 2, "a"),))
     with pytest.raises(AssertionError, match="has not answered"):
         group.receive(2, beat_request)
     beat(group, 2)
@@ -170,9 +170,9 @@ def test_a_leader_that_it_does_not_know_yet_is_accepted() -> None:
 
 def test_entries_that_the_snapshot_covers_are_skipped() -> None:
     group = follower()
-    append(group, FOUNDING, *OLD)
+    append(group, BOOTSTRAP, *OLD)
     beat(group, 4)
     group.compact(2, 3)
-    assert Verdict.AGREE is append(group, FOUNDING, *OLD, entry(2, 5, "d"))
-    assert Verdict.AGREE is append(group, FOUNDING, OLD[0])
+    assert Verdict.AGREE is append(group, BOOTSTRAP, *OLD, entry(2, 5, "d"))
+    assert Verdict.AGREE is append(group, BOOTSTRAP, OLD[0])
     assert [(4, 1), (5, 2)] == group.positions(2)

@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.raft.effects import ReadConfirmed
 from iotdb_cluster.raft.messages import AppendRequest, Heartbeat, Verdict, VoteRequest
 from iotdb_cluster.types.identity import EntryId, HardState, NodeId
-from tests.raft.group import FOUNDING, Group, entry, members, refusals
+from tests.raft.group import BOOTSTRAP, Group, entry, members, refusals
 
 
 def test_m1_single_server_changes_in_two_terms_do_not_split_the_majorities() -> None:
@@ -53,10 +53,10 @@ def test_f8_an_entry_of_an_old_term_is_not_committed_by_counting() -> None:
 
 def test_v1_a_vote_survives_a_restart() -> None:
     group = Group(1, 2, 3)
-    assert Verdict.AGREE is group.receive(1, VoteRequest(1, NodeId(2), FOUNDING)).verdict
+    assert Verdict.AGREE is group.receive(1, VoteRequest(1, NodeId(2), BOOTSTRAP)).verdict
     group.restart(1)
     assert HardState(1, NodeId(2)) == group[1].hard_state
-    assert Verdict.STALE_TERM is group.receive(1, VoteRequest(1, NodeId(3), FOUNDING)).verdict
+    assert Verdict.STALE_TERM is group.receive(1, VoteRequest(1, NodeId(3), BOOTSTRAP)).verdict
 
 
 def test_d1_a_server_that_comes_back_with_a_high_term_disturbs_nobody() -> None:
@@ -162,7 +162,7 @@ def test_o1_the_term_is_saved_before_the_entries_of_that_term() -> None:
     group = Group(1, 2, 3)
     group.hold_syncs(2)
     with pytest.raises(AssertionError, match="not answered"):
-        group.receive(2, AppendRequest(4, FOUNDING, (entry(4, 2),)))
+        group.receive(2, AppendRequest(4, BOOTSTRAP, (entry(4, 2),)))
     saves = [type(save).__name__ for save in group.members[2].disk.unsynced]
     assert ["SaveHardState", "SaveEntries"] == saves
     group.crash(2)

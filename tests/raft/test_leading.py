@@ -5,7 +5,7 @@ from iotdb_cluster.raft.events import Answered, CallFailed, Propose
 from iotdb_cluster.raft.messages import AppendAnswer, AppendRequest, Heartbeat, HeartbeatAnswer, Verdict
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import EntryId, NodeId
-from tests.raft.group import FOUNDING, Group, entry, members, put, refusals, sent
+from tests.raft.group import BOOTSTRAP, Group, entry, members, put, refusals, sent
 
 
 def led(*voters: int, **options: object) -> Group:
@@ -327,7 +327,7 @@ def test_an_acknowledgement_of_an_earlier_term_counts_no_more() -> None:
     group.elect(1)
     group.propose(1, "b")
     before = group[1].progress[NodeId(2)].match_index
-    longer = AppendRequest(1, FOUNDING, tuple(entry(1, k) for k in range(2, 10)))
+    longer = AppendRequest(1, BOOTSTRAP, tuple(entry(1, k) for k in range(2, 10)))
     group.step(1, Answered(NodeId(2), longer, AppendAnswer(Verdict.AGREE, 1)))
     group.step(1, Answered(NodeId(2), late.message, AppendAnswer(Verdict.AGREE, 1)))
     assert before == group[1].progress[NodeId(2)].match_index

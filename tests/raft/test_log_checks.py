@@ -9,7 +9,7 @@ from iotdb_cluster.raft.events import SnapshotInstalled
 from iotdb_cluster.raft.messages import AppendRequest, Heartbeat, LogCheck, Verdict
 from iotdb_cluster.types.history import HISTORY_MAX_TERMS, TermStart, decode_history, encode_history
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, NodeId
-from tests.raft.group import FOUNDING, Group, entry
+from tests.raft.group import BOOTSTRAP, Group, entry
 
 
 def checked_group() -> Group:
@@ -82,7 +82,7 @@ def test_a_leader_that_stood_still_while_the_majority_went_another_way_stops_nob
     group = checked_group()
     for number in (2, 3):
         group.add(
-            number, snapshot=FOUNDING, membership=group.membership, entries=[entry(1, 2), entry(1, 3), entry(1, 4)]
+            number, snapshot=BOOTSTRAP, membership=group.membership, entries=[entry(1, 2), entry(1, 3), entry(1, 4)]
         )
         group[number].begin_log_checks()
     group[1].progress[NodeId(3)].require_check()

@@ -2,7 +2,7 @@
 
 from iotdb_cluster.raft.messages import Verdict, VoteRequest
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, NodeId
-from tests.raft.group import FOUNDING, Group, entry, members
+from tests.raft.group import BOOTSTRAP, Group, entry, members
 
 MARK = LeftMark(HardState(4, NodeId(2)), EntryId(3, 7))
 
@@ -36,7 +36,7 @@ def test_it_does_not_campaign_until_its_log_reaches_the_mark() -> None:
     for last, may in ((6, False), (7, True)):
         group = Group(1, 2, 3)
         log = [entry(3, k) for k in range(2, last + 1)]
-        group.add(3, snapshot=FOUNDING, membership=members([1, 2, 3]), entries=log, mark=MARK)
+        group.add(3, snapshot=BOOTSTRAP, membership=members([1, 2, 3]), entries=log, mark=MARK)
         group.wait(5_000, 3)
         assert may is bool(group.calls)
 

@@ -11,7 +11,7 @@ from tests.raft.group import Group, entry, ids, members
 LONG = EntryId(9, 99)
 """A log that is newer than any here."""
 FIRST = EntryId(0, 1)
-"""A log that holds nothing but the founding membership."""
+"""A log that holds nothing but the bootstrap membership."""
 
 
 def ask(

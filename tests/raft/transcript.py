@@ -36,7 +36,7 @@ from iotdb_cluster.raft.messages import AppendRequest, Heartbeat, TimeoutNow, Vo
 from tests.raft.group import SETTINGS, Group, Member, members
 from tests.sim import words
 
-FOLDER = Path(__file__).parent / "transcripts"
+DIRECTORY = Path(__file__).parent / "transcripts"
 KINDS = {"vote": VoteRequest, "append": AppendRequest, "heartbeat": Heartbeat, "now": TimeoutNow}
 
 
@@ -179,7 +179,7 @@ def _halves(names: tuple[str, ...]) -> tuple[list[int], list[int]]:
 
 def main(paths: list[str]) -> None:
     """Write the results of these transcripts anew."""
-    for path in [Path(name) for name in paths] or sorted(FOLDER.glob("*.txt")):
+    for path in [Path(name) for name in paths] or sorted(DIRECTORY.glob("*.txt")):
         path.write_text(Transcript().run(path.read_text()))
 
 

@@ -30,10 +30,10 @@ class Failure(Exception):
     """A scenario that failed. The text is the whole report."""
 
 
-def play(steps: Sequence[Step], cluster: Cluster, storage_groups: tuple[str, ...]) -> tuple[int, str] | None:
+def play(steps: Sequence[Step], cluster: Cluster, databases: tuple[str, ...]) -> tuple[int, str] | None:
     """Play the steps on an empty cluster. Returns the number of the first step that fails, and why, or None."""
-    cluster.clear(storage_groups)
-    database = Database(storage_groups)
+    cluster.clear(databases)
+    database = Database(databases)
     for number, step in enumerate(steps):
         step.apply(database)
         try:
@@ -43,7 +43,7 @@ def play(steps: Sequence[Step], cluster: Cluster, storage_groups: tuple[str, ...
     return None
 
 
-def play_seeds(seeds: Iterator[int], folder: Path) -> Counter[type[Step]]:
+def play_seeds(seeds: Iterator[int], directory: Path) -> Counter[type[Step]]:
     """Play the scenario of each seed and count their steps by type. Raises `Failure` at the first wrong answer."""
     played: Counter[type[Step]] = Counter()
     with ExitStack() as running:
@@ -52,24 +52,24 @@ def play_seeds(seeds: Iterator[int], folder: Path) -> Counter[type[Step]]:
             # All scenarios begin with the same number of nodes.
             if cluster is None or cluster.has_grown:
                 running.close()
-                cluster = running.enter_context(Cluster(folder / str(seed)))
-            storage_groups = cluster.storage_groups()
-            steps = scenario(seed, storage_groups)
-            failed = play(steps, cluster, storage_groups)
+                cluster = running.enter_context(Cluster(directory / str(seed)))
+            databases = cluster.databases()
+            steps = scenario(seed, databases)
+            failed = play(steps, cluster, databases)
             if failed is not None:
-                raise Failure(report(seed, steps[: failed[0] + 1], failed[1], cluster, storage_groups))
+                raise Failure(report(seed, steps[: failed[0] + 1], failed[1], cluster, databases))
             played.update(type(step) for step in steps)
     return played
 
 
-def report(seed: int, steps: Sequence[Step], error: str, cluster: Cluster, storage_groups: tuple[str, ...]) -> str:
+def report(seed: int, steps: Sequence[Step], error: str, cluster: Cluster, databases: tuple[str, ...]) -> str:
     """What failed, the shortest steps that still fail, and how to replay them."""
     last_error = error
 
     def fails(fewer: Sequence[Step]) -> bool:
         nonlocal last_error
         try:
-            failed = play(fewer, cluster, storage_groups)
+            failed = play(fewer, cluster, databases)
         except Mistake:
             return False  # a step needs one that was left out
         if failed is None or failed[0] != len(fewer) - 1:
@@ -82,7 +82,7 @@ def report(seed: int, steps: Sequence[Step], error: str, cluster: Cluster, stora
     if len(short) == len(steps):
         lines.append("It did not fail again with fewer steps.")
     else:
-        used = [group for group in storage_groups if any(group in str(step) for step in short)]
+        used = [group for group in databases if any(group in str(step) for step in short)]
         lines += ["The shortest scenario that still fails:", *(f"  SET STORAGE GROUP TO {group}" for group in used)]
         lines += [*(f"  {step}" for step in short), last_error]
     return "\n".join([*lines, "", f"To replay it: make random-sql SEED={seed}"])
@@ -98,9 +98,9 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=1)
     arguments = parser.parse_args()
     seeds = iter(range(arguments.first, arguments.first + arguments.scenarios))
-    with tempfile.TemporaryDirectory(prefix="random-sql-") as folder:
+    with tempfile.TemporaryDirectory(prefix="random-sql-") as directory:
         try:
-            played = play_seeds(seeds if arguments.seed is None else iter([arguments.seed]), Path(folder))
+            played = play_seeds(seeds if arguments.seed is None else iter([arguments.seed]), Path(directory))
         except Failure as failure:
             print(failure)
             return 1

@@ -47,10 +47,10 @@ class Refused(Exception):
 
 
 class Cluster:
-    """Three node processes in a folder, more after `grow`; a context manager."""
+    """Three node processes in a directory, more after `grow`; a context manager."""
 
-    def __init__(self, folder: Path) -> None:
-        self._local = LocalCluster.open(folder, node_count=NODES, settings=SETTINGS)
+    def __init__(self, directory: Path) -> None:
+        self._local = LocalCluster.open(directory, node_count=NODES, settings=SETTINGS)
         self._connections: dict[int, tuple[ExitStack, LoggedIn]] = {}
         self._sessions: dict[tuple[int, str], Session] = {}
         self._used: set[str] = set()
@@ -69,7 +69,7 @@ class Cluster:
     def has_grown(self) -> bool:
         return len(self._local.nodes) > NODES
 
-    def storage_groups(self) -> tuple[str, ...]:
+    def databases(self) -> tuple[str, ...]:
         """A name for each data group: where a name falls depends on the ports, so they are looked for.
 
         The names are new, because one that was spread stays so after it is dropped.
@@ -82,14 +82,14 @@ class Cluster:
         self._used.update(found)
         return tuple(found)
 
-    def clear(self, storage_groups: tuple[str, ...]) -> None:
-        """Nothing but these storage groups, empty, and new sessions: a scenario may have set their time zones."""
+    def clear(self, databases: tuple[str, ...]) -> None:
+        """Nothing but these databases, empty, and new sessions: a scenario may have set their time zones."""
         for node in range(len(self._local.nodes)):
             self._disconnect(node)
         there = [cells[0] for _, cells in self.ask("SHOW STORAGE GROUP").rows]
         if there:
             self.do(f"DELETE STORAGE GROUP {', '.join(there)}")
-        for group in storage_groups:
+        for group in databases:
             self.do(f"SET STORAGE GROUP TO {group}")
 
     # ---- doing

@@ -31,17 +31,17 @@ class Series:
 class Database:
     """All series in the order of their creation, by path."""
 
-    def __init__(self, storage_groups: tuple[str, ...]) -> None:
+    def __init__(self, databases: tuple[str, ...]) -> None:
         self.series: dict[str, Series] = {}
-        self.expired: dict[str, int | None] = dict.fromkeys(storage_groups)
-        """For each storage group the last time that has outlived its time to live."""
+        self.expired: dict[str, int | None] = dict.fromkeys(databases)
+        """For each database the last time that has outlived its time to live."""
         self.spread: set[str] = set()
 
-    def storage_group_of(self, path: str) -> str:
+    def database_of(self, path: str) -> str:
         return next(group for group in self.expired if is_at_or_below(path, group))
 
     def matching(self, pattern: str) -> list[Series]:
-        """By storage group, by device if that is spread, then by creation.
+        """By database, by device if that is spread, then by creation.
 
         `*` is one node; a pattern that ends above a series means all below.
         """
@@ -55,7 +55,7 @@ class Database:
         return sorted(found, key=self._place)
 
     def _place(self, series: Series) -> tuple[str, list[str]]:
-        group = self.storage_group_of(series.path)
+        group = self.database_of(series.path)
         return group, series.device.split(".") if group in self.spread else []
 
     def create(self, path: str, data_type: str) -> None:
@@ -68,7 +68,7 @@ class Database:
         series = self.series.get(path)
         if series is None or series.data_type != data_type:
             raise Mistake(f"there is no series {path} of type {data_type}")
-        expired = self.expired[self.storage_group_of(path)]
+        expired = self.expired[self.database_of(path)]
         if expired is None or time > expired:
             series.points[time] = value
 
@@ -88,11 +88,11 @@ class Database:
         for series in found:
             del self.series[series.path]
 
-    def expire(self, storage_group: str, last: int | None) -> None:
+    def expire(self, database: str, last: int | None) -> None:
         """Points up to `last` are gone for ever, and not taken until that is taken back by None."""
-        self.expired[storage_group] = last
+        self.expired[database] = last
         for series in self.series.values():
-            if last is not None and is_at_or_below(series.path, storage_group):
+            if last is not None and is_at_or_below(series.path, database):
                 series.points = {time: value for time, value in series.points.items() if time > last}
 
 

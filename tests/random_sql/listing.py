@@ -27,7 +27,7 @@ def rows_of(listing: Listing, database: Database) -> list[list[Any]]:
     match listing.kind:
         case "SHOW TIMESERIES":
             return sorted(
-                [one.path, database.storage_group_of(one.path), one.data_type, "PLAIN", "SNAPPY"] for one in series
+                [one.path, database.database_of(one.path), one.data_type, "PLAIN", "SNAPPY"] for one in series
             )
         case "SHOW DEVICES":
             depth = listing.path.count(".")
@@ -38,7 +38,7 @@ def rows_of(listing: Listing, database: Database) -> list[list[Any]]:
             assert level is not None
             counts = Counter(_cut(one.path, level) for one in series if one.path.count(".") >= level)
             return sorted([name, str(count)] for name, count in counts.items())
-    # Nodes of the tree: storage groups without series are some, too.
+    # Nodes of the tree: databases without series are some, too.
     nodes = [one.path for one in series] + [
         group for group in database.expired if f"{group}.".startswith(f"{listing.path}.")
     ]

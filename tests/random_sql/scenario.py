@@ -49,17 +49,17 @@ QUESTIONS = 12
 SENTENCES = 60
 
 
-def scenario(seed: int, storage_groups: tuple[str, ...]) -> list[Step]:
-    """The same steps for the same seed, whatever the names of the storage groups are."""
-    return list(_Scenario(seed, storage_groups).steps())
+def scenario(seed: int, databases: tuple[str, ...]) -> list[Step]:
+    """The same steps for the same seed, whatever the names of the databases are."""
+    return list(_Scenario(seed, databases).steps())
 
 
 class _Scenario:
-    def __init__(self, seed: int, storage_groups: tuple[str, ...]) -> None:
+    def __init__(self, seed: int, databases: tuple[str, ...]) -> None:
         self._draw = random.Random(seed)
-        self._database = Database(storage_groups)
-        self._groups = storage_groups
-        self._devices = tuple(f"{group}.{device}" for group in storage_groups for device in DEVICES)
+        self._database = Database(databases)
+        self._groups = databases
+        self._devices = tuple(f"{group}.{device}" for group in databases for device in DEVICES)
         self._eras = ERAS if self._draw.random() < 0.4 else ERAS[:1]
         self._has_event = self._draw.random()
         self._is_flushed = self._draw.random() < 0.25

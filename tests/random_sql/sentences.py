@@ -85,10 +85,10 @@ _BRACKETS = str.maketrans("{}", "[]")
 class Sentences:
     """Draws sentences over paths that exist."""
 
-    def __init__(self, draw: random.Random, series: tuple[str, ...], storage_groups: tuple[str, ...]) -> None:
+    def __init__(self, draw: random.Random, series: tuple[str, ...], databases: tuple[str, ...]) -> None:
         self._draw = draw
-        paths = [*series, *storage_groups, *(path.rpartition(".")[0] for path in series), "root.none.d.s"]
-        wild = [f"{group}.{below}" for group in ("root", *storage_groups) for below in ("*", "**", "*.d1.s1")]
+        paths = [*series, *databases, *(path.rpartition(".")[0] for path in series), "root.none.d.s"]
+        wild = [f"{group}.{below}" for group in ("root", *databases) for below in ("*", "**", "*.d1.s1")]
         self._rules = {name: ways.split("|") for name, ways in RULES.items()} | {
             "path": paths,
             "pattern": [*paths, *wild, "root"],

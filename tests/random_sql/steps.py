@@ -110,16 +110,16 @@ class Drop:
 class Expire:
     """A time to live by which everything before a time has expired; None ends it."""
 
-    storage_group: str
+    database: str
     before: int | None
 
     def __str__(self) -> str:
         if self.before is None:
-            return f"UNSET TTL TO {self.storage_group}"
-        return f"SET TTL TO {self.storage_group} {int(time.time() * 1000) - self.before}"
+            return f"UNSET TTL TO {self.database}"
+        return f"SET TTL TO {self.database} {int(time.time() * 1000) - self.before}"
 
     def apply(self, database: Database) -> None:
-        database.expire(self.storage_group, self.before)
+        database.expire(self.database, self.before)
 
     def play(self, cluster: Cluster, database: Database) -> None:
         cluster.do(str(self))
@@ -159,7 +159,7 @@ class Restart:
 
 @dataclass(frozen=True)
 class Grow:
-    """A node joins the cluster; storage groups move to it while the next steps are under way."""
+    """A node joins the cluster; databases move to it while the next steps are under way."""
 
     def __str__(self) -> str:
         return "a node is added"
@@ -173,18 +173,18 @@ class Grow:
 
 @dataclass(frozen=True)
 class Spread:
-    """A storage group gets another number of data groups; its buckets move while the next steps are under way."""
+    """A database gets another number of data groups; its buckets move while the next steps are under way."""
 
-    storage_group: str
+    database: str
     groups: int
 
     def __str__(self) -> str:
-        return f"ALTER DATABASE {self.storage_group} WITH DATA_REGION_GROUP_NUM={self.groups}"
+        return f"ALTER DATABASE {self.database} WITH DATA_REGION_GROUP_NUM={self.groups}"
 
     def apply(self, database: Database) -> None:
-        if self.groups == 1 and self.storage_group not in database.spread:
-            raise Mistake(f"{self.storage_group} is in one group already")
-        database.spread.add(self.storage_group)
+        if self.groups == 1 and self.database not in database.spread:
+            raise Mistake(f"{self.database} is in one group already")
+        database.spread.add(self.database)
 
     def play(self, cluster: Cluster, database: Database) -> None:
         cluster.spread(str(self))

@@ -8,7 +8,7 @@ from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.types.identity import EntryId, HardState, NodeId
 from iotdb_cluster.types.membership import Membership
 
-FOUNDING = EntryId(0, 1)
+BOOTSTRAP = EntryId(0, 1)
 SETTINGS = RaftSettings()
 
 
@@ -18,10 +18,10 @@ class Group:
     def __init__(self, *voters: int) -> None:
         self.now_ms = 0
         self.silent: set[int] = set()
-        self.founding = Membership(frozenset(NodeId(voter) for voter in voters))
+        self.bootstrap = Membership(frozenset(NodeId(voter) for voter in voters))
         self.rafts: dict[int, Raft] = {}
         for voter in voters:
-            self.add(voter, RaftLog(snapshot=FOUNDING, snapshot_membership=self.founding))
+            self.add(voter, RaftLog(snapshot=BOOTSTRAP, snapshot_membership=self.bootstrap))
 
     def add(self, node: int, log: RaftLog | None = None) -> None:
         """A new replica, empty unless it comes with a log."""

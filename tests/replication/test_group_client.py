@@ -97,7 +97,7 @@ def test_the_last_moment_of_a_deadline_makes_no_healthy_member_silent():
         me=ME,
         clock=clock,
         peers=SimpleNamespace(propose=propose),
-        directory=SimpleNamespace(find={node.identifier: node for node in OTHERS}.get),
+        address_book=SimpleNamespace(find={node.identifier: node for node in OTHERS}.get),
         is_closing=False,
     )
     reach = Reach(context, lambda group: OTHERS, lambda group: None, lambda node: False)

@@ -23,7 +23,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
-FOUNDERS = [Node(f"10.0.0.{number}", 9003, NodeId(number), 40010) for number in (1, 2, 3)]
+INITIAL_MEMBERS = [Node(f"10.0.0.{number}", 9003, NodeId(number), 40010) for number in (1, 2, 3)]
 NEW = Node("10.0.0.9", 9003, NodeId(9), 40010)
 OTHER_WITH_ITS_IDENTIFIER = Node("10.0.0.8", 9003, NEW.identifier, 40010)
 
@@ -41,7 +41,7 @@ def is_removed(roster: Roster) -> Roster:
 
 def arrives(roster: Roster) -> Roster:
     """It became a voter of the meta group, and has its place on the ring."""
-    voters = frozenset(node.identifier for node in [*FOUNDERS, NEW])
+    voters = frozenset(node.identifier for node in [*INITIAL_MEMBERS, NEW])
     return roster.after_membership(Membership(voters), 5)
 
 
@@ -49,8 +49,8 @@ class Asked:
     """The node that is asked; its meta log brings one of `news` with each look at it, and time is over behind them."""
 
     def __init__(self, *news: Change, refusal: Exception | None = None) -> None:
-        table = PartitionTable.initial(FOUNDERS, replica_num=3, slot_count=30)
-        self.roster: Roster | None = Roster.founded(table)
+        table = PartitionTable.initial(INITIAL_MEMBERS, replica_num=3, slot_count=30)
+        self.roster: Roster | None = Roster.bootstrapped(table)
         self.entered = 0
         self.missed: Change = lambda roster: roster
         """What the meta log has and this node has not applied yet."""
@@ -124,8 +124,8 @@ def test_a_node_that_is_removed_before_its_entry_is_seen_here_keeps_asking() -> 
 def test_a_node_that_leaves_before_it_has_arrived_keeps_asking() -> None:
     asked = Asked()
     assert asked.roster is not None
-    founders = frozenset(node.identifier for node in FOUNDERS)
-    learns = joins(asked.roster).after_membership(Membership(founders, frozenset({NEW.identifier})), 5)
+    initial_members = frozenset(node.identifier for node in INITIAL_MEMBERS)
+    learns = joins(asked.roster).after_membership(Membership(initial_members, frozenset({NEW.identifier})), 5)
     asked.roster = is_removed(learns)
     assert {NEW.identifier} == asked.roster.leaving
     assert ASK_AGAIN == asked.add()

@@ -1,6 +1,6 @@
 """Writes, from any node to the groups that own them.
 
-Plans over patterns reach every storage group that was acknowledged before, whatever this node has heard of it."""
+Plans over patterns reach every database that was acknowledged before, whatever this node has heard of it."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -21,7 +21,7 @@ from iotdb_cluster.errors import (
     StatusCode,
     StorageGroupUnknown,
 )
-from iotdb_cluster.metagroup.bootstrap import Founding
+from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable
@@ -54,12 +54,12 @@ LATER = "root.later"
 
 
 class OneNode:
-    """A node that leads everything, and whose meta member lags behind by one storage group."""
+    """A node that leads everything, and whose meta member lags behind by one database."""
 
     def __init__(self) -> None:
         table = PartitionTable.initial([ME], replica_num=1)
-        founding = Founding(bytes(16), 2333, table).payload()
-        self.state, _ = MetaState().apply(Entry(1, 1, founding.kind, founding.body))
+        bootstrap = Bootstrap(bytes(16), 2333, table).payload()
+        self.state, _ = MetaState().apply(Entry(1, 1, bootstrap.kind, bootstrap.body))
         self.plans: list[bytes] = []
         self.catch_ups = 0
         self.fault: Exception | None = None
@@ -87,7 +87,7 @@ class OneNode:
         self.catch_ups += 1
         if self.fault is not None:
             raise self.fault
-        if self.state.storage_group_of(LATER) is None:
+        if self.state.database_of(LATER) is None:
             self.apply(LATER)
 
     async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
@@ -107,22 +107,22 @@ class OneNode:
         drive(self.writes.execute(PlanKind.DELETE, path, plan, Deadline.after(clock, deadline_ms)), clock)
 
 
-def test_no_storage_group_is_created_above_one_that_this_node_does_not_know_yet() -> None:
+def test_no_database_is_created_above_one_that_this_node_does_not_know_yet() -> None:
     node = OneNode()
     clock = MonotonicClock()
     plan = encode_plan(InsertPlan(1, f"{LATER}.b.d", ("s",), ("1",)))
     drive(node.writes.execute(PlanKind.INSERT, f"{LATER}.b.d", plan, Deadline.after(clock, 1_000)), clock)
-    assert [plan] == node.plans, "nothing but the row itself: the storage group was there"
+    assert [plan] == node.plans, "nothing but the row itself: the database was there"
 
 
 @pytest.mark.parametrize("path", ["root.*.d.s", "root", "root.later.d.s"])
-def test_a_delete_reaches_a_storage_group_that_this_node_does_not_know_yet(path: str) -> None:
+def test_a_delete_reaches_a_database_that_this_node_does_not_know_yet(path: str) -> None:
     node = OneNode()
     node.delete(path)
     assert 1 == len(node.plans)
 
 
-def test_below_a_storage_group_that_is_known_nobody_is_asked() -> None:
+def test_below_a_database_that_is_known_nobody_is_asked() -> None:
     node = OneNode()
     node.apply("root.known")
     node.delete("root.known.*.s")
@@ -215,7 +215,7 @@ def test_what_another_node_has_not_begun_is_brought_to_the_next_leader(answer: s
 
 
 @pytest.mark.parametrize("begun", [0, 1, 2])
-def test_a_storage_group_that_is_deleted_in_part_is_not_said_to_be_untouched(begun: int) -> None:
+def test_a_database_that_is_deleted_in_part_is_not_said_to_be_untouched(begun: int) -> None:
     node = OneNode()
     node.apply("root.known")
     node.fails_after = begun
@@ -227,7 +227,7 @@ def test_a_storage_group_that_is_deleted_in_part_is_not_said_to_be_untouched(beg
     assert [plan] * begun == node.plans
 
 
-def test_a_delete_over_several_storage_groups_is_one_plan_for_each() -> None:
+def test_a_delete_over_several_databases_is_one_plan_for_each() -> None:
     node = OneNode()
     node.apply("root.known")
     node.apply("root.more")
@@ -261,7 +261,7 @@ def test_rows_of_a_device_follow_its_slot_in_their_order() -> None:
     assert [3, 1, 2] == node.taken
 
 
-def test_the_rows_of_all_storage_groups_of_a_data_group_travel_together(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_rows_of_all_databases_of_a_data_group_travel_together(monkeypatch: pytest.MonkeyPatch) -> None:
     node, clock = OneNode(), MonotonicClock()
     calls: list[int] = []
     execute = node.execute
@@ -277,7 +277,7 @@ def test_the_rows_of_all_storage_groups_of_a_data_group_travel_together(monkeypa
 
 
 class Unwritten(OneNode):
-    """Its data group does not know a storage group until the first series are created in it."""
+    """Its data group does not know a database until the first series are created in it."""
 
     is_known = False
 

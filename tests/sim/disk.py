@@ -1,8 +1,9 @@
 """A disk in memory that loses, tears and damages what a real one may lose, tear and damage; everything from a seed.
 
 What was written and not synced is visible to the running process and lost, wholly or in part, in a power cut. The same
-holds for a rename or a removal before its folder is synced. `step` names are the durable steps of fault scenario 14 in
-docs/internals/testing.md: `write`, `sync`, `rename`, `remove`, `truncate`, `sync_folder`, each `before_` and `after_`.
+holds for a rename or a removal before its directory is synced. `step` names are the durable steps of fault scenario 14
+in docs/internals/testing.md: `write`, `sync`, `rename`, `remove`, `truncate`, `sync_directory`, each `before_` and
+`after_`.
 """
 
 import copy
@@ -152,7 +153,7 @@ class SimDisk:
     """`types.disk.Disk` in memory.
 
     `on_step(step, path)` is called at every durable step and may raise `SimulatedCrash`; `on_sync(path, bytes)` is told
-    how much a sync has to write, so that it can take virtual time. A folder is there as long as a file is in it.
+    how much a sync has to write, so that it can take virtual time. A directory is there as long as a file is in it.
     """
 
     def __init__(self, random: Random, *, capacity_bytes: int = 1 << 40) -> None:
@@ -166,7 +167,7 @@ class SimDisk:
         self.on_sync: Callable[[str, int], None] | None = None
         self._random = random
         self._files: dict[str, _File] = {}
-        # What each name stood for before changes whose folder is not synced yet, oldest first.
+        # What each name stood for before changes whose directory is not synced yet, oldest first.
         self._unsynced_names: list[dict[str, _File | None]] = []
         self._crash_at: int | None = None
         self._refusals: list[tuple[str, str]] = []
@@ -176,7 +177,7 @@ class SimDisk:
     def crash(self, *, power_loss: bool = True) -> None:
         """The process ends. With `power_loss` the machine does, and takes along what was not synced.
 
-        Without, everything written is there, and durable, since opening a folder syncs it (`RealDisk`); only what a
+        Without, everything written is there, and durable, since opening a directory syncs it (`RealDisk`); only what a
         failed sync was for still waits to be lost.
         """
         self.life += 1
@@ -248,13 +249,13 @@ class SimDisk:
 
     # -- the protocol --------------------------------------------------------------------------------------------------
 
-    def list_folder(self, path: str) -> list[str]:
-        """Names in a folder, sorted; empty when there is no such folder. `""` is the node's folder itself."""
+    def list_directory(self, path: str) -> list[str]:
+        """Names in a directory, sorted; empty when there is no such directory. `""` is the node's directory itself."""
         prefix = checked_path(path) + "/" if path else ""
         return sorted({name[len(prefix) :].split("/")[0] for name in self._files if name.startswith(prefix)})
 
     def exists(self, path: str) -> bool:
-        """True for a file or folder."""
+        """True for a file or directory."""
         return checked_path(path) in self._files or any(name.startswith(path + "/") for name in self._files)
 
     def size(self, path: str) -> int:
@@ -276,7 +277,7 @@ class SimDisk:
         return BytesIO(self.read(path))
 
     def append(self, path: str, *, truncate_to: int | None = None) -> SimAppendFile:
-        """Open for appending; a new file is durably in its folder when this returns."""
+        """Open for appending; a new file is durably in its directory when this returns."""
         file = self._files.get(checked_path(path))
         if file is None:
             file = _File()
@@ -329,8 +330,8 @@ class SimDisk:
         if checked_path(path) in self._files:
             self._remove([path])
 
-    def remove_folder(self, path: str) -> None:
-        """Remove a folder with everything in it; a crash half way leaves some of it."""
+    def remove_directory(self, path: str) -> None:
+        """Remove a directory with everything in it; a crash half way leaves some of it."""
         inside = [name for name in sorted(self._files) if name.startswith(checked_path(path) + "/")]
         if inside:
             self._remove(inside)
@@ -391,9 +392,9 @@ class SimDisk:
         self._sync_names(paths[0])
 
     def _sync_names(self, path: str) -> None:
-        self.step("before_sync_folder", path)
+        self.step("before_sync_directory", path)
         self._unsynced_names.clear()
-        self.step("after_sync_folder", path)
+        self.step("after_sync_directory", path)
 
     def _remember(self, change: dict[str, _File | None]) -> None:
         """Change what names stand for, for now."""

@@ -17,7 +17,7 @@ CLUSTER_SEEDS = {
     721: "the same",
     376: "a query that arrived 13 s late opened a reader just before the readers were counted",
     256: "a node that was removed while it joined took a new identifier and came back; the watch lost sight of its log",
-    296: "a founder of a new group was removed before it had founded it, and the group never had a majority",
+    296: "an initial member was removed before it had bootstrapped its group, which then never had a majority",
     491: "many unknown writes: the search for an order ran out of its budget",
     544: "a node that had not learned of its removal asked seed nodes that were all removed: nobody corrected its list",
     8: "a removal waited for a dead node, too few stayed to remove that one, and no new node could join meanwhile",

@@ -68,7 +68,7 @@ def test_an_old_copy_of_a_disk_is_refused_by_whoever_knows_of_a_later_start() ->
     scene.write_everywhere()
 
 
-def test_a_power_cut_anywhere_in_the_first_start_leaves_a_folder_that_starts() -> None:
+def test_a_power_cut_anywhere_in_the_first_start_leaves_a_directory_that_starts() -> None:
     cuts = 0
     for step in range(0, 45, 4):
         scene = Scene(nodes=1, seed=f"first start {step}")
@@ -78,7 +78,7 @@ def test_a_power_cut_anywhere_in_the_first_start_leaves_a_folder_that_starts() -
         scene.run_ms(3_000)
         cuts += not node.is_alive
         node.start()
-        scene.run_until(scene._objection_to_founding, 60_000, "the cluster is not founded")
+        scene.run_until(scene._objection_to_bootstrap, 60_000, "the cluster is not bootstrapped")
         scene.settle()
         scene.write_everywhere()
     assert cuts >= 5
@@ -93,9 +93,9 @@ def test_seed_lists_that_differ_found_no_second_cluster() -> None:
         node.may_be_refused = True
         node.start()
     scene.run_ms(30_000)
-    founded = [node for node in scene.nodes if node.is_alive and node.node.cluster.state.is_founded]
-    assert scene.nodes[:3] == founded
-    assert 1 == len({node.node.cluster.state.cluster_id for node in founded})
+    bootstrapped = [node for node in scene.nodes if node.is_alive and node.node.cluster.state.is_bootstrapped]
+    assert scene.nodes[:3] == bootstrapped
+    assert 1 == len({node.node.cluster.state.cluster_id for node in bootstrapped})
 
 
 def test_seed_lists_of_which_none_is_agreed_on_found_nothing() -> None:
@@ -105,30 +105,30 @@ def test_seed_lists_of_which_none_is_agreed_on_found_nothing() -> None:
         node.settings = replace(node.settings, seed_nodes=",".join(f"{host}:9003:40010" for host in seeds))
         node.start()
     scene.run_ms(30_000)
-    assert not any(node.node.cluster.state.is_founded for node in scene.nodes)
+    assert not any(node.node.cluster.state.is_bootstrapped for node in scene.nodes)
 
 
-def test_a_seed_that_loses_its_disk_before_the_founding_makes_no_second_leader() -> None:
+def test_a_seed_that_loses_its_disk_before_the_bootstrap_makes_no_second_leader() -> None:
     # "seed wiped after voting": until the first membership is committed a quorum is all seed nodes
     for seed in range(6):
-        scene = Scene(seed=f"founding/{seed}")
+        scene = Scene(seed=f"bootstrap/{seed}")
         for node in scene.nodes:
             node.start()
         moment = Random(f"moment/{seed}").randint(0, 2_500)
         scene.run_ms(moment)
         victim = scene.nodes[seed % 3]
-        if any(node.node.cluster.state.is_founded for node in scene.nodes):
+        if any(node.node.cluster.state.is_bootstrapped for node in scene.nodes):
             continue
         scene.wipe(victim)
         victim.may_be_refused = True
         victim.start()
         scene.run_ms(20_000)
-        founded = {
+        bootstrapped = {
             node.node.cluster.state.cluster_id
             for node in scene.nodes
-            if node.is_alive and node.node.cluster.state.is_founded
+            if node.is_alive and node.node.cluster.state.is_bootstrapped
         }
-        assert len(founded) <= 1
+        assert len(bootstrapped) <= 1
 
 
 def test_a_follower_that_restarts_in_an_idle_group_serves_strong_reads() -> None:
@@ -137,7 +137,7 @@ def test_a_follower_that_restarts_in_an_idle_group_serves_strong_reads() -> None
     scene.write_everywhere()
     scene.settle()
     series = scene.space.series[0][0]
-    found = scene.members_of(scene.space.storage_group_of(series))
+    found = scene.members_of(scene.space.database_of(series))
     assert found is not None
     for node in scene.nodes:
         node.crash(power_loss=True)
@@ -167,7 +167,7 @@ def test_the_newest_data_log_and_the_newest_meta_log_on_different_nodes_elect_so
     # `three` misses entries of the meta group, `two` those of the data groups.
     scene.network.split([three.place], [one.place, two.place])
     scene.run_ms(3_000)
-    assert scene.do(lambda client: client.make_storage_group("root.only_meta")) in (True, False)
+    assert scene.do(lambda client: client.make_database("root.only_meta")) in (True, False)
     scene.network.heal()
     scene.network.split([two.place], [one.place, three.place])
     scene.run_ms(100)
@@ -182,7 +182,7 @@ def test_a_cut_off_leader_serves_no_strong_read() -> None:
     scene = Scene().boot()
     scene.write_everywhere()
     series = scene.space.series[0][0]
-    found = scene.members_of(scene.space.storage_group_of(series))
+    found = scene.members_of(scene.space.database_of(series))
     assert found is not None
     group = next(g for g in scene.data_groups() if g == found[0].identifier)
     leader = scene.leader(group)
@@ -324,7 +324,7 @@ def test_a_follower_whose_disk_is_full_stays_behind_and_catches_up_by_itself() -
 
 
 def test_a_mid_read_counts_entries_whose_commit_the_follower_has_not_heard_of() -> None:
-    scene = Scene(heartbeat_interval_ms=200, storage_groups=1).boot()
+    scene = Scene(heartbeat_interval_ms=200, databases=1).boot()
     scene.write_everywhere()
     scene.settle()
 
@@ -365,12 +365,12 @@ def test_without_a_quorum_of_disks_with_room_writes_are_refused_and_deletes_go_o
         if node is not roomy:
             node.fill_disk()
     scene.run_ms(3_000)
-    for storage_group in scene.space.storage_groups:
-        refused = scene.do(lambda client, group=storage_group: client.insert_row(group))
+    for database in scene.space.databases:
+        refused = scene.do(lambda client, group=database: client.insert_row(group))
         assert refused is not None
         assert Fate.REFUSED is refused.fate
         assert "503" in refused.answer
-        assert scene.read(roomy, f"{scene.space.device(storage_group)}.{scene.space.measurements[0][0]}") is not None
+        assert scene.read(roomy, f"{scene.space.device(database)}.{scene.space.measurements[0][0]}") is not None
     deleted = scene.do(lambda client: client.delete())
     assert deleted is not None
     assert deleted.fate is Fate.ACKED or "301" in deleted.answer
@@ -409,7 +409,7 @@ def test_a_query_is_answered_soon_after_a_member_has_lost_its_power(nodes: int) 
     """Nothing answers at its address, so a call to it fails only by its own limit."""
     scene = Scene(nodes).boot()
     scene.write_everywhere()
-    path = scene.space.storage_groups[0]
+    path = scene.space.databases[0]
     found = scene.members_of(path)
     assert found is not None
     header, members = found
@@ -428,6 +428,6 @@ def test_a_query_is_answered_soon_after_a_member_has_lost_its_power(nodes: int) 
 
 
 def read_all(scene: Scene, node: SimNode, path: str) -> None:
-    """Read every series of a storage group at a node."""
+    """Read every series of a database at a node."""
     query = PointQuery(scene, node)
     assert all(query.count(series) == 1 for series in query.find(path))

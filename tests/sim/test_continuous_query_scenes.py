@@ -6,12 +6,12 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from iotdb_cluster.controllers.continuous_queries import RollupController
+from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
 from iotdb_cluster.errors import Unsupported
-from iotdb_cluster.metagroup.continuous_queries import PointsChanged, Rollup, Rollups
+from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries, ContinuousQuery, PointsChanged
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.replication.group_client import Reach
-from iotdb_cluster.requests.statements.continuous_query_run import RollupRun
+from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.timeseries.parquet import manifest
 from iotdb_cluster.types.backlog import Backlog
@@ -29,7 +29,7 @@ DATABASES = [f"root.raw.n{number}" for number in range(8)]
 
 
 class Plant(MovingScene):
-    def __init__(self, seed="rollups"):
+    def __init__(self, seed="continuous_queries"):
         super().__init__(
             seed=seed, heartbeat_interval_ms=250, election_timeout_min_ms=1_000, election_timeout_max_ms=2_000
         )
@@ -83,7 +83,7 @@ class Plant(MovingScene):
 
 
 def random_faults(seed):
-    plant, random = Plant(f"rollups {seed}").begin(), Random(seed)
+    plant, random = Plant(f"continuous queries {seed}").begin(), Random(seed)
     for step in range(60):
         device, time = f"{random.choice(DATABASES)}.d", random.randrange(plant.start, plant.now, 2_500)
         if random.random() < 0.25:
@@ -111,7 +111,7 @@ def random_faults(seed):
 
 def changes_are_flushed_before_their_report():
     plant = Plant().begin()
-    with patch.object(RollupController, "_report", AsyncMock()):
+    with patch.object(ContinuousQueryController, "_report", AsyncMock()):
         plant.change_all()
         plant.sql("FLUSH")
         plant.run_ms(2_000)
@@ -122,7 +122,7 @@ def changes_are_flushed_before_their_report():
 def changes_move_before_their_report():
     plant = Plant().begin()
     owners = [plant.owner(database) for database in DATABASES]
-    with patch.object(RollupController, "_report", AsyncMock()):
+    with patch.object(ContinuousQueryController, "_report", AsyncMock()):
         plant.change_all()
         newcomer = plant.add()
         plant.until(lambda: plant.is_known(newcomer))
@@ -180,23 +180,31 @@ def lose_reports_during_a_run(patch):
 
 
 def ignore_deletes(patch):
-    after = Rollups.after
+    after = ContinuousQueries.after
 
-    def without_deletes(rollups, step):
+    def without_deletes(continuous_queries, step):
         if isinstance(step, PointsChanged):
             step = step._replace(spans=tuple(span for span in step.spans if not span.deleted))
-        return after(rollups, step)
+        return after(continuous_queries, step)
 
-    patch.setattr(Rollups, "after", without_deletes)
+    patch.setattr(ContinuousQueries, "after", without_deletes)
 
 
 def watch_only_sources(patch):
-    patch.setattr(Rollup, "watches", lambda rollup, database: overlap(rollup.reads, [f"{database}.**"]))
+    patch.setattr(
+        ContinuousQuery,
+        "watches",
+        lambda continuous_query, database: overlap(continuous_query.reads, [f"{database}.**"]),
+    )
 
 
 def forget_earlier_expiry(patch):
-    after = Rollups.after
-    patch.setattr(Rollups, "after", lambda rollups, step: after(rollups, step)._replace(expired=()))
+    after = ContinuousQueries.after
+    patch.setattr(
+        ContinuousQueries,
+        "after",
+        lambda continuous_queries, step: after(continuous_queries, step)._replace(expired=()),
+    )
 
 
 STORIES = [
@@ -229,7 +237,7 @@ def test_a_planted_bug_is_found(story, plant_bug, monkeypatch):
 
 def test_an_error_shows_and_the_work_is_caught_up_afterwards():
     plant = Plant().begin()
-    with patch.object(RollupRun, "compute", AsyncMock(side_effect=ValueError("a bug"))):
+    with patch.object(ContinuousQueryRun, "compute", AsyncMock(side_effect=ValueError("a bug"))):
         plant.change_all()
         plant.run_ms(60_000)
         assert b"ValueError('a bug')" == plant.sql("SHOW CQS").columns[-1].values[0]
@@ -245,7 +253,7 @@ def test_a_run_of_a_dropped_query_does_not_create_its_dropped_target_again():
         plant.sql("DROP CQ sums")
         plant.sql("DROP DATABASE root.sums")
     plant.run_ms(3_000)
-    assert tuple(DATABASES) == plant.leader().node.cluster.state.storage_groups
+    assert tuple(DATABASES) == plant.leader().node.cluster.state.databases
 
 
 @pytest.mark.long
@@ -269,13 +277,13 @@ def test_a_leader_with_a_wrong_clock_follows_the_time_of_the_others(hours):
     plant.check()
     assert max(lag(plant, number) for number in range(3)) < 5
 
-    with patch.object(RollupRun, "compute", side_effect=Unsupported("not now")):
+    with patch.object(ContinuousQueryRun, "compute", side_effect=Unsupported("not now")):
         plant.run_ms(3 * WINDOW_MS)
         assert all(15 < lag(plant, number) < 40 for number in range(3))
 
     plant.sql("DROP CQ sums")
     assert plant.attempt(CREATE, leader) is None
-    (query,) = leader.node.cluster.state.rollups.queries
+    (query,) = leader.node.cluster.state.continuous_queries.queries
     assert abs(query.created - right_clock.wall_ns() // 1_000_000) < 1_000
     assert leader is plant.leader()
 

@@ -58,13 +58,13 @@ def test_a_follower_with_files_of_a_dropped_database_serves_a_fenced_move_after_
     followers = [member for member in sources(scene) if not member.raft.is_leader]
     with ExitStack() as delays:
         for member in followers:
-            delays.enter_context(patch.object(member.sealing, "_is_fence_up", lambda: True))
+            delays.enter_context(patch.object(member.flushing, "_is_fence_up", lambda: True))
             # So the bulk is copied from the leader.
             delays.enter_context(patch.object(member, "offer_move", side_effect=UnknownGroup("ask another member")))
         create_again(scene)
         scene.start_alter(leader, 2)
         # The leader dies before it has offered the rest. Its successor has applied the fence as a follower.
-        with patch.object(scene.member(leader, group).sealing, "seal_up_to", side_effect=Busy("not flushed yet")):
+        with patch.object(scene.member(leader, group).flushing, "flush_up_to", side_effect=Busy("not flushed yet")):
             scene.until(lambda: all(member.moves.has_fence for member in followers), LIMIT_MS)
         scene.crash(leader)
     wait_until_spread(scene, 2)

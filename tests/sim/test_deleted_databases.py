@@ -1,4 +1,4 @@
-"""A storage group that is deleted while others write to it: never data that only a data group knows of."""
+"""A database that is deleted while others write to it: never data that only a data group knows of."""
 
 from collections.abc import Coroutine
 from typing import Any
@@ -43,7 +43,7 @@ def soon(node: SimNode) -> Deadline:
 
 
 def group_led_by(scene: Scene, node: SimNode) -> str:
-    """The name of a storage group whose data group a node leads."""
+    """The name of a database whose data group a node leads."""
     table = node.node.cluster.state.table
     assert table is not None
     for number in range(100):
@@ -60,13 +60,13 @@ def every_node_leads(scene: Scene) -> bool:
 
 
 def orphans(scene: Scene) -> set[str]:
-    """Storage groups that a data group holds and the meta group does not know."""
+    """Databases that a data group holds and the meta group does not know."""
     return {
         path
         for node in scene.nodes
         for member in node.node.groups
-        for path in member.store.storage_groups()
-        if path not in node.node.cluster.state.storage_groups
+        for path in member.store.databases()
+        if path not in node.node.cluster.state.databases
     }
 
 

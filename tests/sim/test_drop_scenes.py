@@ -110,7 +110,7 @@ def test_no_node_reads_a_database_once_its_drop_has_succeeded():
             scene.run_ms(scene.short_ms)
             assert not over or not len(scene.attempt(f"SELECT v FROM {scene.database}.line.d0", late))
         assert None is finish(scene, over)
-        assert not scene.member(scene.home, scene.owner(scene.database)).store.has_storage_group(scene.database)
+        assert not scene.member(scene.home, scene.owner(scene.database)).store.has_database(scene.database)
     assert () == scene.times(late)
 
 
@@ -170,8 +170,10 @@ def test_a_drop_frees_the_disk_and_leaves_no_state():
     scene.settle()
 
     def files():
-        folders = [(node, f"data/{each.group}/{scene.database}") for node in scene.nodes for each in node.node.groups]
-        return [name for node, folder in folders for name in node.disk.list_folder(folder)]
+        directories = [
+            (node, f"data/{each.group}/{scene.database}") for node in scene.nodes for each in node.node.groups
+        ]
+        return [name for node, directory in directories for name in node.disk.list_directory(directory)]
 
     assert files()
     began_us = scene.scheduler.now_us
@@ -284,7 +286,7 @@ def test_a_backup_leaves_out_a_database_that_was_dropped_and_created_between_its
 
     with patch.object(source, "_new_offer", after_a_drop):
         backup = scene.back_up(tmp_path, source)
-    assert scene.database not in {*backup.databases, *backup.state.storage_groups}
+    assert scene.database not in {*backup.databases, *backup.state.databases}
 
 
 # -- planted bugs ------------------------------------------------------------------------------------------------------

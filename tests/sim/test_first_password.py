@@ -1,4 +1,4 @@
-"""The first password of the main account gets into the meta log of clusters that were founded by an earlier build."""
+"""The first password of the main account gets into the meta log of clusters that an earlier build bootstrapped."""
 
 from dataclasses import replace
 
@@ -16,20 +16,20 @@ def main_secret(node: SimNode) -> str:
     return node.node.cluster.state.accounts.main_secret
 
 
-def test_only_a_founder_enters_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    scene = MovingScene(nodes=1, storage_groups=2)
-    founder = scene.nodes[0]
+def test_only_an_initial_member_enters_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene = MovingScene(nodes=1, databases=2)
+    initial_member = scene.nodes[0]
     with monkeypatch.context() as earlier_build:
         earlier_build.setattr(loop, "has_first_password", lambda *_: True)
-        founder.settings = replace(founder.settings, password="chosen")
+        initial_member.settings = replace(initial_member.settings, password="chosen")
         scene.boot()
         added = scene.add()
         added.settings = replace(added.settings, password="root")
         scene.balanced()
-        founder.node.context.runtime.post(META_GROUP, TransferLeadership(added.node.context.me.identifier))
+        initial_member.node.context.runtime.post(META_GROUP, TransferLeadership(added.node.context.me.identifier))
         scene.until(lambda: scene.member(added).raft.is_leader)
     scene.run_ms(5_000)
-    assert ["", ""] == [main_secret(founder), main_secret(added)]
-    added.node.context.runtime.post(META_GROUP, TransferLeadership(founder.node.context.me.identifier))
-    scene.until(lambda: "" not in (main_secret(founder), main_secret(added)))
+    assert ["", ""] == [main_secret(initial_member), main_secret(added)]
+    added.node.context.runtime.post(META_GROUP, TransferLeadership(initial_member.node.context.me.identifier))
+    scene.until(lambda: "" not in (main_secret(initial_member), main_secret(added)))
     assert matches_secret("chosen", main_secret(added))

@@ -5,7 +5,7 @@ from collections import defaultdict
 import pytest
 
 from iotdb_cluster.datagroup import flushing
-from iotdb_cluster.timeseries.jobs.flush import SealJob
+from iotdb_cluster.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
 from tests.sim.cluster.scene import Scene
@@ -14,56 +14,56 @@ LIMIT_BYTES = 4_000
 
 
 @pytest.fixture
-def seals(monkeypatch: pytest.MonkeyPatch) -> dict[GroupStore, list[int]]:
-    """For each store, how many thirds of its memory were full at each seal."""
+def flushes(monkeypatch: pytest.MonkeyPatch) -> dict[GroupStore, list[int]]:
+    """For each store, how many thirds of its memory were full at each flush."""
     found: dict[GroupStore, list[int]] = defaultdict(list)
-    begin_seal = GroupStore.begin_seal
+    begin_flush = GroupStore.begin_flush
 
-    def watched(store: GroupStore, covered: EntryId, context: bytes) -> SealJob:
+    def watched(store: GroupStore, covered: EntryId, context: bytes) -> FlushJob:
         if store.memory_bytes:
             found[store].append(3 * store.memory_bytes // store.memtable_limit_bytes)
-        return begin_seal(store, covered, context)
+        return begin_flush(store, covered, context)
 
-    monkeypatch.setattr(GroupStore, "begin_seal", watched)
+    monkeypatch.setattr(GroupStore, "begin_flush", watched)
     return found
 
 
-def first_two(scene: Scene, seals: dict[GroupStore, list[int]]) -> list[list[int]]:
-    """Write until each replica has sealed twice."""
-    seals.clear()
+def first_two(scene: Scene, flushes: dict[GroupStore, list[int]]) -> list[list[int]]:
+    """Write until each replica has flushed twice."""
+    flushes.clear()
     for _ in range(500):
         scene.write()
-        if len(seals) == len(scene.nodes) and min(map(len, seals.values())) >= 2:
+        if len(flushes) == len(scene.nodes) and min(map(len, flushes.values())) >= 2:
             break
-    return sorted(thirds[:2] for thirds in seals.values())
+    return sorted(thirds[:2] for thirds in flushes.values())
 
 
-def test_replicas_seal_at_different_times_also_after_a_flush(seals: dict[GroupStore, list[int]]) -> None:
-    scene = Scene(storage_groups=1, memtable_limit_bytes=LIMIT_BYTES).boot()
-    assert [[1, 3], [2, 3], [3, 3]] == first_two(scene, seals)
+def test_replicas_flush_at_different_times_also_after_a_flush(flushes: dict[GroupStore, list[int]]) -> None:
+    scene = Scene(databases=1, memtable_limit_bytes=LIMIT_BYTES).boot()
+    assert [[1, 3], [2, 3], [3, 3]] == first_two(scene, flushes)
     for node in scene.nodes:
         for member in node.node.groups:
-            node.node.context.runtime.call_soon(member.sealing.request)
+            node.node.context.runtime.call_soon(member.flushing.request)
     scene.run_ms(2_000)
-    assert [[1, 3], [2, 3], [3, 3]] == first_two(scene, seals)
+    assert [[1, 3], [2, 3], [3, 3]] == first_two(scene, flushes)
     scene.check_everything()
 
 
-def test_a_single_node_uses_all_its_memory(seals: dict[GroupStore, list[int]]) -> None:
-    scene = Scene(1, storage_groups=1, memtable_limit_bytes=LIMIT_BYTES).boot()
-    assert [[3, 3]] == first_two(scene, seals)
+def test_a_single_node_uses_all_its_memory(flushes: dict[GroupStore, list[int]]) -> None:
+    scene = Scene(1, databases=1, memtable_limit_bytes=LIMIT_BYTES).boot()
+    assert [[3, 3]] == first_two(scene, flushes)
 
 
-def test_points_are_flushed_by_age_and_an_idle_group_stays_quiet(seals):
+def test_points_are_flushed_by_age_and_an_idle_group_stays_quiet(flushes):
     scene = Scene().boot()
     for node in scene.nodes:
         object.__setattr__(node.node.context.settings, "flush_interval_s", 5)
     scene.write()
     scene.run_ms(4_000)
-    assert not seals
+    assert not flushes
     scene.run_ms(15_000)
-    assert [1, 1, 1] == list(map(len, seals.values()))
-    assert not any(store.memory_bytes for store in seals)
+    assert [1, 1, 1] == list(map(len, flushes.values()))
+    assert not any(store.memory_bytes for store in flushes)
 
 
 def rows_in_files(scene: Scene) -> set[int]:
@@ -77,13 +77,13 @@ def overwrite_and_flush(scene: Scene) -> None:
     scene.settle()  # Followers apply the write a moment later, and must not flush without it.
     for node in scene.nodes:
         for member in node.node.groups:
-            node.node.context.runtime.call_soon(member.sealing.request)
+            node.node.context.runtime.call_soon(member.flushing.request)
     scene.run_ms(500)
 
 
 def test_replaced_points_are_folded_when_the_group_is_calm_and_within_a_share_of_the_time(monkeypatch):
     monkeypatch.setattr(flushing, "FOLD_BURST_MS", 0)
-    scene = Scene(storage_groups=1, times=1).boot()
+    scene = Scene(databases=1, times=1).boot()
     for _ in range(2):
         overwrite_and_flush(scene)
     assert {2} == rows_in_files(scene)
@@ -91,7 +91,7 @@ def test_replaced_points_are_folded_when_the_group_is_calm_and_within_a_share_of
     assert {1} == rows_in_files(scene)
     for node in scene.nodes:
         for member in node.node.groups:
-            member.sealing._folds_paid_at_ms = node.clock.now_ms() + 10_000
+            member.flushing._folds_paid_at_ms = node.clock.now_ms() + 10_000
     overwrite_and_flush(scene)
     scene.run_ms(8_000)
     assert {2} == rows_in_files(scene)

@@ -79,7 +79,7 @@ def test_a_node_that_is_off_holds_the_format_because_it_may_go_back():
 
 
 def test_afterwards_an_old_node_cannot_join():
-    scene = MovingScene(nodes=1, storage_groups=2)
+    scene = MovingScene(nodes=1, databases=2)
     scene.boot()
     added = scene.add()
     added.old_starts, added.may_be_refused = 99, True
@@ -91,7 +91,7 @@ def test_afterwards_an_old_node_cannot_join():
 
 
 def test_a_new_node_learns_the_format_from_a_snapshot():
-    scene = MovingScene(nodes=1, storage_groups=8, log_keep_entries=2)
+    scene = MovingScene(nodes=1, databases=8, log_keep_entries=2)
     scene.boot()
     scene.write_everywhere()
     added = scene.add()
@@ -101,7 +101,7 @@ def test_a_new_node_learns_the_format_from_a_snapshot():
 
 
 def test_a_snapshot_of_a_data_group_raises_the_format_of_a_directory_that_missed_the_entry(monkeypatch):
-    scene = old_cluster(FORMAT_3, log_keep_entries=2, storage_groups=1)
+    scene = old_cluster(FORMAT_3, log_keep_entries=2, databases=1)
     with monkeypatch.context() as patch:
         patch.setattr(loop, "raise_format", lambda *_: None)
         for node in scene.nodes:
@@ -158,7 +158,7 @@ def test_retention_policies_are_separated_only_in_databases_that_no_old_node_has
     for database, nodes in (("root.during", scene.nodes[:2]), ("root.after", scene.nodes[2:])):
         for node in nodes:
             upgrade(scene, node)
-        assert scene.do(lambda client, database=database: client.make_storage_group(database))
+        assert scene.do(lambda client, database=database: client.make_database(database))
     scene.settle()
     assert [False, True] == list(
         map(new.node.parts().writes.databases.separates_policies, ("root.during", "root.after"))

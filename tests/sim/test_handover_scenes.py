@@ -80,7 +80,7 @@ def test_a_stopping_node_refuses_a_write_that_waits_for_the_meta_group() -> None
     scene.stop(scene.header, *scene.others)
     scene.run_ms(2 * scene.knobs.election_timeout_max_ms)
     scene.first.in_ms(100, scene.first.stop_politely)
-    new_database = next(path for path in scene.space.storage_groups if path != scene.database)
+    new_database = next(path for path in scene.space.databases if path != scene.database)
     attempt = scene.write_via(scene.first, new_database)
     assert attempt is not None
     assert (Fate.REFUSED, True) == (attempt.fate, "this node stops" in attempt.answer)

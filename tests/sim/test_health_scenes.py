@@ -131,7 +131,7 @@ def test_a_half_upgraded_cluster_has_no_fault():
 def test_a_group_whose_followers_take_no_entries_commits_nothing(monkeypatch):
     scene = Scene().boot()
     scene.write_everywhere()
-    operator, path = Operator(scene), scene.space.storage_groups[0]
+    operator, path = Operator(scene), scene.space.databases[0]
     group = scene.nodes[0].node.report().header_of(path)
 
     def refuses(room, request):
@@ -145,7 +145,7 @@ def test_a_group_whose_followers_take_no_entries_commits_nothing(monkeypatch):
 
 
 def test_nodes_that_all_respond_but_reach_no_other_have_no_quorum():
-    scene = MovingScene(storage_groups=1).boot()
+    scene = MovingScene(databases=1).boot()
     operator = Operator(scene)
     scene.cut_off(scene.nodes[0])
     assert [("replica_behind", subject(scene.nodes[0]))] == operator.watch(9_000)

@@ -16,8 +16,8 @@ from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import SimNode
 from tests.sim.disk import SimDisk
 
-FEW: dict[str, Any] = {"storage_groups": 6, "times": 2}
-MANY: dict[str, Any] = {"storage_groups": 24, "times": 2}
+FEW: dict[str, Any] = {"databases": 6, "times": 2}
+MANY: dict[str, Any] = {"databases": 24, "times": 2}
 """So many that slots with something in them move."""
 
 
@@ -150,7 +150,7 @@ def _joining(scene: MovingScene) -> object:
 def test_39_a_leader_is_removed(who: str) -> None:
     scene = MovingScene(4, **FEW).boot()
     scene.write_everywhere()
-    leaving = scene.leader() if who == "the meta leader" else scene.leader(scene.owner(scene.space.storage_groups[0]))
+    leaving = scene.leader() if who == "the meta leader" else scene.leader(scene.owner(scene.space.databases[0]))
     scene.remove(leaving)
     scene.balanced()
     assert leaving.is_removed
@@ -199,7 +199,7 @@ def _terms(nodes: list[SimNode]) -> dict[tuple[str, int], int]:
 def test_39_the_only_source_of_a_slot_that_answers_is_not_removed() -> None:
     scene = MovingScene(5, **FEW).boot()
     scene.write_everywhere()
-    path = scene.space.storage_groups[0]
+    path = scene.space.databases[0]
     found = scene.members_of(path)
     assert found is not None
     ring = [scene.growing.machine_of(node) for node in found[1]]
@@ -256,7 +256,7 @@ def test_41_a_removed_node_that_missed_everything_starts_again_and_moves_nobody(
 
 
 def _bytes_of_log(node: SimNode) -> int:
-    return sum(node.disk.size(f"raft/{name}") for name in node.disk.list_folder("raft"))
+    return sum(node.disk.size(f"raft/{name}") for name in node.disk.list_directory("raft"))
 
 
 @pytest.mark.long

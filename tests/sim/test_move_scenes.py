@@ -46,7 +46,7 @@ def test_a_statement_over_all_series_misses_none_and_names_none_twice_while_slot
     scene.write_everywhere()
     written = find_everything(scene, scene.nodes[0])
     assert written is not None
-    assert len(scene.space.storage_groups) == len({path.rsplit(".", 2)[0] for path in written})
+    assert len(scene.space.databases) == len({path.rsplit(".", 2)[0] for path in written})
     newcomer = scene.add()
     answered = refused = 0
     while scene._objection() is not None or answered < 20:
@@ -120,7 +120,7 @@ def test_a_query_does_not_read_a_replica_that_came_after_the_query_had_begun(mon
 def test_what_was_released_is_refused_and_never_found_empty() -> None:
     scene = MovingScene().boot()
     scene.write_everywhere()
-    before = {path: scene.owner(path) for path in scene.space.storage_groups}
+    before = {path: scene.owner(path) for path in scene.space.databases}
     scene.add()
     scene.balanced()
     moved = next(path for path in before if scene.owner(path) != before[path])
@@ -177,20 +177,20 @@ def test_files_of_released_slots_go_at_once() -> None:
     # They were kept for as long as a snapshot may take, though nobody may ask for them any more.
     scene = PatientScene().boot()
     scene.write_everywhere()
-    before = {path: scene.owner(path) for path in scene.space.storage_groups}
+    before = {path: scene.owner(path) for path in scene.space.databases}
     scene.add()
     scene.balanced()
     scene.run_ms(scene.short_ms)
     moved = [path for path in before if scene.owner(path) != before[path]]
     assert moved, "no slot with data moved: choose another seed"
-    folders = [(node, f"data/{before[path]}/{path}") for path in moved for node in scene.nodes]
-    assert [] == [(node.host, folder) for node, folder in folders if node.disk.list_folder(folder)]
+    directories = [(node, f"data/{before[path]}/{path}") for path in moved for node in scene.nodes]
+    assert [] == [(node.host, directory) for node, directory in directories if node.disk.list_directory(directory)]
 
 
 def test_a_node_that_joins_gets_its_share_with_what_is_in_it() -> None:
     scene = MovingScene().boot()
     scene.write_everywhere()
-    before = {path: scene.owner(path) for path in scene.space.storage_groups}
+    before = {path: scene.owner(path) for path in scene.space.databases}
     scene.add()
     scene.balanced()
     moved = [path for path in before if scene.owner(path) != before[path]]
@@ -200,7 +200,7 @@ def test_a_node_that_joins_gets_its_share_with_what_is_in_it() -> None:
 
 
 def moved_files(node: SimNode, group: GroupId) -> list[str]:
-    """The files in a node's folder of a group that came with slots."""
+    """The files in a node's directory of a group that came with slots."""
     named = (name for name in node.disk.files() if name.startswith(f"data/{group}/root."))
     return sorted(name for name in named if "/move-" in name and name.endswith(".parquet"))
 
@@ -301,7 +301,7 @@ def test_a_group_of_a_single_member_ends_with_its_header() -> None:
 
 
 @pytest.mark.long
-def test_a_founder_that_owns_slots_is_drained_and_removed() -> None:
+def test_an_initial_member_that_owns_slots_is_drained_and_removed() -> None:
     scene = MovingScene(4).boot()
     scene.write_everywhere()
     leader = scene.leader()
@@ -328,7 +328,7 @@ def test_a_dead_node_that_owns_slots_is_removed_and_its_slots_move() -> None:
 
 
 @pytest.mark.long
-def test_a_second_node_joins_while_slots_move_to_the_first_and_a_founder_leaves_after_both() -> None:
+def test_a_second_node_joins_while_slots_move_to_the_first_and_an_initial_member_leaves_after_both() -> None:
     scene = MovingScene().boot()
     scene.write_everywhere()
     scene.add()
@@ -336,8 +336,8 @@ def test_a_second_node_joins_while_slots_move_to_the_first_and_a_founder_leaves_
     for _ in range(10):
         scene.write()
     scene.balanced()
-    founder = scene.nodes[0]
-    scene.growing.remove(founder, founder.node.context.me)
+    initial_member = scene.nodes[0]
+    scene.growing.remove(initial_member, initial_member.node.context.me)
     for _ in range(10):
         scene.write()
     scene.balanced()
@@ -345,7 +345,7 @@ def test_a_second_node_joins_while_slots_move_to_the_first_and_a_founder_leaves_
     scene.check_everything()
 
 
-def test_a_block_for_all_storage_groups_is_divided_at_a_fence() -> None:
+def test_a_block_for_all_databases_is_divided_at_a_fence() -> None:
     scene = MovingScene().boot()
     scene.write_everywhere()
     scene.add()

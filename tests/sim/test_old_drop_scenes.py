@@ -70,7 +70,7 @@ class OldDrop(DropScene):
             return await propose(reach, target, group, plans, *arguments, **options)
 
         with patch.object(Reach, "_propose", unreachable):
-            self.until(lambda: self.database not in self.dropping.node.cluster.state.storage_groups)
+            self.until(lambda: self.database not in self.dropping.node.cluster.state.databases)
             self.run_ms(100)
             yield
 
@@ -169,7 +169,7 @@ def test_a_leftover_that_holds_rows_of_a_living_database_stays_until_that_one_is
     row = encode_plan(InsertPlan(NEW, device, ("v",), ("1.5",)))
     write = node.node.parts().writes.plain.execute(PlanKind.INSERT, device, row, soon(node))
     assert None is finish(scene, begin(node, write))
-    assert living in node.node.cluster.state.storage_groups
+    assert living in node.node.cluster.state.databases
 
     scene.upgrade()
     scene.run_ms(3 * purges.LEFTOVER_CHECK_MS)

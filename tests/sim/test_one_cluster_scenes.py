@@ -27,7 +27,7 @@ class GrownCluster(MovingScene):
     """A cluster that began on one machine. The `seed_nodes` of all machines name only that one."""
 
     def __init__(self, size: int = 3) -> None:
-        super().__init__(nodes=1, storage_groups=2)
+        super().__init__(nodes=1, databases=2)
         self.boot()
         for _ in range(size - 1):
             self.add()
@@ -49,7 +49,7 @@ class GrownCluster(MovingScene):
         watch_apart(self.first)
         self.cut_off(self.first)
         self.first.start()
-        self.until(lambda: self.first.node.cluster.state.is_founded)
+        self.until(lambda: self.first.node.cluster.state.is_bootstrapped)
 
     def grow_second_cluster(self) -> SimNode:
         added = self.add()
@@ -85,12 +85,12 @@ def test_the_first_machine_hears_its_old_cluster_and_does_not_bootstrap() -> Non
 
 
 def test_seed_nodes_that_hear_only_each_other_bootstrap_when_the_last_one_has_listened() -> None:
-    scene = MovingScene(storage_groups=2)
+    scene = MovingScene(databases=2)
     for node in scene.nodes:
         node.settings = replace(node.settings, bootstrap_listen_ms=-1)
         node.start()
         scene.run_ms(node.settings.member_call_ms - 500)
-    assert not any(node.node.cluster.state.is_founded for node in scene.nodes)
+    assert not any(node.node.cluster.state.is_bootstrapped for node in scene.nodes)
     scene.boot().write_everywhere()
 
 
@@ -110,7 +110,7 @@ def test_members_without_a_majority_keep_it_from_bootstrapping_until_they_are_st
     survivor.crash(power_loss=False)
     watch_apart(scene.first)
     scene.first.start()
-    scene.until(lambda: scene.first.node.cluster.state.is_founded)
+    scene.until(lambda: scene.first.node.cluster.state.is_bootstrapped)
 
 
 def test_it_joins_through_the_members_that_call_it_and_the_lost_node_is_removed() -> None:
@@ -225,7 +225,7 @@ def test_a_proof_that_is_passed_on_from_another_address_stops_nobody() -> None:
 
 def test_a_hello_alone_proves_nothing() -> None:
     """A caller without the secret names a real node of another cluster, which does not have this address."""
-    scene = MovingScene(nodes=2, storage_groups=2, replica_num=1)
+    scene = MovingScene(nodes=2, databases=2, replica_num=1)
     for node in scene.nodes:
         node.settings = replace(node.settings, seed_nodes=f"{node.host}:9003:40010")
         watch_apart(node)

@@ -39,7 +39,7 @@ def play(cut):
     scene.run_ms(8_000)
     after_the_cut = leaders(scene)
     for node in others:
-        attempts = [scene.write_via(node, group) for group in scene.space.storage_groups]
+        attempts = [scene.write_via(node, group) for group in scene.space.databases]
         assert all(attempt is not None and attempt.fate is Fate.ACKED for attempt in attempts), "writes stall"
     scene.run_ms(45_000)
     assert after_the_cut == leaders(scene), "the leadership flaps"
@@ -60,7 +60,7 @@ def test_writes_resume_and_groups_return_to_their_headers_afterwards(cut):
 @pytest.mark.slow
 def test_a_leader_that_is_cut_off_hands_over_although_all_others_were_cut_off_a_moment_ago():
     """Those nodes get no group for 30 rounds, unless nobody else can take it."""
-    scene = MovingScene(storage_groups=4).boot()
+    scene = MovingScene(databases=4).boot()
     scene.write_everywhere()
     leader = scene.leader()
     first, second = (node for node in scene.nodes if node is not leader)
@@ -72,7 +72,7 @@ def test_a_leader_that_is_cut_off_hands_over_although_all_others_were_cut_off_a_
     scene.run_ms(8_000)
 
     assert [] == [member.group for node, member in scene.members() if node is leader and member.raft.is_leader]
-    assert all(scene.write_via(first, group).fate is Fate.ACKED for group in scene.space.storage_groups)
+    assert all(scene.write_via(first, group).fate is Fate.ACKED for group in scene.space.databases)
 
 
 def data_members(scene):

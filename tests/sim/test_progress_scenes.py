@@ -83,7 +83,7 @@ def test_a_node_outside_a_group_does_not_wait_for_its_dead_header_at_every_write
 
 def test_a_node_that_dies_while_the_only_spare_node_leaves_is_replaced() -> None:
     """The removal waits for the dead node, and the three nodes that stay are too few to remove that one."""
-    scene = MovingScene(4, storage_groups=4).boot()
+    scene = MovingScene(4, databases=4).boot()
     scene.write_everywhere()
     leaving, dead = scene.nodes[:2]
     kill_for_good(scene, dead)

@@ -19,20 +19,20 @@ from tests.sim.hunt import hunt
 pytestmark = pytest.mark.slow
 
 
-def exported(node: SimNode, folder: Path) -> Path:
-    copy = folder / node.place
+def exported(node: SimNode, directory: Path) -> Path:
+    copy = directory / node.place
     for path in node.disk.files():
         (copy / path).parent.mkdir(parents=True, exist_ok=True)
         (copy / path).write_bytes(node.disk.read(path))
     return copy
 
 
-def rescued_rows(folder: Path, *nodes: SimNode) -> int:
+def rescued_rows(directory: Path, *nodes: SimNode) -> int:
     """How many rows `backup --from-dir` finds in the directories of these nodes."""
-    (folder / "scratch").mkdir()
-    scratch = RealDisk(folder / "scratch")
+    (directory / "scratch").mkdir()
+    scratch = RealDisk(directory / "scratch")
     try:
-        source = StoppedNodes([exported(node, folder) for node in nodes], scratch, lambda text: None)
+        source = StoppedNodes([exported(node, directory) for node in nodes], scratch, lambda text: None)
         (part,) = source.use(DATABASE, lambda part: None)
         return sum(file.rows for file in part.content.files)
     finally:
@@ -125,12 +125,12 @@ def test_with_two_replicas_the_meta_group_fills_a_voter_again_because_its_data_g
 # ---- the node that still has the entries ----
 
 
-def assert_stops_and_keeps(scene: OldCopyScene, keeper: SimNode, folder: Path, rows: int = 13) -> None:
+def assert_stops_and_keeps(scene: OldCopyScene, keeper: SimNode, directory: Path, rows: int = 13) -> None:
     said = scene.last_words(keeper)
     assert f"in data group {scene.group}, " in said
     assert "--from-dir" in said
     assert "'iotdb-cluster rejoin'" in said
-    assert rows == rescued_rows(folder, keeper)
+    assert rows == rescued_rows(directory, keeper)
     assert all(node.is_alive for node in scene.nodes if node is not keeper)
     scene.insert(1)
 

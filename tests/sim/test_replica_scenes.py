@@ -17,7 +17,7 @@ from tests.sim.cluster.node import SimNode
 
 pytestmark = pytest.mark.slow
 
-FEW: dict[str, Any] = {"storage_groups": 6, "times": 2, "clients": 2}
+FEW: dict[str, Any] = {"databases": 6, "times": 2, "clients": 2}
 PAUSE_MS = 200
 
 
@@ -189,7 +189,7 @@ def test_damage_that_was_found_without_another_replica_is_repaired_once_there_is
     victim, member = next(
         (node, member) for node in scene.nodes for member in node.node.groups if member.store.snapshot().files
     )
-    member.store.note_damage(member.store.snapshot().files[0].folder_path, "a bad sector")
+    member.store.note_damage(member.store.snapshot().files[0].directory_path, "a bad sector")
     scene.run_ms(2 * repair.IDLE_MS)
     assert member.store.damage is not None
     set_replicas(scene, 3)

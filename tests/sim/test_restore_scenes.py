@@ -68,21 +68,21 @@ def points_of(scene, database):
     return [of(*measurement) for measurement in scene.space.measurements]
 
 
-def play(seed, folder):
+def play(seed, directory):
     scene = MovingScene(seed=f"restore {seed}", series=2).boot()
     calls = FaultyCalls(scene, seed)
     scene.write_everywhere()
-    with open_archive(str(folder), to_write=True) as archive:
+    with open_archive(str(directory), to_write=True) as archive:
         first = back_up(RunningCluster(calls, {}), archive, None, datetime.now(UTC), Mock())
     for _ in range(3):
         scene.write_everywhere()
         scene.do(lambda client: client.delete_span())
         scene.write_everywhere()
-    databases = scene.space.storage_groups
+    databases = scene.space.databases
     before = {path: points_of(scene, path) for path in databases}
     scene.add()
 
-    with open_archive(str(folder), to_write=True) as archive:
+    with open_archive(str(directory), to_write=True) as archive:
         generation = back_up(RunningCluster(calls, first.nodes), archive, first, datetime.now(UTC), Mock())
         restorer = Restorer(calls, archive, generation, {path: f"{path}_old" for path in databases}, Mock(), "once")
         for path in restorer.check():
@@ -113,9 +113,9 @@ def test_a_database_that_appears_before_its_points_is_found(monkeypatch, tmp_pat
     begun = MetaState._after_restore_begun
 
     def at_once(state, step, index):
-        if step.path in state.storage_groups:
+        if step.path in state.databases:
             return state
-        return replace(begun(state, step, index), storage_groups=tuple(sorted({*state.storage_groups, step.path})))
+        return replace(begun(state, step, index), databases=tuple(sorted({*state.databases, step.path})))
 
     monkeypatch.setattr(MetaState, "_after_restore_begun", at_once)
     monkeypatch.setattr(restores, "CALL_BYTES", 1)

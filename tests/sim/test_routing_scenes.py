@@ -109,7 +109,7 @@ def reworded_errors():
 @pytest.fixture(params=[FORMAT_4, FORMAT_5], ids=["old wording", "typed and reworded"])
 def scene(request):
     """Four nodes with a point in each database. With format 5, the words of errors mean nothing."""
-    scene = new_scene(4, request.param, storage_groups=8).boot()
+    scene = new_scene(4, request.param, databases=8).boot()
     scene.write_everywhere()
     assert {request.param} == {node.node.cluster.state.format for node in scene.nodes}
     if request.param == FORMAT_4:
@@ -138,7 +138,7 @@ def refusing_rows(*errors):
 
 
 def test_a_query_waits_until_a_member_has_a_replica_and_ends_with_702_if_none_gets_one(scene):
-    database = scene.space.storage_groups[0]
+    database = scene.space.databases[0]
     node, select = without_replica(scene, database), f"SELECT * FROM {database}.**"
     missing = unknown_group(scene.owner(database))
     with refusing_rows(*[missing] * 7):
@@ -165,7 +165,7 @@ def test_a_moved_slot_is_recognised_even_if_another_member_has_no_replica_or_ref
 
 
 def test_a_query_that_times_out_on_another_node_says_so(scene):
-    database = scene.space.storage_groups[0]
+    database = scene.space.databases[0]
     node = without_replica(scene, database)
     context = QueryContext(1, node.clock, node.settings, None, timeout_ms=1)
     scene.run_ms(2)

@@ -25,15 +25,15 @@ def test_it_is_a_disk() -> None:
     disk: Disk = SimDisk(Random(0))
     disk.write_durably("a/b/c", b"x")
     assert (["b"], ["c"], True, False) == (
-        disk.list_folder("a"),
-        disk.list_folder("a/b"),
+        disk.list_directory("a"),
+        disk.list_directory("a/b"),
         disk.exists("a/b"),
         disk.exists("a/x"),
     )
     assert (b"x", 1, b"x") == (disk.read("a/b/c"), disk.size("a/b/c"), bytes(disk.view("a/b/c")))
     disk.rename("a/b/c", "d")
     disk.remove("a/b/c")
-    assert ["d"] == disk.list_folder("")
+    assert ["d"] == disk.list_directory("")
     with pytest.raises(FileNotFoundError):
         disk.read("a/b/c")
     with pytest.raises(MalformedInput):
@@ -115,8 +115,8 @@ def test_a_replaced_file_is_the_old_one_or_the_new_one_at_every_step() -> None:
         seen = outcomes(make, lambda disk: disk.read("file"), seeds=30)
         found[steps[-1]] = seen
     assert {b"old"} == found["before_rename"] == found["after_sync"] == found["before_write"]
-    assert {b"old", b"new"} == found["after_rename"] == found["before_sync_folder"]
-    assert {b"new"} == found["after_sync_folder"]
+    assert {b"old", b"new"} == found["after_rename"] == found["before_sync_directory"]
+    assert {b"new"} == found["after_sync_directory"]
 
 
 def test_a_removal_that_was_not_synced_may_not_have_happened() -> None:
@@ -125,9 +125,9 @@ def test_a_removal_that_was_not_synced_may_not_have_happened() -> None:
         disk.write_durably("data/b", b"")
         disk.crash_at(4)
         with pytest.raises(SimulatedCrash):
-            disk.remove_folder("data")
+            disk.remove_directory("data")
 
-    assert {("a", "b"), ("b",), ()} == outcomes(make, lambda disk: tuple(disk.list_folder("data")))
+    assert {("a", "b"), ("b",), ()} == outcomes(make, lambda disk: tuple(disk.list_directory("data")))
 
 
 def test_a_file_is_cut_durably() -> None:

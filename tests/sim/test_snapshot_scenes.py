@@ -37,7 +37,7 @@ def installs(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 
 def off_while_written(rows: int) -> Scene:
-    """A cluster in which one node was off while each storage group got so many rows."""
+    """A cluster in which one node was off while each database got so many rows."""
     scene = Scene(log_keep_entries=KEPT).boot()
     scene.write_everywhere()
     node = scene.nodes[0]
@@ -62,7 +62,7 @@ def test_no_slot_is_read_while_a_snapshot_replaces_the_content(installs: list[in
 
 
 def test_pulled_files_are_removed_once_entries_come_by_the_log() -> None:
-    scene = Scene(storage_groups=12).boot()  # so each data group has some
+    scene = Scene(databases=12).boot()  # so each data group has some
     node = scene.nodes[0]
     node.crash(power_loss=False)
     pulled = [f"data/{group}/staged/snapshot/0" for group in scene.data_groups()]

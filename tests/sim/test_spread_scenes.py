@@ -10,7 +10,7 @@ import pytest
 
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.controllers.continuous_queries import RollupController
+from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
 from iotdb_cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.partition import placement
 from iotdb_cluster.partition.moves import Decision, MoveStep
@@ -49,7 +49,7 @@ MOMENTS = {
     "spread": in_meta_log(lambda state: state.names.spread),
     "adopted": lambda scene: any(member.slots.states.names.spread for member in replicas(scene)),
     "planned": in_meta_log(lambda state: state.placement.wanted),
-    "in a cut": lambda scene: any(member.store.has_cuts and member.sealing.is_busy for member in replicas(scene)),
+    "in a cut": lambda scene: any(member.store.has_cuts and member.flushing.is_busy for member in replicas(scene)),
     "pulled": lambda scene: any(map(scene.is_pulling, scene.nodes)),
     "fenced": has_step(MoveStep.FENCE),
     "installed": has_step(MoveStep.INSTALL),
@@ -217,7 +217,7 @@ def test_growing_to_six_nodes_and_removing_one_keeps_the_groups_even_with_few_mo
 @pytest.mark.long
 def test_whole_databases_of_different_sizes_are_evened_out_by_their_bytes(monkeypatch):
     monkeypatch.setattr(placement, "WEIGHED_BYTES", 4_096)
-    scene = MovingScene(storage_groups=1).boot()
+    scene = MovingScene(databases=1).boot()
     names = (f"root.n{number}" for number in count())
     crowded = islice((name for name in names if slot_of(name) < 1_000), 7)
     shares = dict(zip(crowded, (3, 3, 2, 1, 1, 1, 1), strict=True))
@@ -282,7 +282,7 @@ def test_a_continuous_query_hears_of_changes_that_move_with_their_buckets(before
     results = [device.replace(database, "root.sums") for device in devices]
     assert [{start: 1}] * len(devices) == [points(scene, each) for each in results]
     windows = [start + (number + 1) * WINDOW_MS for number in range(len(devices))]
-    with patch.object(RollupController, "_report", AsyncMock()):
+    with patch.object(ContinuousQueryController, "_report", AsyncMock()):
         for device, window in zip(devices, windows, strict=True):
             scene.sql(f"INSERT INTO {device}(time, s) VALUES ({window}, 7)")
             scene.sql(f"DELETE FROM {device}.s WHERE time <= {start}")

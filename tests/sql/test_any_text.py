@@ -27,7 +27,9 @@ CALLS_FOR_A_TOKEN = 100
 SEEDS = range(1500)
 
 TEXTS = sorted({statement.text for statement in recorded()})
-CURRENT_TEXTS = [text for file in sorted(recorded_sql.FOLDER.glob("*.txt")) for text, _ in recorded_sql.recorded(file)]
+CURRENT_TEXTS = [
+    text for file in sorted(recorded_sql.DIRECTORY.glob("*.txt")) for text, _ in recorded_sql.recorded(file)
+]
 PIECES = sorted({piece for text in TEXTS + CURRENT_TEXTS for piece in re.findall(r"\w+|\s+|[^\w\s]+", text)})
 ODD_PIECES = [
     "'",

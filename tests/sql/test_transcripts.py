@@ -57,6 +57,6 @@ def test_both_dialects_give_the_answers_of_a_transcript(node, file):
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as folder, one_node(Path(folder)) as running:
+    with tempfile.TemporaryDirectory() as directory, one_node(Path(directory)) as running:
         for each in FILES:
             each.write_text(played(each, running), encoding="utf-8")

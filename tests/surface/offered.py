@@ -44,7 +44,7 @@ ROW = {"device": "root.surface.d", "timestamps": [1], "measurements": ["v"], "va
 RECORD = {"devices": ["root.surface.d"], "timestamps": [2]}
 FLUSH = {"sql": "FLUSH"}
 SELECT = {"sql": "SELECT v FROM root.surface.d"}
-ROLLUP = "CREATE CQ c BEGIN SELECT sum(v) INTO root.surface.sums(v) FROM root.surface.d GROUP BY(1h) END"
+CONTINUOUS_QUERY = "CREATE CQ c BEGIN SELECT sum(v) INTO root.surface.sums(v) FROM root.surface.d GROUP BY(1h) END"
 REQUESTS = {
     **dict.fromkeys(["GET /", "GET /ping", "HEAD /ping", "GET /health", "GET /metrics", "GET /settings"], b""),
     **dict.fromkeys(["GET /livez", "GET /livez/serializable_read", "GET /readyz", "GET /readyz/leaders"], b""),
@@ -211,8 +211,8 @@ def thrift_type(spec) -> str:
 # -- a running cluster -------------------------------------------------------------------------------------------------
 
 
-def answers(folder: Path) -> Iterator[str]:
-    with local_node(COMMAND, folder / "cluster") as (printed, http):
+def answers(directory: Path) -> Iterator[str]:
+    with local_node(COMMAND, directory / "cluster") as (printed, http):
         node = printed["nodes"][0]
         yield from json_keys("local: ", printed)
         yield from python_results(f"{node['ip']}:{node['client_port']}")
@@ -223,8 +223,8 @@ def answers(folder: Path) -> Iterator[str]:
         yield from json_keys("an error of /write: ", http.post("/write", "m", db="lines").json)
         yield from json_keys("an error of /rest: ", http.post("/rest/v2/query", {"sql": "SELECT"}).json)
         # These two add a metric each.
-        http.post("/rest/v2/nonQuery", {"sql": ROLLUP})
-        Server((node["ip"], node["client_port"])).run("backup", folder / "backup")
+        http.post("/rest/v2/nonQuery", {"sql": CONTINUOUS_QUERY})
+        Server((node["ip"], node["client_port"])).run("backup", directory / "backup")
         for name, labels in re.findall(r"(?m)^(iotdb_\w+|process_\w+)(\S*) ", http.get("/metrics").body.decode()):
             yield f"metric {name}"
             yield from (f"metric {name}{{{label}}}" for label in re.findall(r'(\w+)="', labels))
@@ -298,8 +298,8 @@ def log_events() -> Iterator[str]:
                     yield from (f"log {event} {keyword.arg}=" for keyword in node.keywords if keyword.arg)
 
 
-def offered(folder: Path) -> set[str]:
-    return {*python_names(), *commands(), *thrift(), *answers(folder), *declared(), *report_keys(), *log_events()}
+def offered(directory: Path) -> set[str]:
+    return {*python_names(), *commands(), *thrift(), *answers(directory), *declared(), *report_keys(), *log_events()}
 
 
 if __name__ == "__main__":

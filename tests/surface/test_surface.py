@@ -21,8 +21,8 @@ def test_everything_that_was_released_is_still_offered(tmp_path):
 def test_a_node_accepts_every_setting_that_a_release_shipped(tmp_path, file):
     (tmp_path / "conf").mkdir()
     shutil.copy(file, tmp_path / "conf" / "iotdb-cluster.yaml")
-    folder = output_of(sys.executable, "-m", "iotdb_cluster", "--folder", "-c", tmp_path / "conf")
-    assert f"{tmp_path}/run/node-9003\n" == folder
+    directory = output_of(sys.executable, "-m", "iotdb_cluster", "--folder", "-c", tmp_path / "conf")
+    assert f"{tmp_path}/run/node-9003\n" == directory
 
 
 @pytest.mark.parametrize("module", ["cli.background_node", "cli.local.background_node"])

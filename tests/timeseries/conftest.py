@@ -15,7 +15,7 @@ from iotdb_cluster.types.schema import DataType
 from tests.timeseries.timeseries_disk import MemoryDisk
 from tests.timeseries.timeseries_model import create
 
-FOLDER = "data/7"
+DIRECTORY = "data/7"
 
 
 class Bench:
@@ -28,7 +28,7 @@ class Bench:
         self.store = self.opened()
 
     def opened(self) -> GroupStore:
-        return GroupStore.open(self.disk, FOLDER, self.settings, lambda action: action())
+        return GroupStore.open(self.disk, DIRECTORY, self.settings, lambda action: action())
 
     def reopen(self) -> None:
         self.store = self.opened()
@@ -39,7 +39,7 @@ class Bench:
             self.store.apply(EntryId(1, self.index), plan)
 
     def device(self, path: str, **types: DataType) -> None:
-        """A device in storage group `root.sg`."""
+        """A device in database `root.database`."""
         self.write(SetStorageGroupPlan("root.sg"), *(create(f"{path}.{name}", of) for name, of in types.items()))
 
     @property
@@ -49,8 +49,8 @@ class Bench:
         assert len(schemas) <= 1
         return set(self.disk.files) - schemas
 
-    def seal(self) -> None:
-        job = self.store.begin_seal(EntryId(1, self.index), b"")
+    def flush(self) -> None:
+        job = self.store.begin_flush(EntryId(1, self.index), b"")
         job.run()
         job.finish()
 

@@ -14,15 +14,15 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 _READ_TOGETHER = 100_000
 
 
-def expired_until(store: GroupStore, storage_group: str) -> int | None:
-    expired = store._content.groups[storage_group].expired
+def expired_until(store: GroupStore, database: str) -> int | None:
+    expired = store._content.groups[database].expired
     return None if expired == NOTHING_DELETED else expired
 
 
-def content_hash(store: GroupStore, storage_groups: Iterable[str] | None = None) -> str:
+def content_hash(store: GroupStore, databases: Iterable[str] | None = None) -> str:
     """A hash of series and points without deleted ones. It does not depend on how the points are spread over files."""
     total = hashlib.sha256()
-    for group in store.storage_groups() if storage_groups is None else sorted(storage_groups):
+    for group in store.databases() if databases is None else sorted(databases):
         total.update(f"group {group} {expired_until(store, group)}\n".encode())
         for schema in store.series(group):
             total.update(_described(schema) + _points_digest(store.open_series(schema.path)))

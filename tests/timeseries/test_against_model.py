@@ -1,4 +1,4 @@
-"""Random logs with seals, compactions, installs, crashes and restarts: a store always holds what the model holds."""
+"""Random logs with flushes, compactions, installs, crashes and restarts: a store always holds what the model holds."""
 
 import contextlib
 import math
@@ -73,7 +73,7 @@ WEIGHTS = {
     "block": 12,
     "create_many": 2,
     "delete": 4,
-    "begin_seal": 8,
+    "begin_flush": 8,
     "begin_compaction": 6,
     "go_on": 20,
     "filtered": 4,
@@ -81,7 +81,7 @@ WEIGHTS = {
     "change_properties": 2,
     "delete_series": 1,
     "expire": 1,
-    "delete_storage_group": 1,
+    "delete_database": 1,
     "set_storage_group": 1,
     "crash": 2,
     "install_elsewhere": 1,
@@ -200,12 +200,12 @@ class World:
     def delete_series(self) -> None:
         self.write(DeleteTimeseriesPlan(self.pattern()))
 
-    def delete_storage_group(self) -> None:
+    def delete_database(self) -> None:
         self.write(DeleteStorageGroupPlan(self.random.choice(GROUPS)))
 
-    def begin_seal(self) -> None:
+    def begin_flush(self) -> None:
         if self.job is None:
-            self.job, self.ran = self.store.begin_seal(EntryId(1, len(self.log)), b"context %d" % len(self.log)), False
+            self.job, self.ran = self.store.begin_flush(EntryId(1, len(self.log)), b"context %d" % len(self.log)), False
 
     def begin_compaction(self) -> None:
         if self.job is None:
@@ -245,8 +245,8 @@ class World:
         other = GroupStore.open(disk, "data/7", SETTINGS, lambda action: action())
         staged = {}
         for file in snapshot.files:
-            staged[file.folder_path] = f"{other.stage_folder('s')}/{len(staged)}"
-            disk.write_durably(staged[file.folder_path], self.disk.read(file.path))
+            staged[file.directory_path] = f"{other.stage_directory('s')}/{len(staged)}"
+            disk.write_durably(staged[file.directory_path], self.disk.read(file.path))
         self.store.release(snapshot)
         other.install(snapshot, staged)
         assert snapshot.covered == other.covered == other.applied
@@ -279,7 +279,7 @@ class World:
         return Compare(self.random.choice(list(CompareOp)), FilterKind.TIME, constant)
 
     def check(self) -> None:
-        assert sorted(self.model.groups) == self.store.storage_groups()
+        assert sorted(self.model.groups) == self.store.databases()
         assert self.model.types == {schema.path: schema.data_type for schema in self.store.series("root")}
         assert self.model.props == {schema.path: schema.props for schema in self.store.series("root")}
         for path, points in self.model.points.items():
@@ -309,4 +309,4 @@ def test_the_random_logs_reach_every_corner() -> None:
         world = World(Random(seed))
         world.run(steps=80)
         happened += world.happened
-    assert {"SealJob", "CompactionJob", "crash", "install"} <= set(happened), happened
+    assert {"FlushJob", "CompactionJob", "crash", "install"} <= set(happened), happened

@@ -43,7 +43,7 @@ SETTINGS = StoreSettings(
     compact_at_tiers=2,
     compact_at_deletions=4,
 )
-FOLDER = "data/7"
+DIRECTORY = "data/7"
 
 
 class Replica:
@@ -55,15 +55,15 @@ class Replica:
 
     def restart(self):
         self.disk, self.job, self.has_run = self.disk.after_crash(), None, False
-        self.store = GroupStore.open(self.disk, FOLDER, SETTINGS, lambda action: action())
+        self.store = GroupStore.open(self.disk, DIRECTORY, SETTINGS, lambda action: action())
         for index in range(self.store.covered.index + 1, len(self.log) + 1):
             self.log[index - 1](self.store, EntryId(1, index))
 
-    def begin(self, *, seals, **how):
+    def begin(self, *, flushes, **how):
         if self.job is None:
             self.store.use_cuts(self.cuts)
             last = EntryId(1, len(self.log))
-            self.job = self.store.begin_seal(last, b"") if seals else self.store.begin_compaction(**how)
+            self.job = self.store.begin_flush(last, b"") if flushes else self.store.begin_compaction(**how)
         return self.job is not None
 
     def go_on(self):
@@ -78,15 +78,15 @@ class Replica:
         while self.job is not None:
             self.go_on()
 
-    def seal(self):
+    def flush(self):
         self.finish()
-        self.begin(seals=True)
+        self.begin(flushes=True)
         self.finish()
 
     def compact(self, **how):
         self.finish()
         for _ in range(200):
-            if not self.begin(seals=False, **how):
+            if not self.begin(flushes=False, **how):
                 return
             self.finish()
         raise AssertionError("compactions are chosen for ever")
@@ -124,7 +124,7 @@ class Group:
         if self.held:
             self.enter(lambda store, entry_id: store.release_buckets(entry_id, DATABASE, buckets))
         else:
-            self.enter(lambda store, entry_id: store.release_storage_groups(entry_id, [DATABASE]))
+            self.enter(lambda store, entry_id: store.release_databases(entry_id, [DATABASE]))
 
 
 @dataclass
@@ -147,7 +147,7 @@ class World:
     def run(self, steps):
         actions = {
             self.write: 16, self.write_rare: 0.5, self.delete: 3, self.delete_series: 3, self.expire: 0.5,
-            self.begin_seal: 6, self.begin_compaction: 6, self.go_on: 10, self.plan_move: 4, self.go_on_moving: 9,
+            self.begin_flush: 6, self.begin_compaction: 6, self.go_on: 10, self.plan_move: 4, self.go_on_moving: 9,
             self.restart: 1, self.install_snapshot: 0.5, self.check_one: 3,
         }  # fmt: skip
         for action in self.random.choices(list(actions), list(actions.values()), k=steps):
@@ -238,11 +238,11 @@ class World:
             group.expired = until
             self.forget(group, list(group.series), LEAST_TIME, until)
 
-    def begin_seal(self):
-        self.replica().begin(seals=True)
+    def begin_flush(self):
+        self.replica().begin(flushes=True)
 
     def begin_compaction(self):
-        self.replica().begin(seals=False, may_fold=self.random.random() < 0.3)
+        self.replica().begin(flushes=False, may_fold=self.random.random() < 0.3)
 
     def go_on(self):
         self.replica().go_on()
@@ -257,12 +257,14 @@ class World:
 
     def install_snapshot(self):
         sender, receiver = self.random.sample(self.random.choice(self.groups).replicas, 2)
-        sender.seal()
+        sender.flush()
         receiver.finish()
         with sender.snapshot() as snapshot:
-            staged = {file.folder_path: f"{receiver.store.stage_folder('s')}/{id(file)}" for file in snapshot.files}
+            staged = {
+                file.directory_path: f"{receiver.store.stage_directory('s')}/{id(file)}" for file in snapshot.files
+            }
             for file in snapshot.files:
-                receiver.disk.write_durably(staged[file.folder_path], sender.disk.read(file.path))
+                receiver.disk.write_durably(staged[file.directory_path], sender.disk.read(file.path))
             receiver.store.install(type(snapshot.manifest).decode(snapshot.encode()), staged)
         self.happened["snapshot"] += 1
 
@@ -298,7 +300,7 @@ class World:
     def pulled(self, move):
         """The content of a move, whose files all replicas of the target now have."""
         giver, parts = self.random.choice(move.source.replicas), {DATABASE: move.buckets}
-        giver.seal()
+        giver.flush()
         try:
             offer = giver.store.offer_move(parts)
         except Busy:
@@ -314,7 +316,7 @@ class World:
             staging = replica.store.staging(move.number)
             staging.begin(content)
             for file in content.files:
-                replica.disk.write_durably(staging.path_of(file), giver.disk.read(f"{FOLDER}/{file.folder_path}"))
+                replica.disk.write_durably(staging.path_of(file), giver.disk.read(f"{DIRECTORY}/{file.directory_path}"))
         giver.store.release(offer.snapshot)
         return content
 
@@ -353,7 +355,7 @@ class World:
         """When all work is done, the disk has nothing of other buckets, and no release is remembered."""
         replica.cuts = {}
         for _ in range(2):
-            replica.seal()
+            replica.flush()
             replica.compact(may_fold=True)
         with replica.snapshot() as snapshot:
             assert group.held >= {bucket_of(device) for file in snapshot.files for device in file.index.devices}
@@ -382,7 +384,7 @@ def test_the_random_moves_reach_every_corner():
         world = World(Random(seed))
         world.run(steps=150)
         happened += world.happened
-    during = {f"{step} during {job}" for step in ("install", "release") for job in ("SealJob", "CompactionJob")}
+    during = {f"{step} during {job}" for step in ("install", "release") for job in ("FlushJob", "CompactionJob")}
     assert during | {"cut", "sparse", "snapshot"} <= set(happened), happened
 
 
@@ -398,7 +400,7 @@ def test_rows_of_a_series_that_was_deleted_before_a_release_hide_none_that_come_
     device, other = [device for device in DEVICES if bucket_of(device) in home.held][:2]
     world.random.choice = lambda choices: choices[0]
     world.send(home, [(each, time, ["s"]) for each in (device, other) for time in range(3)])
-    home.replicas[1].seal()
+    home.replicas[1].flush()
     home.apply(DeleteTimeseriesPlan(f"{device}.s"))
     del home.series[f"{device}.s"]
     moved(world, home, away, [bucket_of(device)])
@@ -436,9 +438,9 @@ def test_a_file_without_room_or_with_damage_is_not_cut_and_the_move_waits():
     group = world.groups[0]
     world.send(group, [(device, 1, [f"s{bucket_of(device)}"]) for device in DEVICES if bucket_of(device) in group.held])
     move, replica = Move(1, group, world.groups[1], frozenset(USED[:1])), group.replicas[0]
-    replica.seal()
+    replica.flush()
     replica.cuts = {DATABASE: move.cut()}
-    assert not replica.begin(seals=False, most_bytes=100, only_cuts=True)
+    assert not replica.begin(flushes=False, most_bytes=100, only_cuts=True)
     (path,) = [name for name in replica.disk.files if name.endswith(".parquet")]
     replica.disk.files[path][10] ^= 1
     replica.compact(only_cuts=True)

@@ -1,4 +1,4 @@
-"""A power cut at every durable step of a seal, a compaction and an install, on the simulator's disk."""
+"""A power cut at every durable step of a flush, a compaction and an install, on the simulator's disk."""
 
 import contextlib
 from random import Random
@@ -16,7 +16,7 @@ from tests.sim.disk import SimDisk, SimulatedCrash
 from tests.timeseries.timeseries_model import Model, apply_both, comparable, create, read_all, tablet
 
 I, D = DataType.INT32, DataType.DOUBLE  # noqa: E741
-FOLDER = "data/7"
+DIRECTORY = "data/7"
 SETTINGS = StoreSettings(compact_at_tiers=2, rows_per_row_group=3)
 
 LOG: list[Any] = [
@@ -26,20 +26,20 @@ LOG: list[Any] = [
     create("root.b.d.s", D),
     tablet("root.a.d", {f"s{n}": (I, list(range(9))) for n in range(3)}, list(range(9))),
     InsertPlan(5, "root.b.d", ("s",), ("0.5",)),
-    "seal",
+    "flush",
     DeletePlan(4, "root.a.d.s1"),
     DeletePlan(7, "root.a", 6),
     tablet("root.a.d", {"s1": (I, [-1, -2])}, [3, 20]),
     DeleteTimeseriesPlan("root.a.d.s2"),
-    "seal",
+    "flush",
     InsertPlan(6, "root.b.d", ("s",), ("NaN",)),
     "compact",
     create("root.a.d.s2", D),
     InsertPlan(1, "root.a.d", ("s0", "s2"), ("77", "7.5")),
-    "seal",
+    "flush",
     DeletePlan(2, "root"),
     "compact",
-    "seal",
+    "flush",
 ]
 
 
@@ -55,7 +55,7 @@ class Player:
         self.store = self.opened()
 
     def opened(self) -> GroupStore:
-        return GroupStore.open(self.disk, FOLDER, SETTINGS, lambda action: action())
+        return GroupStore.open(self.disk, DIRECTORY, SETTINGS, lambda action: action())
 
     def play(self) -> None:
         for action in LOG:
@@ -80,8 +80,8 @@ class Player:
 
     def do(self, action: str) -> None:
         job: Any
-        if action == "seal":
-            job = self.store.begin_seal(EntryId(1, len(self.plans)), b"")
+        if action == "flush":
+            job = self.store.begin_flush(EntryId(1, len(self.plans)), b"")
         else:
             job = self.store.begin_compaction()
         if job is not None:
@@ -105,6 +105,6 @@ def test_a_power_cut_at_any_step_loses_nothing_and_leaves_nothing_over() -> None
         player.disk.crash()
         store = player.opened()
         snapshot = store.snapshot()
-        found = {name for group in ("root.a", "root.b") for name in player.disk.list_folder(f"{FOLDER}/{group}")}
+        found = {name for group in ("root.a", "root.b") for name in player.disk.list_directory(f"{DIRECTORY}/{group}")}
         assert {file.file.name for file in snapshot.files} == found
     assert step > 60

@@ -15,8 +15,8 @@ def rows(device: str, *times: int) -> Any:
     return tablet(f"root.sg.{device}", {"s": (I, list(times)), "t": (I, list(times))}, list(times))
 
 
-def sealed_files(bench: Any) -> dict[str, int]:
-    """The names and rows of all sealed files."""
+def data_files(bench: Any) -> dict[str, int]:
+    """The names and rows of all data files."""
     with bench.store_snapshot() as snapshot:
         return {file.file.name: file.file.rows for file in snapshot.files}
 
@@ -34,7 +34,7 @@ def devices(bench_over: Any) -> Any:
     for device in ("d", "e", "f"):
         bench.device(f"root.sg.{device}", s=I, t=I)
     bench.write(*(rows(device, *range(100)) for device in ("d", "e", "f")))
-    bench.seal()
+    bench.flush()
     return bench
 
 
@@ -49,11 +49,11 @@ def devices(bench_over: Any) -> Any:
     ],
 )
 def test_a_file_of_which_a_quarter_is_deleted_is_written_again(devices: Any, plans: Any, left: int) -> None:
-    (old,) = sealed_files(devices)
+    (old,) = data_files(devices)
     devices.write(*plans)
-    devices.seal()
+    devices.flush()
     assert devices.compact()
-    ((name, count),) = sealed_files(devices).items()
+    ((name, count),) = data_files(devices).items()
     assert (True, left, 0) == (name != old, count, waiting(devices))
     assert not devices.compact()
 
@@ -63,12 +63,12 @@ def test_a_file_of_which_a_quarter_is_deleted_is_written_again(devices: Any, pla
 )
 def test_a_few_deleted_rows_wait(devices: Any, plan: Any) -> None:
     """Of what expires, the rest will follow soon. So it is not worth writing the file again."""
-    before = sealed_files(devices)
+    before = data_files(devices)
     devices.write(plan)
     for _ in range(2):
-        devices.seal()
+        devices.flush()
         assert not devices.compact()
-        assert (before, 1) == (sealed_files(devices), waiting(devices))
+        assert (before, 1) == (data_files(devices), waiting(devices))
 
 
 def test_a_deletion_ends_if_no_file_has_points_for_it(devices: Any) -> None:
@@ -76,27 +76,27 @@ def test_a_deletion_ends_if_no_file_has_points_for_it(devices: Any) -> None:
     devices.write(rows("d", *range(200, 300)), rows("e", *range(300, 400)))
     devices.write(SetStorageGroupPlan("root.sg2"), create("root.sg2.d.s", I))
     devices.write(tablet("root.sg2.d", {"s": (I, [1, 2])}, [1, 500]))
-    devices.seal()
-    before = sealed_files(devices)
+    devices.flush()
+    before = data_files(devices)
     devices.write(DeletePlan(399, "root.sg.d", 300), DeletePlan(299, "root.*.e.s", 100), DeletePlan(999, "root.sg.*.u"))
-    devices.seal()
+    devices.flush()
     assert not devices.compact()
     for _ in range(2):
-        assert (before, 0) == (sealed_files(devices), waiting(devices))
+        assert (before, 0) == (data_files(devices), waiting(devices))
         assert 200 == len(read_all(devices.store, "root.sg.d.s"))
         devices.reopen()
 
 
 def test_many_deletions_rewrite_only_files_with_deleted_points(devices: Any) -> None:
     devices.write(rows("e", *range(100)))
-    devices.seal()
-    old, other = sealed_files(devices)
+    devices.flush()
+    old, other = data_files(devices)
     devices.write(*(DeletePlan(time, "root.sg.d", time) for time in range(0, 50, 10)))
-    devices.seal()
+    devices.flush()
     assert 5 == waiting(devices)
     assert devices.compact()
     assert not devices.compact()
-    after = sealed_files(devices)
+    after = data_files(devices)
     assert (0, False, True, [100, 295]) == (waiting(devices), old in after, other in after, sorted(after.values()))
 
 
@@ -104,51 +104,51 @@ def test_a_file_without_points_is_removed_unread(devices: Any, monkeypatch: pyte
     devices.write(rows("e", 500))
     devices.write(DeletePlan(50, "root.sg.d"), DeletePlan(1000, "root"))
     monkeypatch.setattr(devices.disk, "view", None)
-    devices.seal()
+    devices.flush()
     assert {"data/7/manifest"} == devices.files
     assert 0 == waiting(devices)
 
 
 def test_one_wrong_clock_does_not_keep_what_has_expired(devices: Any) -> None:
     devices.write(rows("d", *range(100, 200)), rows("e", *range(100, 200)), rows("f", 10**9))
-    devices.seal()
+    devices.flush()
     devices.write(ExpirePlan("root.sg", 300))
-    devices.seal()
+    devices.flush()
     assert devices.compact()
-    assert [1] == list(sealed_files(devices).values())
+    assert [1] == list(data_files(devices).values())
     assert [(10**9, 10**9)] == read_all(devices.store, "root.sg.f.s")
 
 
 def test_a_restart_forgets_no_deleted_rows(devices: Any) -> None:
-    """The store asks for a seal, which counts them again."""
+    """The store asks for a flush, which counts them again."""
     devices.write(DeletePlan(1000, "root.sg.e"))
-    devices.seal()
+    devices.flush()
     devices.reopen()
-    assert devices.store.wants_seal()
-    devices.seal()
+    assert devices.store.wants_flush()
+    devices.flush()
     assert devices.compact()
     devices.reopen()
-    assert not devices.store.wants_seal()
+    assert not devices.store.wants_flush()
 
 
 def test_a_full_disk_is_freed_by_deleting_a_device(devices: Any) -> None:
     devices.write(DeletePlan(1000, "root.sg.*"))
-    assert not devices.store.wants_seal(worth_bytes=1)
-    assert devices.store.wants_seal(worth_bytes=0)
-    devices.seal()
+    assert not devices.store.wants_flush(worth_bytes=1)
+    assert devices.store.wants_flush(worth_bytes=0)
+    devices.flush()
     job = devices.store.begin_compaction(most_bytes=0)
     job.run()
     job.finish()
-    assert {} == sealed_files(devices)
+    assert {} == data_files(devices)
 
 
-def test_deletions_of_other_storage_groups_do_not_count(devices: Any) -> None:
+def test_deletions_of_other_databases_do_not_count(devices: Any) -> None:
     for number in range(8):
         devices.write(SetStorageGroupPlan(f"root.g{number}"), create(f"root.g{number}.d.s", I))
         devices.write(tablet(f"root.g{number}.d", {"s": (I, list(range(100)))}, list(range(100))))
-    devices.seal()
+    devices.flush()
     devices.write(*(DeletePlan(3, f"root.g{number}.d") for number in range(8)))
-    devices.seal()
+    devices.flush()
     assert not devices.compact()
     assert 8 == waiting(devices)
 
@@ -158,14 +158,14 @@ def test_a_rewrite_that_takes_too_long_is_tried_less_and_less(devices: Any) -> N
     attempts = 0
     devices.store.memtable_limit_bytes = -1  # memory is full again before the job ends
     for _ in range(30):
-        devices.seal()
+        devices.flush()
         job = devices.store.begin_compaction(should_stop=lambda: True)
         if job is not None:
             attempts += 1
             job.run()
             job.finish()
     assert 4 == attempts
-    assert 300 == sum(sealed_files(devices).values())
+    assert 300 == sum(data_files(devices).values())
 
 
 def test_deletions_of_other_series_do_not_stay_for_ever(devices: Any) -> None:
@@ -174,7 +174,7 @@ def test_deletions_of_other_series_do_not_stay_for_ever(devices: Any) -> None:
         devices.device(f"root.sg.job{number}", s=I)
         devices.write(DeletePlan(50, f"root.sg.job{number}"), DeletePlan(50, "root.sg.e.unknown"))
         devices.write(DeletePlan(5, "root.sg.d", 5))
-    devices.seal()
+    devices.flush()
     while devices.compact():
         pass
     assert 0 == waiting(devices)

@@ -22,12 +22,12 @@ def rows(*times: int) -> Any:
 def test_what_has_expired_is_not_read_wherever_it_lies(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(rows(1, 2, 3))
-    bench.seal()
+    bench.flush()
     bench.write(rows(4, 5), ExpirePlan("root.sg", 4))
     for _ in range(2):
         assert [(5, 5)] == read_all(bench.store, "root.sg.d.s")
         assert 4 == expired_until(bench.store, "root.sg")
-        bench.seal()
+        bench.flush()
         bench.reopen()
 
 
@@ -53,7 +53,7 @@ def test_a_row_that_is_too_old_is_refused_and_a_tablet_keeps_what_is_not(bench: 
         ((error, positions),) = refused.value.refusals
         assert (StatusCode.OUT_OF_TTL_ERROR, expired) == (error.code, positions)
     assert [(5, 5)] == read_all(bench.store, "root.sg.d.s")
-    bench.seal()
+    bench.flush()
     bench.reopen()
     with pytest.raises(OutOfTtl):
         bench.write(InsertPlan(4, "root.sg.d", ("s",), ("1",)))
@@ -64,12 +64,12 @@ def test_files_in_which_everything_has_expired_are_removed(bench_over: Any) -> N
     bench.device("root.sg.d", s=I)
     for time in range(3):
         bench.write(rows(time))
-        bench.seal()
+        bench.flush()
     bench.write(ExpirePlan("root.sg", 1))
-    bench.seal()
+    bench.flush()
     while bench.compact():
         pass
-    assert 1 == len(bench.disk.list_folder("data/7/root.sg"))
+    assert 1 == len(bench.disk.list_directory("data/7/root.sg"))
     assert [(2, 2)] == read_all(bench.store, "root.sg.d.s")
 
 
@@ -77,7 +77,7 @@ def test_a_group_asks_only_for_what_concerns_something(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
     assert not bench.store.expires("root.sg", 10)
     bench.write(rows(5))
-    bench.seal()
+    bench.flush()
     assert not bench.store.expires("root.sg", 4)
     assert bench.store.expires("root.sg", 5)
     assert not bench.store.expires("root.other", 5)
@@ -85,7 +85,7 @@ def test_a_group_asks_only_for_what_concerns_something(bench: Any) -> None:
         bench.store.apply(EntryId(1, 99), ExpirePlan("root.other", 1))
 
 
-def test_a_storage_group_that_is_made_again_has_nothing_expired(bench: Any) -> None:
+def test_a_database_that_is_made_again_has_nothing_expired(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(ExpirePlan("root.sg", 4), DeleteStorageGroupPlan("root.sg"), SetStorageGroupPlan("root.sg"))
     bench.write(create("root.sg.d.s", I), rows(1))

@@ -1,4 +1,4 @@
-"""Sealed files: others open them as they are, damage is refused by name, and nothing is left over."""
+"""Data files: others open them as they are, damage is refused by name, and nothing is left over."""
 
 import errno
 import re
@@ -23,12 +23,12 @@ from tests.timeseries.timeseries_disk import Crash
 from tests.timeseries.timeseries_model import create, read_all, tablet
 
 B, I, L, F, D, T = DataType  # noqa: E741
-FOLDER = "data/7"
+DIRECTORY = "data/7"
 
 
 @pytest.fixture
-def sealed(bench_over: Any, tmp_path: Path) -> Any:
-    """Two devices with all six types on a real disk, sealed; the second lacks a point here and there."""
+def flushed(bench_over: Any, tmp_path: Path) -> Any:
+    """Two devices with all six types on a real disk, flushed; the second lacks a point here and there."""
     found = bench_over(RealDisk(tmp_path))
     types = {"b": B, "i": I, "l": L, "f": F, "d": D, "t": T}
     found.device("root.sg.d1", **types)
@@ -46,7 +46,7 @@ def sealed(bench_over: Any, tmp_path: Path) -> Any:
         tablet("root.sg.d2", {name: columns[name] for name in "bit"}, [1, 2]),
         tablet("root.sg.d2", {"d": columns["d"]}, [2, 3]),
     )
-    found.seal()
+    found.flush()
     return found
 
 
@@ -58,10 +58,10 @@ def parquet_of(bench: Any) -> str:
 
 
 @pytest.mark.parametrize(("number", "fault"), [(errno.EIO, Corruption), (errno.EMFILE, StorageFailure)])
-def test_a_bad_sector_in_a_sealed_file_is_damage_to_that_file(
-    sealed: Any, monkeypatch: pytest.MonkeyPatch, number: int, fault: type[Exception]
+def test_a_bad_sector_in_a_data_file_is_damage_to_that_file(
+    flushed: Any, monkeypatch: pytest.MonkeyPatch, number: int, fault: type[Exception]
 ) -> None:
-    path, read = parquet_of(sealed), RealDisk.read
+    path, read = parquet_of(flushed), RealDisk.read
 
     def refused(disk: RealDisk, name: str, offset: int = 0, length: int | None = None) -> bytes:
         if path.endswith(name):
@@ -70,11 +70,11 @@ def test_a_bad_sector_in_a_sealed_file_is_damage_to_that_file(
 
     monkeypatch.setattr(RealDisk, "read", refused)
     with pytest.raises(fault, match=Path(path).name):
-        sealed.reopen()
+        flushed.reopen()
 
 
-def test_pandas_opens_a_sealed_file_as_it_is(sealed: Any) -> None:
-    frame = pd.read_parquet(parquet_of(sealed))
+def test_pandas_opens_a_data_file_as_it_is(flushed: Any) -> None:
+    frame = pd.read_parquet(parquet_of(flushed))
     assert ["device", "time", "b", "d", "f", "i", "l", "t"] == list(frame.columns)
     assert [("root.sg.d1", 1000), ("root.sg.d1", 2000), *(("root.sg.d2", n) for n in (1, 2, 3))] == [
         (device, time.value // 10**6) for device, time in zip(frame.device, frame.time, strict=True)
@@ -86,10 +86,10 @@ def test_pandas_opens_a_sealed_file_as_it_is(sealed: Any) -> None:
     assert [False, True] == frame.b.tolist()[:2]
 
 
-def test_duckdb_opens_a_sealed_file_as_it_is(sealed: Any) -> None:
+def test_duckdb_opens_a_data_file_as_it_is(flushed: Any) -> None:
     with duckdb.connect() as connection:
         rows = connection.execute(
-            f"select device, epoch_ms(time), b, i, l, d, t from '{parquet_of(sealed)}'"
+            f"select device, epoch_ms(time), b, i, l, d, t from '{parquet_of(flushed)}'"
             " where device = 'root.sg.d2' order by time"
         ).fetchall()
     assert ("root.sg.d2", 1, True, 1, None, None, "x") == rows[0]
@@ -104,7 +104,7 @@ def test_names_that_only_differ_in_case_and_names_of_our_own_columns_stay_apart(
     names = ("s", "S", "time", "Device", "`x.y`", "km/h", "温度")
     bench.device("root.sg.d", **dict.fromkeys(names, I))
     bench.write(tablet("root.sg.d", {name: (I, [at]) for at, name in enumerate(names)}, [7]))
-    bench.seal()
+    bench.flush()
     assert {name: [(7, at)] for at, name in enumerate(names)} == {
         name: read_all(bench.store, f"root.sg.d.{name}") for name in names
     }
@@ -122,7 +122,7 @@ def test_the_indexes_of_files_share_names_and_columns(bench: Any) -> None:
     for time, devices in enumerate([("d1", "d2"), ("d1", "d2"), ("d2", "d3")]):
         for device in devices:
             bench.write(tablet(f"root.sg.{device}", {"a": (I, [1])}, [time]))
-        bench.seal()
+        bench.flush()
     before = [index for _, index in bench.store._indexed.values()]
     bench.reopen()
     first, second, third = [index for _, index in bench.store._indexed.values()]
@@ -143,7 +143,7 @@ def test_a_device_may_be_named_like_a_key_of_the_footer(bench: Any) -> None:
     device = 'root.sg.`", "parts": [[1, 2]]}.x`'
     bench.device(device, a=I)
     bench.write(tablet(device, {"a": (I, [1, 2])}, [-(2**63), 2**63 - 1]))
-    bench.seal()
+    bench.flush()
     bench.reopen()
     assert [(-(2**63), 1), (2**63 - 1, 2)] == read_all(bench.store, f"{device}.a")
 
@@ -155,7 +155,7 @@ def test_devices_with_the_same_measurements_share_a_file(bench: Any) -> None:
     for device in ("d1", "d2"):
         bench.write(tablet(f"root.sg.{device}", {"a": (I, [1])}, [1]))
     bench.write(tablet("root.sg.d3", {"a": (D, [1.0])}, [1]))
-    bench.seal()
+    bench.flush()
     with bench.store_snapshot() as snapshot:
         assert [["root.sg.d1", "root.sg.d2"], ["root.sg.d3"]] == [
             [device for device, _ in file.start_times] for file in snapshot.files
@@ -167,7 +167,7 @@ def test_many_kinds_of_devices_do_not_make_many_files(bench: Any) -> None:
         common = I if number % 2 else L
         bench.device(f"root.sg.d{number}", **{f"s{number}": D, "common": common})
         bench.write(tablet(f"root.sg.d{number}", {f"s{number}": (D, [1.0]), "common": (common, [number])}, [number]))
-    bench.seal()
+    bench.flush()
     with bench.store_snapshot() as snapshot:
         assert 2 == len(snapshot.files)
     for number in range(40):
@@ -178,7 +178,7 @@ def test_many_kinds_of_devices_do_not_make_many_files(bench: Any) -> None:
 def test_text_that_is_no_utf8_survives_in_a_binary_column(bench: Any) -> None:
     bench.device("root.sg.d", t=T)
     bench.write(tablet("root.sg.d", {"t": (T, [b"fine", b"\xff\0", b""])}, [1, 2, 3]))
-    bench.seal()
+    bench.flush()
     bench.reopen()
     assert [(1, b"fine"), (2, b"\xff\0"), (3, b"")] == read_all(bench.store, "root.sg.d.t")
 
@@ -188,7 +188,7 @@ def test_long_texts_make_small_row_groups(bench: Any, monkeypatch: pytest.Monkey
     bench.device("root.sg.d", t=T)
     texts = [b"%d" % n * 1000 for n in range(20)]
     bench.write(tablet("root.sg.d", {"t": (T, texts)}, list(range(20))))
-    bench.seal()
+    bench.flush()
     assert list(enumerate(texts)) == read_all(bench.store, "root.sg.d.t")
 
 
@@ -199,7 +199,7 @@ def test_many_columns_make_small_row_groups(bench: Any, monkeypatch: pytest.Monk
     for number in range(4):
         times = list(range(20 * number, 20 * number + 20))
         bench.write(tablet("root.sg.d", dict.fromkeys(names, (I, times)), times))
-        bench.seal()
+        bench.flush()
         rows = [list(index.row_groups) for _, index in bench.store._indexed.values()]
         assert [[5] * 4] * (number + 1) == rows
     assert bench.compact()
@@ -211,21 +211,21 @@ def test_many_columns_make_small_row_groups(bench: Any, monkeypatch: pytest.Monk
 def test_a_damaged_file_is_refused_with_its_name_and_place(bench: Any, place: int) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, list(np.arange(1000.0)))}, list(range(1000))))
-    bench.seal()
+    bench.flush()
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     bench.disk.files[path][place] ^= 4
     with pytest.raises(Corruption) as refused:
         bench.opened()
     assert f"{path}, offset 0: " in str(refused.value)
     assert "iotdb-cluster check" in str(refused.value)
-    assert [path] == [found.path for found in damage_in(bench.disk, FOLDER)]
+    assert [path] == [found.path for found in damage_in(bench.disk, DIRECTORY)]
 
 
 def test_damage_that_no_start_reads_is_found_by_the_check(bench: Any) -> None:
     bench.device("root.sg.d", t=T)
     noise = np.random.default_rng(1).bytes(3 << 20)
     bench.write(tablet("root.sg.d", {"t": (T, [noise[n : n + 1024] for n in range(0, len(noise), 1024)])}, range(3072)))
-    bench.seal()
+    bench.flush()
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     bench.disk.files[path][(1 << 20) + 5] ^= 1
     bench.reopen()
@@ -237,7 +237,7 @@ def test_damage_that_no_start_reads_is_found_by_the_check(bench: Any) -> None:
 def test_a_file_is_mapped_to_memory_once_it_was_checked(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0, 2.0])}, [1, 2]))
-    bench.seal()
+    bench.flush()
     bench.reopen()
     mapped: list[str] = []
     monkeypatch.setattr(bench.disk, "view", lambda path: mapped.append(path) or memoryview(bench.disk.read(path)))
@@ -257,7 +257,7 @@ def test_a_damaged_file_is_left_as_it_is_and_others_are_merged(bench_over: Any) 
     for first in (0, 50):
         for group in ("root.a", "root.b"):
             bench.write(tablet(f"{group}.d", {"x": (D, values[first : first + 50])}, range(first, first + 50)))
-        bench.seal()
+        bench.flush()
     damaged, other, *_ = [name for name in sorted(bench.disk.files) if name.endswith(".parquet")]
     assert "root.a" in damaged and "root.a" in other
     bench.disk.files[damaged][len(bench.disk.files[damaged]) // 3] ^= 1
@@ -271,7 +271,7 @@ def test_a_damaged_file_is_left_as_it_is_and_others_are_merged(bench_over: Any) 
     assert list(enumerate(values)) == read_all(bench.store, "root.b.d.x")
     for time in (100, 101):
         bench.write(tablet("root.a.d", {"x": (D, [0.5])}, [time]))
-        bench.seal()
+        bench.flush()
     assert bench.compact()  # merges what is newer than the damaged file
     assert before == bytes(bench.disk.files[damaged])
 
@@ -280,7 +280,7 @@ def test_a_page_that_is_damaged_while_the_node_runs_is_noticed_when_it_is_read(b
     bench.device("root.sg.d", a=D)
     values = np.random.default_rng(1).random(50).tolist()
     bench.write(tablet("root.sg.d", {"a": (D, values)}, list(range(50))))
-    bench.seal()
+    bench.flush()
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     bench.disk.files[path][len(bench.disk.files[path]) // 3] ^= 4
     with pytest.raises(FileDamaged, match=path):
@@ -295,7 +295,7 @@ def test_damage_is_noticed_by_a_query_that_needs_only_the_statistics_of_a_file(
     bench = bench_over(statistics_rows=2)
     bench.device("root.sg.d", a=I)
     bench.write(tablet("root.sg.d", {"a": (I, [1, 2])}, [1, 2]))
-    bench.seal()
+    bench.flush()
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     data = bench.disk.files[path]
     data[data.index(b"iotdb_cluster.statistics") + 40 if is_inside else -1] ^= 4
@@ -307,7 +307,7 @@ def test_damage_is_noticed_by_a_query_that_needs_only_the_statistics_of_a_file(
 def test_an_error_without_damage_is_no_damage(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
-    bench.seal()
+    bench.flush()
 
     def fail(*_: Any) -> None:
         raise pa.ArrowMemoryError("malloc of size 64 failed")
@@ -321,7 +321,7 @@ def test_an_error_without_damage_is_no_damage(bench: Any, monkeypatch: pytest.Mo
 def test_a_missing_file_and_a_short_one_are_refused(bench: Any) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
-    bench.seal()
+    bench.flush()
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     whole = bench.disk.files[path]
     for damaged in (whole[:-1], whole + b"x"):
@@ -336,10 +336,10 @@ def test_a_missing_file_and_a_short_one_are_refused(bench: Any) -> None:
 def test_every_flipped_byte_of_a_manifest_is_noticed(bench: Any) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]), DeletePlan(0, "root.sg.*"))
-    bench.seal()
+    bench.flush()
     bench.write(DeletePlan(3, "root.sg.*"))
-    bench.seal()
-    path = f"{FOLDER}/manifest"
+    bench.flush()
+    path = f"{DIRECTORY}/manifest"
     whole = bytes(bench.disk.files[path])
     assert whole == Manifest.decode(whole).encode()
     for place in range(len(whole)):
@@ -351,7 +351,7 @@ def test_every_flipped_byte_of_a_manifest_is_noticed(bench: Any) -> None:
             continue
         with pytest.raises(Corruption, match=f"{path}, offset 0: "):
             bench.opened()
-        assert [path] == [found.path for found in damage_in(bench.disk, FOLDER)]
+        assert [path] == [found.path for found in damage_in(bench.disk, DIRECTORY)]
     for length in range(len(whole)):
         bench.disk.files[path] = bytearray(whole[:length])
         with pytest.raises(Corruption):
@@ -361,7 +361,7 @@ def test_every_flipped_byte_of_a_manifest_is_noticed(bench: Any) -> None:
 def test_a_crash_leaves_no_files_that_nobody_names(bench: Any) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
-    job = bench.store.begin_seal(EntryId(1, bench.index), b"")
+    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
     bench.disk.crash_in = 3
     with pytest.raises(Crash):
         job.run()
@@ -372,11 +372,11 @@ def test_a_crash_leaves_no_files_that_nobody_names(bench: Any) -> None:
     assert EntryId(0, 0) == bench.store.covered
 
 
-def test_a_seal_that_fails_raises_and_nothing_is_taken_for_written(bench: Any) -> None:
+def test_a_flush_that_fails_raises_and_nothing_is_taken_for_written(bench: Any) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
     bench.disk.failing = lambda operation, path: operation == "sync"
-    job = bench.store.begin_seal(EntryId(1, bench.index), b"")
+    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
     with pytest.raises(StorageFailure):
         job.run()
     with pytest.raises(StorageFailure):
@@ -385,27 +385,27 @@ def test_a_seal_that_fails_raises_and_nothing_is_taken_for_written(bench: Any) -
     assert [(1, 1.0)] == read_all(bench.store, "root.sg.d.a")
 
 
-def test_a_dropped_storage_group_leaves_its_files_only_until_the_next_seal(bench: Any) -> None:
+def test_a_dropped_database_leaves_its_files_only_until_the_next_flush(bench: Any) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
-    bench.seal()
+    bench.flush()
     bench.write(DeleteStorageGroupPlan("root.sg"), SetStorageGroupPlan("root.sg"), create("root.sg.d.a", I))
     assert [] == read_all(bench.store, "root.sg.d.a")
     assert 2 == len(bench.files)
-    bench.seal()
-    assert {f"{FOLDER}/manifest"} == bench.files
+    bench.flush()
+    assert {f"{DIRECTORY}/manifest"} == bench.files
     bench.write(DeleteStorageGroupPlan("root.sg"))
-    bench.seal()
+    bench.flush()
     bench.reopen()
-    assert [] == bench.store.storage_groups()
+    assert [] == bench.store.databases()
 
 
 def test_a_series_made_again_with_another_type_shows_nothing_of_the_old_one(bench: Any) -> None:
     bench.device("root.sg.d", a=T, b=I)
     bench.write(tablet("root.sg.d", {"a": (T, [b"old"] * 3), "b": (I, [1, 2, 3])}, [1, 2, 3]))
-    bench.seal()
+    bench.flush()
     bench.write(tablet("root.sg.d", {"a": (T, [b"older"])}, [4]))
-    job = bench.store.begin_seal(EntryId(1, bench.index), b"")
+    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
     bench.write(DeleteTimeseriesPlan("root.sg.d.a"), create("root.sg.d.a", D))
     bench.write(tablet("root.sg.d", {"a": (D, [2.5])}, [2]))
     assert [(2, 2.5)] == read_all(bench.store, "root.sg.d.a")
@@ -413,7 +413,7 @@ def test_a_series_made_again_with_another_type_shows_nothing_of_the_old_one(benc
     job.run()
     job.finish()
     assert [(2, 2.5)] == read_all(bench.store, "root.sg.d.a")
-    bench.seal()
+    bench.flush()
     assert [(2, 2.5)] == read_all(bench.store, "root.sg.d.a")
     assert [(1, 1), (2, 2), (3, 3)] == read_all(bench.store, "root.sg.d.b")
 
@@ -423,7 +423,7 @@ def test_files_are_named_once_also_after_a_restart(bench: Any) -> None:
     names: list[str] = []
     for time in range(3):
         bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [time]))
-        bench.seal()
+        bench.flush()
         bench.reopen()
         with bench.store_snapshot() as snapshot:
             names = [file.path for file in snapshot.files]

@@ -97,11 +97,11 @@ def test_a_filter_that_does_not_suit_the_series_is_refused(
 def test_a_filter_on_values_sees_only_the_newest_ones(bench: Any) -> None:
     bench.device("root.sg.d", s=DataType.INT32)
     bench.write(tablet("root.sg.d", {"s": (DataType.INT32, [1, 9, 1])}, [1, 2, 3]))
-    bench.seal()
+    bench.flush()
     bench.write(tablet("root.sg.d", {"s": (DataType.INT32, [5, 0])}, [2, 3]))
     above = Compare(CompareOp.GTEQ, FilterKind.VALUE, Scalar(ValueClass.LONG, 1))
     assert [(1, 1), (2, 5)] == read_all(bench.store, "root.sg.d.s", above)
-    bench.seal()
+    bench.flush()
     assert [(1, 1), (2, 5)] == read_all(bench.store, "root.sg.d.s", above)
 
 
@@ -110,7 +110,7 @@ def test_a_time_range_reads_only_what_can_be_in_it(bench: Any) -> None:
     for start in (0, 1000, 2000):
         times = list(range(start, start + 1000))
         bench.write(tablet("root.sg.d", {"s": (DataType.INT64, times)}, times))
-        bench.seal()
+        bench.flush()
     views: list[str] = []
     take = bench.disk.view
     bench.disk.view = lambda path: views.append(path) or take(path)

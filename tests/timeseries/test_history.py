@@ -32,7 +32,7 @@ from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePl
 from iotdb_cluster.types.schema import DataType
 from tests.query.test_local_aggregator import GUARD, path_of, within
 from tests.sim.bugs.cluster.bugs import BUGS
-from tests.timeseries.conftest import FOLDER, Bench
+from tests.timeseries.conftest import DIRECTORY, Bench
 from tests.timeseries.test_against_model import World
 from tests.timeseries.test_sparse import TurningWorld
 from tests.timeseries.timeseries_disk import MemoryDisk
@@ -103,11 +103,11 @@ class Plant(World):
                 self.write(create(f"{device}.{name}", kind))
 
     def opened(self):
-        return GroupStore.open(self.disk, FOLDER, replace(SMALL, format=self.format), lambda work: work())
+        return GroupStore.open(self.disk, DIRECTORY, replace(SMALL, format=self.format), lambda work: work())
 
     def play(self, steps):
         actions = {
-            self.go_ahead: 10, self.late: 6, self.delete: 1.5, self.expire: 0.3, self.seal: 8, self.begin_seal: 1,
+            self.go_ahead: 10, self.late: 6, self.delete: 1.5, self.expire: 0.3, self.flush: 8, self.begin_flush: 1,
             self.begin_compaction: 6, self.go_on: 8, self.fold: 1, self.crash: 1, self.upgrade: 2, self.ask: 4,
         }  # fmt: skip
         for action in self.random.choices(list(actions), list(actions.values()), k=steps):
@@ -154,9 +154,9 @@ class Plant(World):
         while self.job is not None:
             self.go_on()
 
-    def seal(self):
+    def flush(self):
         self.finish()
-        self.begin_seal()
+        self.begin_flush()
         self.finish()
 
     def fold(self):
@@ -167,7 +167,7 @@ class Plant(World):
             job.run()
             job.finish()
             choice = job._task.choice
-            self.happened["split" if len(choice.spans) > 1 else "merge" if choice.seals > 1 else "rewrite"] += 1
+            self.happened["split" if len(choice.spans) > 1 else "merge" if choice.flushes > 1 else "rewrite"] += 1
         raise AssertionError("compaction never ends")
 
     def ask(self):
@@ -227,7 +227,7 @@ def played(seed, steps=70):
     plant = Plant(Random(seed))
     plant.play(steps)
     plant.upgrade()
-    plant.seal()
+    plant.flush()
     plant.fold()
     plant.ask()
     plant.check()
@@ -285,7 +285,7 @@ def loaded(number=FORMAT_4):
         bench.device(f"root.sg.{device}", s=I, t=I)
     for first in range(0, 1000, 128):
         bench.write(*[rows(device, range(first, min(1000, first + 128))) for device in "def"])
-        bench.seal()
+        bench.flush()
     fold(bench)
     return bench
 
@@ -303,7 +303,7 @@ def test_late_points_and_deletions_are_folded_into_their_partition_alone():
     before = files_of(bench)
     assert [(first, first + 127) for first in range(0, 896, 128)] == sorted(before)[:7]
     bench.write(rows("d", [5, 300], shift=7), DeletePlan(530, "root.sg.e", 520), rows("f", [1000]))
-    bench.seal()
+    bench.flush()
     assert {(5, 5), (300, 300), (1000, 1000)} == files_of(bench).keys() - before.keys()
     fold(bench)
     after = files_of(bench)
@@ -316,8 +316,8 @@ def test_expired_partitions_are_dropped_whole_and_nothing_is_written(decoded):
     before = files_of(bench)
     decoded.clear()
     bench.write(ExpirePlan("root.sg", 300))
-    assert bench.store.wants_seal(worth_bytes=1000)
-    bench.seal()
+    assert bench.store.wants_flush(worth_bytes=1000)
+    bench.flush()
     fold(bench)
     assert ({span: name for span, name in before.items() if span[0] >= 256}, []) == (files_of(bench), decoded)
 
@@ -330,7 +330,7 @@ def test_statistics_answer_aggregates_except_where_points_overlap(decoded, toget
     assert [] == decoded
     bench.write(rows("d", [5, 700], shift=7))
     if not together:
-        bench.seal()
+        bench.flush()
     assert [499_514] == aggregated(bench.store, SERIES, set(PLAIN), together=together)["root.sg.d.s", Function.SUM]
     assert {0, 640} == {first - first % 128 for first in decoded}
 
@@ -348,7 +348,7 @@ def test_a_value_filter_decodes_only_the_parts_that_may_match_also_of_other_seri
 def test_the_last_point_needs_no_old_partition_even_if_that_has_the_newest_version(decoded):
     bench = loaded()
     bench.write(rows("d", range(0, 800, 50)))
-    bench.seal()
+    bench.flush()
     decoded.clear()
     assert (999, 999) == bench.store.last_point("root.sg.d.s", I, *EVER)
     assert 1 == len(decoded)
@@ -370,7 +370,7 @@ def test_files_with_equal_rows_can_be_moved():
     bench.device("root.sg.d", s=I, t=I)
     for _ in range(2):
         bench.write(rows("d", range(5)))
-        bench.seal()
+        bench.flush()
     bench.store.use_format(FORMAT_4)
     fold(bench)
     content = bench.store.offer_move({"root.sg": None}).content

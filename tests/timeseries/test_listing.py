@@ -30,7 +30,7 @@ PATTERNS = st.lists(st.sampled_from([*NAMES, "*", "**", "a*"]), max_size=4).map(
 def tree_after(steps):
     """Each step creates a series, or deletes all at and below a path. Returns the series in the order of creation."""
     tree, series = SchemaTree(), []
-    tree.add_storage_group(DATABASE)
+    tree.add_database(DATABASE)
     for creates, path in steps:
         device, name = split_series(path)
         if not creates:
@@ -73,7 +73,7 @@ def test_a_listing_has_what_the_pattern_matches(steps, pattern, below, level):
             assert totals([(path, 1) for path in wanted], level) == summed
     in_tree_order = [row.path for row in rows(tree, Listing(pattern, below, Kind.SERIES, in_creation_order=False))]
     assert list(filter(matches, [series[at] for at in tree_order(series)])) == in_tree_order
-    tree.remove_storage_group(DATABASE)
+    tree.remove_database(DATABASE)
     assert {} == tree.branches
 
 

@@ -1,4 +1,4 @@
-"""Storage groups move from one store to another that has others, over restarts, power cuts and repeated steps."""
+"""Databases move from one store to another that has others, over restarts, power cuts and repeated steps."""
 
 import contextlib
 from random import Random
@@ -38,15 +38,15 @@ SETTINGS = StoreSettings(rows_per_row_group=4, compact_at_tiers=2, compact_at_de
 class Side:
     """One of the two stores: a log, a model of it, and a disk that may be asked to fail."""
 
-    def __init__(self, folder: str, disk: Any = None) -> None:
-        self.folder = folder
+    def __init__(self, directory: str, disk: Any = None) -> None:
+        self.directory = directory
         self.disk = MemoryDisk() if disk is None else disk
         self.log: list[Any] = []
         self.model = Model()
         self.store = self.opened()
 
     def opened(self) -> GroupStore:
-        return GroupStore.open(self.disk, self.folder, SETTINGS, lambda action: action())
+        return GroupStore.open(self.disk, self.directory, SETTINGS, lambda action: action())
 
     @property
     def last(self) -> EntryId:
@@ -62,8 +62,8 @@ class Side:
         self.log.append(step)
         step(self.store, self.last)
 
-    def seal(self) -> None:
-        self.finish(self.store.begin_seal(self.last, b""))
+    def flush(self) -> None:
+        self.finish(self.store.begin_flush(self.last, b""))
 
     def compact(self) -> bool:
         job = self.store.begin_compaction()
@@ -87,7 +87,7 @@ class Side:
                     self.store.apply(EntryId(1, index), entry)
 
     def check(self) -> None:
-        assert sorted(self.model.groups) == self.store.storage_groups()
+        assert sorted(self.model.groups) == self.store.databases()
         assert sorted(self.model.types) == [schema.path for schema in self.store.series("root")]
         for path, points in self.model.points.items():
             assert comparable(sorted(points.items())) == comparable(read_all(self.store, path)), path
@@ -109,13 +109,13 @@ class Side:
             del self.model.types[path], self.model.props[path], self.model.points[path]
 
     def files(self) -> set[str]:
-        groups = [name for name in self.disk.list_folder(self.folder) if name.startswith("root.")]
-        return {f"{g}/{name}" for g in groups for name in self.disk.list_folder(f"{self.folder}/{g}")}
+        groups = [name for name in self.disk.list_directory(self.directory) if name.startswith("root.")]
+        return {f"{g}/{name}" for g in groups for name in self.disk.list_directory(f"{self.directory}/{g}")}
 
     def named(self) -> set[str]:
         snapshot = self.store.snapshot()
         self.store.release(snapshot)
-        return {file.folder_path for file in snapshot.files}
+        return {file.directory_path for file in snapshot.files}
 
 
 def copy(staging: Any, file: Any, data: bytes, piece: int = 1 << 20) -> None:
@@ -131,7 +131,7 @@ def pull(source: Side, target: Side, content: MoveContent, piece: int = 1 << 20)
     staging.begin(content)
     pulled = 0
     while files := staging.missing(content):
-        data = source.disk.read(f"{source.folder}/{files[0].folder_path}")
+        data = source.disk.read(f"{source.directory}/{files[0].directory_path}")
         pulled += len(data) - pulled_bytes(staging.disk, staging.path_of(files[0]))
         # What a power cut tore is pulled from its beginning.
         with contextlib.suppress(MalformedInput):
@@ -145,7 +145,7 @@ def installing(content: MoveContent) -> Any:
 
 
 def releasing(paths: tuple[str, ...]) -> Any:
-    return lambda store, entry_id: store.release_storage_groups(entry_id, paths)
+    return lambda store, entry_id: store.release_databases(entry_id, paths)
 
 
 def ending(store: GroupStore, entry_id: EntryId) -> None:
@@ -154,7 +154,7 @@ def ending(store: GroupStore, entry_id: EntryId) -> None:
 
 def offered(source: Side, *paths: str) -> MoveContent:
     """What a source gives behind the fence; as it is read by the target, and let go of at once."""
-    source.seal()
+    source.flush()
     offer = source.store.offer_move(dict.fromkeys(paths))
     source.store.release(offer.snapshot)
     assert offer.content == MoveContent.decode(offer.content.encode())
@@ -163,29 +163,29 @@ def offered(source: Side, *paths: str) -> MoveContent:
 
 @pytest.fixture
 def source() -> Side:
-    """Three storage groups in several files, with deletions that reach over all of them, and points in memory."""
+    """Three databases in several files, with deletions that reach over all of them, and points in memory."""
     side = Side("data/1")
     for group in ("root.a", "root.b", "root.stays"):
         side.write(SetStorageGroupPlan(group), create(f"{group}.d.t", D), create(f"{group}.d.s", I))
         side.write(tablet(f"{group}.d", {"s": (I, list(range(9)))}, list(range(9))))
-    side.seal()
+    side.flush()
     side.write(DeletePlan(3, "root"), DeletePlan(5, "root.*.d.s"), DeleteTimeseriesPlan("root.b.d.t"))
     side.write(InsertPlan(2, "root.a.d", ("s",), ("22",)), InsertPlan(8, "root.a.d", ("s",), ("88",)))
-    side.seal()
+    side.flush()
     side.write(DeletePlan(7, "root.b.d.s"), InsertPlan(1, "root.b.d", ("s",), ("11",)))
     return side
 
 
 @pytest.fixture
 def target() -> Side:
-    """A store with a storage group of its own, in files whose numbers and deletions are others."""
+    """A store with a database of its own, in files whose numbers and deletions are others."""
     side = Side("data/2")
     side.write(SetStorageGroupPlan("root.own"), create("root.own.d.s", I))
     for time in range(4):
         side.write(tablet("root.own.d", {"s": (I, [time, time])}, [time, 4]))
-        side.seal()
+        side.flush()
     side.write(DeletePlan(1, "root.own"), DeletePlan(0, "root"))
-    side.seal()
+    side.flush()
     side.write(InsertPlan(-5, "root.own.d", ("s",), ("5",)))
     return side
 
@@ -200,7 +200,7 @@ def test_what_moves_is_at_the_target_as_it_was_behind_the_fence(source: Side, ta
         target.check()
         assert content_hash(source.store, content.paths) == content_hash(target.store, content.paths)
         target.restart()
-    target.seal()
+    target.flush()
     target.restart()
     target.check()
     assert target.store.covered == target.last
@@ -217,9 +217,9 @@ def test_later_writes_deletes_and_compactions_go_on_over_moved_files(source: Sid
     target.write(InsertPlan(8, "root.a.d", ("s",), ("800",)), DeletePlan(6, "root.*.d.s"))
     assert not target.compact() or target.store.covered < target.last
     target.check()
-    target.seal()
+    target.flush()
     target.write(DeletePlan(7, "root.a.d.s"), create("root.b.d.t", I), InsertPlan(3, "root.b.d", ("t",), ("3",)))
-    target.seal()
+    target.flush()
     while target.compact():
         target.check()
     target.restart()
@@ -239,7 +239,7 @@ def test_deletions_of_a_source_touch_nothing_else_at_the_target(source: Side, ta
     ("pattern", "expected"),
     [("root", "root.a.b"), ("root.*", "root.a.b"), ("root.*.b.d.*", "root.a.b.d.*"), ("root.a.b.d.'x.y'", None)],
 )
-def test_a_pattern_is_narrowed_to_a_storage_group(pattern: str, expected: str | None) -> None:
+def test_a_pattern_is_narrowed_to_a_database(pattern: str, expected: str | None) -> None:
     assert (expected or pattern) == narrowed(pattern, "root.a.b")
 
 
@@ -263,7 +263,7 @@ def test_a_file_is_pulled_further_behind_a_restart_and_a_damaged_part_from_its_b
     staging = target.store.staging(MOVE)
     staging.begin(content)
     file = content.files[0]
-    data = source.disk.read(f"{source.folder}/{file.folder_path}")
+    data = source.disk.read(f"{source.directory}/{file.directory_path}")
     staging.disk.append(staging.path_of(file) + PART_SUFFIX).write(data[:100])
     target.disk.durable = {path: bytes(found) for path, found in target.disk.files.items()}
     target.restart()
@@ -277,14 +277,14 @@ def test_a_file_is_pulled_further_behind_a_restart_and_a_damaged_part_from_its_b
 
 
 def test_the_files_on_offer_outlive_compactions_and_the_release_until_the_offer_ends(source: Side) -> None:
-    source.seal()
+    source.flush()
     offer = source.store.offer_move({"root.a": None, "root.b": None})
     reader = source.store.open_series("root.a.d.s")
     expected = comparable(sorted(source.model.points["root.a.d.s"].items()))
     source.enter(releasing(offer.content.paths))
     source.lose(offer.content.paths)
-    assert source.store.wants_seal()
-    source.seal()
+    assert source.store.wants_flush()
+    source.flush()
     assert all(source.disk.exists(file.path) for file in offer.snapshot.files)
     source.store.release(offer.snapshot)
     times, values = reader.next_batch(1000)
@@ -306,8 +306,8 @@ def test_a_move_that_is_aborted_leaves_nothing_behind(source: Side, target: Side
     target.check()
     target.restart()
     target.check()
-    assert target.store.wants_seal()
-    target.seal()
+    assert target.store.wants_flush()
+    target.flush()
     assert [] == target.store.staged_moves()
     assert target.files() == target.named()
     target.restart()
@@ -318,7 +318,7 @@ def test_the_end_of_a_move_removes_what_was_pulled_in_vain_and_nothing_else(sour
     first = offered(source, "root.a")
     pull(source, target, first)
     source.write(DeleteTimeseriesPlan("root.a.d.s"), InsertPlan(50, "root.a.d", ("t",), ("0.5",)))
-    source.seal()
+    source.flush()
     while source.compact():
         pass
     content = offered(source, "root.a")
@@ -327,7 +327,7 @@ def test_the_end_of_a_move_removes_what_was_pulled_in_vain_and_nothing_else(sour
     target.enter(installing(content))
     target.receive(source.model, content.paths)
     target.enter(ending)
-    target.seal()
+    target.flush()
     assert target.files() == target.named()
     assert len(content.files) == len([path for path in target.files() if path.startswith("root.a/")])
     target.restart()
@@ -342,13 +342,13 @@ def test_an_install_that_comes_twice_changes_nothing(source: Side, target: Side)
     target.write(InsertPlan(8, "root.a.d", ("s",), ("1234",)))
     target.enter(installing(content))
     target.check()
-    target.seal()
+    target.flush()
     target.enter(installing(content))
     target.restart()
     target.check()
 
 
-def test_a_storage_group_may_come_back(source: Side, target: Side) -> None:
+def test_a_database_may_come_back(source: Side, target: Side) -> None:
     content = offered(source, "root.a")
     pull(source, target, content)
     target.enter(installing(content))
@@ -362,7 +362,7 @@ def test_a_storage_group_may_come_back(source: Side, target: Side) -> None:
     source.enter(installing(back))
     source.receive(target.model, back.paths)
     source.check()
-    source.seal()
+    source.flush()
     source.restart()
     source.check()
 
@@ -371,7 +371,7 @@ def test_what_is_not_what_the_source_held_is_refused(source: Side, target: Side)
     content = offered(source, "root.a")
     pull(source, target, content)
     wide = DeletePlan(1, "root")
-    broad = MoveContent(content.covered, content.storage_groups, (replaced_path(content, wide.path),))
+    broad = MoveContent(content.covered, content.databases, (replaced_path(content, wide.path),))
     with pytest.raises(MalformedInput, match="a deletion of root in a move of root.a"):
         target.store.staging(MOVE).begin(broad)
     path = target.store.staging(MOVE).path_of(content.files[0])
@@ -401,11 +401,11 @@ def test_random_histories_on_both_sides_move_as_they_are(seed: int) -> None:
         live(source, random, ("root.a", "root.b"), steps=10)
     content = offered(source, "root.a", "root.b")
     pull(source, target, content)
-    seal = target.store.begin_seal(target.last, b"") if random.random() < 0.5 else None
+    flush = target.store.begin_flush(target.last, b"") if random.random() < 0.5 else None
     target.enter(installing(content))
     target.receive(source.model, content.paths)
-    if seal is not None:
-        target.finish(seal)
+    if flush is not None:
+        target.finish(flush)
     target.check()
     assert content_hash(source.store, content.paths) == content_hash(target.store, content.paths)
     if random.random() < 0.5:
@@ -413,7 +413,7 @@ def test_random_histories_on_both_sides_move_as_they_are(seed: int) -> None:
         target.check()
     target.enter(ending)
     live(target, random, ("root.own", "root.a", "root.b"), steps=30)
-    target.seal()
+    target.flush()
     assert target.files() == target.named()
     target.restart()
     target.check()
@@ -426,7 +426,7 @@ def live(side: Side, random: Random, groups: tuple[str, ...], steps: int) -> Non
     for _ in range(steps):
         device = f"{random.choice(groups)}.d"
         known = {path.rpartition(".")[2]: of for path, of in side.model.types.items() if path.startswith(device)}
-        kind = random.choice(("create", "tablet", "tablet", "row", "delete", "series", "expire", "seal", "compact"))
+        kind = random.choice(("create", "tablet", "tablet", "row", "delete", "series", "expire", "flush", "compact"))
         times = random.choices(range(20), k=random.randint(1, 6))
         if kind == "create" or not known:
             side.write(create(f"{device}.{random.choice('stu')}", random.choice((I, D))))
@@ -444,8 +444,8 @@ def live(side: Side, random: Random, groups: tuple[str, ...], steps: int) -> Non
             side.write(DeleteTimeseriesPlan(f"{device}.{random.choice('stu')}"))
         elif kind == "expire":
             side.write(ExpirePlan(random.choice(groups), random.randint(-3, 6)))
-        elif kind == "seal":
-            side.seal()
+        elif kind == "flush":
+            side.flush()
         else:
             side.compact()
 
@@ -458,13 +458,13 @@ def test_a_power_cut_at_any_step_of_a_move_leaves_what_the_log_says(source: Side
     steps: list[Any] = [
         lambda side: pull(source, side, first, piece=1500),
         lambda side: pull(source, side, content, piece=1500),
-        lambda side: side.seal(),
+        lambda side: side.flush(),
         installing(content),
-        lambda side: side.seal(),
+        lambda side: side.flush(),
         ending,
-        lambda side: side.seal(),
+        lambda side: side.flush(),
         releasing(("root.b",)),
-        lambda side: side.seal(),
+        lambda side: side.flush(),
     ]
     at, has_crashed = 0, True
     while has_crashed:
@@ -509,9 +509,9 @@ def test_a_damaged_file_that_came_by_a_move_is_not_compacted_again_and_again() -
     target.enter(installing(content))
     target.receive(source.model, ("root.a",))
     target.enter(ending)
-    target.seal()
+    target.flush()
     target.write(DeletePlan(7, "root.a.d.s"))
-    target.seal()
+    target.flush()
     (path,) = target.named()
     target.store.note_damage(path, "a bad sector")
     assert not target.compact()

@@ -21,16 +21,16 @@ I, D = DataType.INT32, DataType.DOUBLE  # noqa: E741
 
 @pytest.fixture
 def source(bench_over: Any) -> Any:
-    """Two storage groups, several files, a deletion beside them, and an entry behind what is covered."""
+    """Two databases, several files, a deletion beside them, and an entry behind what is covered."""
     found = bench_over(compact_at_tiers=99)
     found.device("root.sg.d", s=I)
     found.write(SetStorageGroupPlan("root.other"), create("root.other.d.s", D))
     for time in range(3):
         found.write(tablet("root.sg.d", {"s": (I, [time, time])}, [time, time + 10]))
         found.write(tablet("root.other.d", {"s": (D, [0.5])}, [time]))
-        found.seal()
+        found.flush()
     found.write(DeletePlan(11, "root.sg.*.s"))
-    found.seal()
+    found.flush()
     found.write(InsertPlan(99, "root.sg.d", ("s",), ("99",)))
     return found
 
@@ -38,21 +38,21 @@ def source(bench_over: Any) -> Any:
 def stage(source: Any, target: Any, snapshot: StoreSnapshot) -> dict[str, str]:
     staged = {}
     for number, file in enumerate(snapshot.files):
-        staged[file.folder_path] = f"{target.store.stage_folder('move')}/{number}"
-        target.disk.write_durably(staged[file.folder_path], source.disk.read(file.path))
+        staged[file.directory_path] = f"{target.store.stage_directory('move')}/{number}"
+        target.disk.write_durably(staged[file.directory_path], source.disk.read(file.path))
     return staged
 
 
 def test_a_snapshot_names_everything_up_to_what_is_covered(source: Any) -> None:
     with source.store_snapshot() as snapshot:
         assert EntryId(1, source.index - 1) == snapshot.covered
-        assert ("root.other", "root.sg") == snapshot.storage_groups
+        assert ("root.other", "root.sg") == snapshot.databases
         assert ["root.sg.d.s"] == [schema.path for schema in snapshot.schemas("root.sg")]
         first, *_ = snapshot.files_of("root.sg")
         assert ((("root.sg.d", 0),), (("root.sg.d", 10),)) == (first.start_times, first.end_times)
         assert [True] * 3 == [file.has_deletions for file in snapshot.files_of("root.sg")]
         assert [False] * 3 == [file.has_deletions for file in snapshot.files_of("root.other")]
-        assert first.path.endswith(first.folder_path)
+        assert first.path.endswith(first.directory_path)
         assert (16, source.disk.size(first.path)) == (len(first.file.digest), first.file.size)
         assert snapshot.manifest == decode_snapshot(snapshot.encode())
 
@@ -74,11 +74,11 @@ def test_between_our_nodes_the_files_are_named_without_what_the_manifest_has(sou
 def test_install_replaces_everything_and_survives_a_restart(source: Any, bench: Any) -> None:
     bench.device("root.sg.d", s=D)
     bench.write(SetStorageGroupPlan("root.old"), create("root.old.d.s", I), InsertPlan(1, "root.old.d", ("s",), ("1",)))
-    bench.seal()
+    bench.flush()
     with source.store_snapshot() as snapshot:
         bench.store.install(snapshot, stage(source, bench, snapshot))
     for _ in range(2):
-        assert ["root.other", "root.sg"] == bench.store.storage_groups()
+        assert ["root.other", "root.sg"] == bench.store.databases()
         assert [(12, 2)] == read_all(bench.store, "root.sg.d.s")
         assert [(0, 0.5), (1, 0.5), (2, 0.5)] == read_all(bench.store, "root.other.d.s")
         assert snapshot.covered == bench.store.covered == bench.store.applied
@@ -89,9 +89,9 @@ def test_install_replaces_everything_and_survives_a_restart(source: Any, bench: 
     assert content_hash(source.store) == content_hash(bench.store)
 
 
-def test_some_storage_groups_travel_alone(source: Any, bench: Any) -> None:
+def test_some_databases_travel_alone(source: Any, bench: Any) -> None:
     snapshot = source.store.snapshot(["root.other"])
-    assert ("root.other",) == snapshot.storage_groups
+    assert ("root.other",) == snapshot.databases
     assert () == snapshot.manifest.deletions
     bench.store.install(snapshot, stage(source, bench, snapshot))
     assert content_hash(source.store, ["root.other"]) == content_hash(bench.store)
@@ -101,7 +101,7 @@ def test_some_storage_groups_travel_alone(source: Any, bench: Any) -> None:
 def test_a_file_that_is_not_the_one_of_the_snapshot_stops_the_install(source: Any, bench: Any, fault: str) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(tablet("root.sg.d", {"s": (I, [5])}, [5]))
-    bench.seal()
+    bench.flush()
     before = content_hash(bench.store)
     with source.store_snapshot() as snapshot:
         staged = stage(source, bench, snapshot)
@@ -119,7 +119,7 @@ def test_a_file_that_is_not_the_one_of_the_snapshot_stops_the_install(source: An
         bench.store.install(snapshot, staged)
     assert before == content_hash(bench.store)
     assert not bench.store.is_busy
-    bench.seal()
+    bench.flush()
     bench.reopen()
     assert before == content_hash(bench.store)
 
@@ -132,7 +132,7 @@ def test_an_install_cut_off_at_any_step_leaves_the_old_or_the_new_content(source
         bench = bench_over()
         bench.device("root.sg.d", s=I)
         bench.write(tablet("root.sg.d", {"s": (I, [5])}, [5]))
-        bench.seal()
+        bench.flush()
         before = content_hash(bench.store)
         job = bench.store.begin_install(snapshot.manifest, stage(source, bench, snapshot))
         bench.disk.crash_in = step
@@ -152,20 +152,22 @@ def test_an_install_cut_off_at_any_step_leaves_the_old_or_the_new_content(source
     assert {"cut off", "done", "new", "old"} == outcomes
 
 
-def test_what_a_move_leaves_that_ends_during_an_install_is_removed_after_the_next_seal(source: Any, bench: Any) -> None:
+def test_what_a_move_leaves_that_ends_during_an_install_is_removed_after_the_next_flush(
+    source: Any, bench: Any
+) -> None:
     with source.store_snapshot() as snapshot:
         job = bench.store.begin_install(snapshot.manifest, stage(source, bench, snapshot))
         job.run()
         bench.store.end_move(EntryId(1, 1), 50)
         job.finish()
-    assert bench.store.wants_seal()
+    assert bench.store.wants_flush()
     bench.index = snapshot.covered.index
-    bench.seal()
+    bench.flush()
     assert () == bench.store._moves.ended
 
 
 def test_staged_files_outlive_a_restart_until_they_are_discarded(bench: Any) -> None:
-    bench.disk.write_durably(f"{bench.store.stage_folder('move-7')}/part", b"x")
+    bench.disk.write_durably(f"{bench.store.stage_directory('move-7')}/part", b"x")
     bench.reopen()
     assert ["move-7"] == bench.store.staged()
     bench.store.discard_staged("move-7")
@@ -173,7 +175,7 @@ def test_staged_files_outlive_a_restart_until_they_are_discarded(bench: Any) -> 
     assert {} == bench.disk.files
 
 
-def test_dropping_a_store_removes_its_folder(source: Any) -> None:
+def test_dropping_a_store_removes_its_directory(source: Any) -> None:
     source.disk.write_durably("data/8/manifest", b"another group's")
     source.store.drop()
     assert {"data/8/manifest"} == set(source.disk.files)
@@ -207,7 +209,7 @@ def test_a_snapshot_that_is_none_is_refused(body: bytes) -> None:
             decode_snapshot(data)
 
 
-def test_a_snapshot_cannot_name_a_file_outside_its_folder(source: Any) -> None:
+def test_a_snapshot_cannot_name_a_file_outside_its_directory(source: Any) -> None:
     with source.store_snapshot() as snapshot:
         name = snapshot.files[0].file.name.encode()
         data = snapshot.encode()
@@ -215,5 +217,5 @@ def test_a_snapshot_cannot_name_a_file_outside_its_folder(source: Any) -> None:
     head = json.dumps(
         {"format": "iotdb-cluster manifest", "version": 2, "crc32": zlib.crc32(body), "bytes": len(body)}
     ).encode()
-    with pytest.raises(MalformedInput, match="not the name of a sealed file"):
+    with pytest.raises(MalformedInput, match="not the name of a data file"):
         decode_snapshot(head + b"\n" + body)

@@ -20,7 +20,7 @@ from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, Measurement
-from tests.timeseries.conftest import FOLDER
+from tests.timeseries.conftest import DIRECTORY
 from tests.timeseries.test_against_model import SETTINGS, SPECIAL, World
 from tests.timeseries.timeseries_model import as_text, block, comparable, read_all, rows_in, tablet
 
@@ -40,13 +40,13 @@ class TurningWorld(World):
     is_dense = False
 
     def opened(self) -> GroupStore:
-        return GroupStore.open(self.disk, FOLDER, replace(SETTINGS, compacted_max_cells=10**6), lambda work: work())
+        return GroupStore.open(self.disk, DIRECTORY, replace(SETTINGS, compacted_max_cells=10**6), lambda work: work())
 
     def tablet(self) -> None:
         self.is_dense ^= self.random.random() < 0.3
         for _ in range(self.random.randint(0, 2)):
             self.write_wide()
-            self.seal()
+            self.flush()
         self.begin_compaction()
         self.write_wide()
 
@@ -75,21 +75,21 @@ class TurningWorld(World):
         super().go_on()
         self.happened += layouts(self.disk)
 
-    def seal(self) -> None:
+    def flush(self) -> None:
         while self.job is not None:
             self.go_on()
-        self.begin_seal()
+        self.begin_flush()
         while self.job is not None:
             self.go_on()
 
     def check_files_alone(self) -> None:
         """What `check`, a restore and `publish` find in the files."""
-        self.seal()
-        assert [] == list(damage_in(self.disk, FOLDER))
+        self.flush()
+        assert [] == list(damage_in(self.disk, DIRECTORY))
         manifest = self.store.snapshot().manifest
         found: dict[str, list[tuple[int, Any]]] = {path: [] for path in self.model.points}
-        for group in manifest.storage_groups:
-            for rows in final_rows(self.disk, FOLDER, group.files, manifest.deletions):
+        for group in manifest.databases:
+            for rows in final_rows(self.disk, DIRECTORY, group.files, manifest.deletions):
                 for device, time, cells in rows_in(BlockPlan(group.path, block_of(rows))):
                     for (name, _), value in cells.items():
                         found[f"{device}.{name}"].append((time, value))
@@ -138,7 +138,7 @@ def test_ten_times_the_measurements_take_about_the_same_space(bench_over: Any) -
         bench = bench_over()
         write_sparse(bench, wide_device(bench, columns), range(5_120))
         in_memory = bench.store.memory_bytes
-        bench.seal()
+        bench.flush()
         sizes.append((in_memory, sum(file.size for file in bench.store.snapshot().manifest.files)))
         assert [(time, time) for time in range(7, 5_120, columns)] == read_all(bench.store, "root.sg.d.s7")
     assert all(wide < 2 * narrow for narrow, wide in zip(*sizes, strict=True))
@@ -158,7 +158,7 @@ def test_a_file_is_dense_if_only_its_first_rows_are_sparse(bench: Any) -> None:
     names = wide_device(bench, 50)
     write_sparse(bench, names, range(200))
     bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [0.5] * 100)), list(range(200, 300))))
-    bench.seal()
+    bench.flush()
     assert {"dense": 1} == layouts(bench.disk)
 
 
@@ -166,9 +166,9 @@ def test_a_file_is_sparse_once_its_dense_rows_are_deleted(bench: Any) -> None:
     names = wide_device(bench, 50)
     write_sparse(bench, names, range(100))
     bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [0.5] * 100)), list(range(100, 200))))
-    bench.seal()
+    bench.flush()
     bench.write(DeletePlan(200, "root.sg.d", 100))
-    bench.seal()
+    bench.flush()
     assert bench.compact()
     assert {"sparse": 1} == layouts(bench.disk)
     assert [(7, 7), (57, 57)] == read_all(bench.store, "root.sg.d.s7")
@@ -179,7 +179,7 @@ def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(b
     names = wide_device(bench, 50)
     for first in (0, 100):
         write_sparse(bench, names, range(first, first + 100))
-        bench.seal()
+        bench.flush()
     assert {"dense": 2} == layouts(bench.disk)
     bench.store.use_format(FORMAT_4)
     while bench.compact():
@@ -192,9 +192,9 @@ def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(b
 def test_empty_cells_fill_the_memory_as_long_as_files_must_have_them(bench_over: Any, number: int) -> None:
     bench = bench_over(format=number, memtable_limit_bytes=1 << 20)
     write_sparse(bench, wide_device(bench, 500), range(512))
-    assert (number == FORMAT_3) is bench.store.wants_seal()
-    bench.seal()
-    assert not bench.store.wants_seal()
+    assert (number == FORMAT_3) is bench.store.wants_flush()
+    bench.flush()
+    assert not bench.store.wants_flush()
 
 
 def test_files_stay_sparse_while_a_started_node_has_not_applied_its_meta_log(bench_over: Any) -> None:
@@ -202,7 +202,7 @@ def test_files_stay_sparse_while_a_started_node_has_not_applied_its_meta_log(ben
     names = wide_device(bench, 50)
     for first in (0, 100):
         write_sparse(bench, names, range(first, first + 100))
-        bench.seal()
+        bench.flush()
     bench.reopen()
     bench.store.use_format(FORMAT_2)
     assert bench.compact()
@@ -215,7 +215,7 @@ def test_a_sparse_file_takes_bytes_in_a_measurement_that_is_named_like_a_type(be
     columns = {**dict.fromkeys(names, (D, [0.5] * 100)), "DOUBLE": (DataType.TEXT, [b"\xff"] * 100)}
     bench.write(tablet("root.sg.d", columns, list(range(-100, 0))))
     write_sparse(bench, names, range(20_000))
-    bench.seal()
+    bench.flush()
     assert {"sparse": 1} == layouts(bench.disk)
     assert (b"\xff", 7.0) == (bench.store.value_at("root.sg.d.DOUBLE", -1), bench.store.value_at("root.sg.d.s7", 7))
 
@@ -227,7 +227,7 @@ def test_a_sparse_file_keeps_every_value_of_a_type(bench: Any, data_type: DataTy
     for number, name in enumerate(names):
         times = list(range(10 * number, 10 * number + len(values)))
         bench.write(tablet("root.sg.d", {name: (data_type, list(values))}, times))
-    bench.seal()
+    bench.flush()
     bench.reopen()
     assert {"sparse": 1} == layouts(bench.disk)
     assert comparable(list(enumerate(values, 70))) == comparable(read_all(bench.store, "root.sg.d.s7"))

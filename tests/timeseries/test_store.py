@@ -1,4 +1,4 @@
-"""What a store answers about its series, when it wants to be sealed, and what its deletions and compactions leave."""
+"""What a store answers about its series, when it wants to be flushed, and what its deletions and compactions leave."""
 
 import gc
 import sys
@@ -75,7 +75,7 @@ def test_series_are_listed_by_path_or_in_the_order_of_creation_also_after_a_rest
         assert ["a", "z"] == sorted(bench.store.known_series(("root.sg.d",)).kinds[0])
         assert {} == bench.store.known_series(("root.sg",)).kinds[0]
         assert bench.store.find("root.sg.d") is None
-        bench.seal()
+        bench.flush()
         bench.reopen()
     bench.write(create("root.sg.d.new", I))
     assert "root.sg.d.new" == bench.store.series("root.sg.d", in_creation_order=True)[-1].path
@@ -87,7 +87,7 @@ def test_a_series_is_what_it_was_created_as_whatever_the_encoding(bench: Any) ->
     bench.write(plan)
     expected = TimeseriesSchema("root.sg.d.s", DataType.BOOLEAN, Encoding.GORILLA, Compression.LZO)
     assert expected == bench.store.find("root.sg.d.s")
-    bench.seal()
+    bench.flush()
     bench.reopen()
     assert expected == bench.store.find("root.sg.d.s")
 
@@ -99,7 +99,7 @@ def test_series_of_many_devices_are_created_where_they_are_missing(bench: Any) -
     bench.write(plan)
     for _ in range(2):
         assert ["DOUBLE", "DATE"] == [schema.type_name for schema in bench.store.series("root.sg")]
-        bench.seal()
+        bench.flush()
         bench.reopen()
     with pytest.raises(PathExists):
         bench.write(plan)
@@ -137,11 +137,11 @@ def test_what_contradicts_the_schema_is_refused_and_changes_nothing(
     assert EntryId(1, bench.index) == bench.store.applied
 
 
-def test_a_storage_group_above_another_is_refused_and_one_again_is_not(bench: Any) -> None:
+def test_a_database_above_another_is_refused_and_one_again_is_not(bench: Any) -> None:
     bench.write(SetStorageGroupPlan("root.a.b"), SetStorageGroupPlan("root.a.b"))
     with pytest.raises(PathExists):
         bench.write(SetStorageGroupPlan("root.a"))
-    assert ["root.a.b"] == bench.store.storage_groups()
+    assert ["root.a.b"] == bench.store.databases()
 
 
 def test_a_series_below_a_deleted_one_may_be_created(bench: Any) -> None:
@@ -155,59 +155,59 @@ def test_a_series_below_a_deleted_one_may_be_created(bench: Any) -> None:
     "plan",
     [DeletePlan(99, "root.sg"), DeletePlan(99, "root"), ExpirePlan("root.sg", 99)],
 )
-def test_files_without_any_point_that_is_left_want_a_seal(bench_over: Any, plan: Any) -> None:
-    """Files go only after a seal, and nobody may write any more."""
+def test_files_without_any_point_that_is_left_want_a_flush(bench_over: Any, plan: Any) -> None:
+    """Files go only after a flush, and nobody may write any more."""
     bench = bench_over()
     bench.device("root.sg.d", s=I)
     bench.write(tablet("root.sg.d", {"s": (I, list(range(100)))}, list(range(100))))
-    bench.seal()
-    assert not bench.store.wants_seal(worth_bytes=0)
+    bench.flush()
+    assert not bench.store.wants_flush(worth_bytes=0)
     bench.write(plan)
-    assert [False, True, False] == [bench.store.wants_seal(worth_bytes=each) for each in (None, 900, 1_000)]
-    bench.seal()
-    assert not bench.store.wants_seal(worth_bytes=0)
+    assert [False, True, False] == [bench.store.wants_flush(worth_bytes=each) for each in (None, 900, 1_000)]
+    bench.flush()
+    assert not bench.store.wants_flush(worth_bytes=0)
 
 
-def test_the_files_of_a_dropped_storage_group_want_a_seal_however_small_they_are(bench_over: Any) -> None:
+def test_the_files_of_a_dropped_database_want_a_flush_however_small_they_are(bench_over: Any) -> None:
     bench = bench_over()
     bench.device("root.sg.d", s=I)
     bench.write(tablet("root.sg.d", {"s": (I, [1])}, [1]))
-    bench.seal()
+    bench.flush()
     bench.write(DeleteStorageGroupPlan("root.sg"))
-    assert [False, True] == [bench.store.wants_seal(worth_bytes=each) for each in (None, 1 << 20)]
-    bench.seal()
-    assert not bench.store.wants_seal(worth_bytes=0)
+    assert [False, True] == [bench.store.wants_flush(worth_bytes=each) for each in (None, 1 << 20)]
+    bench.flush()
+    assert not bench.store.wants_flush(worth_bytes=0)
 
 
-def test_memory_above_the_limit_or_a_closed_file_wants_a_seal(bench_over: Any) -> None:
+def test_memory_above_the_limit_or_a_closed_file_wants_a_flush(bench_over: Any) -> None:
     bench = bench_over(memtable_limit_bytes=50_000)
     bench.device("root.sg.d", s=D, t=T)
-    assert not bench.store.wants_seal()
+    assert not bench.store.wants_flush()
     bench.write(tablet("root.sg.d", {"s": (D, [1.0] * 5000)}, list(range(5000))))
     assert bench.store.memory_bytes >= 80_000
-    assert bench.store.wants_seal()
-    bench.seal()
-    assert not bench.store.wants_seal()
+    assert bench.store.wants_flush()
+    bench.flush()
+    assert not bench.store.wants_flush()
     assert 0 == bench.store.memory_bytes
     for time in range(400):
         bench.write(InsertPlan(time, "root.sg.d", ("s", "t"), ("1", f"'{'x' * 100}'")))
     assert 100_000 < bench.store.memory_bytes < 300_000
-    bench.seal()
+    bench.flush()
     with pytest.raises(StorageGroupUnknown):
         bench.store.close_file(EntryId(1, 500), "root.other")
     bench.store.close_file(EntryId(1, 501), "root.sg")
     bench.index = 501
-    assert bench.store.wants_seal()
-    bench.seal()
-    assert not bench.store.wants_seal()
+    assert bench.store.wants_flush()
+    bench.flush()
+    assert not bench.store.wants_flush()
 
 
 def test_one_job_at_a_time(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
-    job = bench.store.begin_seal(EntryId(1, bench.index), b"")
-    assert bench.store.is_busy and not bench.store.wants_seal()
+    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+    assert bench.store.is_busy and not bench.store.wants_flush()
     with pytest.raises(Busy):
-        bench.store.begin_seal(EntryId(1, bench.index), b"")
+        bench.store.begin_flush(EntryId(1, bench.index), b"")
     with pytest.raises(Busy):
         bench.store.begin_compaction()
     job.run()
@@ -215,9 +215,9 @@ def test_one_job_at_a_time(bench: Any) -> None:
     assert not bench.store.is_busy
 
 
-def test_a_seal_without_new_points_still_moves_what_is_covered(bench: Any) -> None:
+def test_a_flush_without_new_points_still_moves_what_is_covered(bench: Any) -> None:
     bench.write(SetStorageGroupPlan("root.sg"))
-    job = bench.store.begin_seal(EntryId(3, 9), b"members")
+    job = bench.store.begin_flush(EntryId(3, 9), b"members")
     job.run()
     job.finish()
     bench.reopen()
@@ -231,10 +231,10 @@ def test_a_seal_without_new_points_still_moves_what_is_covered(bench: Any) -> No
 def test_points_written_later_at_a_deleted_time_stay(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(tablet("root.sg.d", {"s": (I, [1, 2, 3])}, [1, 2, 3]))
-    bench.seal()
+    bench.flush()
     bench.write(tablet("root.sg.d", {"s": (I, [4, 5])}, [4, 5]))
     bench.write(DeletePlan(4, "root.sg.*.s"), InsertPlan(2, "root.sg.d", ("s",), ("22",)))
-    for step in (lambda: None, bench.seal, bench.reopen):
+    for step in (lambda: None, bench.flush, bench.reopen):
         step()
         assert [(2, 22), (5, 5)] == read_all(bench.store, "root.sg.d.s")
         assert bench.store.value_at("root.sg.d.s", 1) is None
@@ -242,25 +242,25 @@ def test_points_written_later_at_a_deleted_time_stay(bench: Any) -> None:
 
 
 @pytest.mark.parametrize("path", ["root.sg.d.s", "root.sg.d", "root.*.d"])
-@pytest.mark.parametrize("is_sealed", [True, False])
-def test_a_smaller_deletion_after_a_larger_one_takes_nothing_back(bench: Any, path: str, is_sealed: bool) -> None:
+@pytest.mark.parametrize("is_flushed", [True, False])
+def test_a_smaller_deletion_after_a_larger_one_takes_nothing_back(bench: Any, path: str, is_flushed: bool) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(tablet("root.sg.d", {"s": (I, [1, 2, 3])}, [1, 2, 3]))
-    if is_sealed:
-        bench.seal()
+    if is_flushed:
+        bench.flush()
     bench.write(DeletePlan(2, path), DeletePlan(1, path))
     assert [(3, 3)] == read_all(bench.store, "root.sg.d.s")
-    bench.seal()
+    bench.flush()
     assert [(3, 3)] == read_all(bench.store, "root.sg.d.s")
 
 
-def test_a_series_made_again_in_memory_is_sealed_with_its_new_type(bench: Any) -> None:
+def test_a_series_made_again_in_memory_is_flushed_with_its_new_type(bench: Any) -> None:
     bench.device("root.sg.d", s=T)
     bench.write(InsertPlan(1, "root.sg.d", ("s",), ("'old'",)))
     bench.write(DeleteTimeseriesPlan("root.sg.d.s"), create("root.sg.d.s", I))
     bench.write(InsertPlan(2, "root.sg.d", ("s",), ("2",)))
     bench.write(tablet("root.sg.d", {"s": (I, [3])}, [3]))
-    bench.seal()
+    bench.flush()
     assert [(2, 2), (3, 3)] == read_all(bench.store, "root.sg.d.s")
 
 
@@ -291,7 +291,7 @@ def test_readers_do_not_join_blocks_into_one_of_mostly_empty_cells(bench: Any, m
     assert bench.store.memory_bytes <= before
 
 
-def test_compaction_merges_seals_and_drops_what_was_replaced_and_deleted(bench_over: Any) -> None:
+def test_compaction_merges_flushes_and_drops_what_was_replaced_and_deleted(bench_over: Any) -> None:
     bench = bench_over(compact_at_tiers=4, rows_per_row_group=64)
     bench.device("root.sg.d", s=I, t=T)
     for value in range(4):
@@ -299,9 +299,9 @@ def test_compaction_merges_seals_and_drops_what_was_replaced_and_deleted(bench_o
         bench.write(tablet("root.sg.d", {"s": (I, [value] * 100)}, times))
         bench.write(tablet("root.sg.d", {"t": (T, [b"x" * value] * 100)}, times))
         assert not bench.compact()
-        bench.seal()
+        bench.flush()
     bench.write(DeletePlan(50, "root.sg.d.s"), DeletePlan(1000, "root.sg.d.t"))
-    bench.seal()
+    bench.flush()
     expected = read_all(bench.store, "root.sg.d.s")
     assert [(51, 3), (129, 3)] == [expected[0], expected[-1]]
     before = content_hash(bench.store)
@@ -324,13 +324,13 @@ def test_compaction_leaves_large_files_alone(bench_over: Any, is_constant: bool)
     bench.device("root.sg.d", s=D)
     values = [0.0] * 20_000 if is_constant else np.random.default_rng(1).random(20_000).tolist()
     bench.write(tablet("root.sg.d", {"s": (D, values)}, list(range(20_000))))
-    bench.seal()
+    bench.flush()
     for time in range(2):
         bench.write(tablet("root.sg.d", {"s": (D, [0.5])}, [time]))
-        bench.seal()
+        bench.flush()
     assert not bench.compact()
     bench.write(tablet("root.sg.d", {"s": (D, [0.5])}, [2]))
-    bench.seal()
+    bench.flush()
     assert bench.compact()
     with bench.store_snapshot() as snapshot:
         assert [20_000, 3] == [file.file.rows for file in snapshot.files]
@@ -341,16 +341,16 @@ def test_many_deletions_make_a_compaction_that_ends_them(bench_over: Any) -> Non
     bench = bench_over(compact_at_deletions=3)
     bench.device("root.sg.d", **{f"s{n}": I for n in range(3)})
     bench.write(tablet("root.sg.d", {f"s{n}": (I, [1, 2]) for n in range(3)}, [1, 2]))
-    bench.seal()
+    bench.flush()
     bench.write(*(DeletePlan(1, f"root.sg.d.s{n}") for n in range(3)))
     assert not bench.compact()
-    bench.seal()
+    bench.flush()
     assert bench.compact()
     with bench.store_snapshot() as snapshot:
         assert (1, ()) == (snapshot.files[0].file.rows, snapshot.manifest.deletions)
     bench.write(DeleteTimeseriesPlan("root.sg"), *(create(f"root.sg.d.s{n}", I) for n in range(3)))
     bench.write(*(DeletePlan(5, f"root.sg.d.s{n}") for n in range(3)))
-    bench.seal()
+    bench.flush()
     assert not bench.compact()
     assert {"data/7/manifest"} == bench.files
 
@@ -363,7 +363,7 @@ def test_merged_files_grow_up_to_a_limit(bench_over: Any, rows: int, merged: lis
     bench.device("root.sg.d", s=I)
     for number in range(9):
         bench.write(tablet("root.sg.d", {"s": (I, [number] * rows)}, list(range(number, 9 * rows, 9))))
-        bench.seal()
+        bench.flush()
         while not is_late and bench.compact():
             pass
     while bench.compact():
@@ -377,7 +377,7 @@ def test_a_stopped_merge_is_followed_by_smaller_ones(bench_over: Any) -> None:
     bench.device("root.sg.d", s=I)
     for number in range(8):
         bench.write(tablet("root.sg.d", {"s": (I, [number] * 100)}, list(range(number, 800, 8))))
-        bench.seal()
+        bench.flush()
     chosen = []
     for should_stop in (True, True, False, False, False):
         job = bench.store.begin_compaction(should_stop=lambda should_stop=should_stop: should_stop)
@@ -390,7 +390,7 @@ def test_a_stopped_merge_is_followed_by_smaller_ones(bench_over: Any) -> None:
 @pytest.mark.parametrize(
     ("shift", "many_device_rows", "is_merged"), [(100, 100, False), (99, 100, True), (100, 101, True)]
 )
-def test_seals_with_many_later_rows_of_each_device_are_not_merged(
+def test_flushes_with_many_later_rows_of_each_device_are_not_merged(
     bench_over: Any, shift: int, many_device_rows: int, is_merged: bool
 ) -> None:
     bench = bench_over(compact_at_tiers=2, many_device_rows=many_device_rows)
@@ -399,19 +399,19 @@ def test_seals_with_many_later_rows_of_each_device_are_not_merged(
     for start in (0, shift):
         for device in ("d", "e"):
             bench.write(tablet(f"root.sg.{device}", {"s": (I, [start] * 100)}, list(range(start, start + 100))))
-        bench.seal()
+        bench.flush()
     assert is_merged == bench.compact()
 
 
-def test_many_small_seals_in_order_are_merged_and_large_ones_are_not(bench_over: Any) -> None:
-    """A device that writes single rows gets a seal for every 20,000 of them, which makes thousands of files a year."""
-    bench = bench_over(ordered_at_tiers=5, large_seal_bytes=100_000)
+def test_many_small_flushes_in_order_are_merged_and_large_ones_are_not(bench_over: Any) -> None:
+    """A device that writes single rows gets a flush for every 20,000 of them, which makes thousands of files a year."""
+    bench = bench_over(ordered_at_tiers=5, large_flush_bytes=100_000)
     bench.device("root.sg.d", s=D)
     noise = np.random.default_rng(1).random(20_000).tolist()
     merged = []
     for number, values in enumerate([noise, *[[float(at)] * 20_000 for at in range(5)]]):
         bench.write(tablet("root.sg.d", {"s": (D, values)}, list(range(20_000 * number, 20_000 * (number + 1)))))
-        bench.seal()
+        bench.flush()
         merged.append(bench.compact())
     assert merged == [False] * 5 + [True]
     with bench.store_snapshot() as snapshot:
@@ -425,7 +425,7 @@ def test_a_compaction_keeps_no_file_mapped(bench_over: Any, monkeypatch: pytest.
     bench.device("root.sg.d", s=I)
     for start in range(3):
         bench.write(tablet("root.sg.d", {"s": (I, [start] * 100)}, list(range(start, 300, 3))))
-        bench.seal()
+        bench.flush()
     mapped: list[weakref.ref[memoryview]] = []
     still_mapped: list[int] = []
     view = bench.disk.view
@@ -449,13 +449,13 @@ def test_a_compaction_gives_way_to_memory_that_fills_up(bench_over: Any) -> None
     for start in range(2):
         for device in ("d", "e"):
             bench.write(tablet(f"root.sg.{device}", {"s": (I, [start] * 50)}, list(range(start, start + 50))))
-        bench.seal()
+        bench.flush()
     files = bench.files
     job = bench.store.begin_compaction()
     bench.disk.failing = lambda operation, path: operation == "append to" and fill_up()
 
     def fill_up() -> bool:
-        if not bench.store.wants_seal() and bench.store.memory_bytes == 0:
+        if not bench.store.wants_flush() and bench.store.memory_bytes == 0:
             bench.write(tablet("root.sg.d", {"s": (I, [5] * 1000)}, list(range(1000))))
         return False
 
@@ -463,7 +463,7 @@ def test_a_compaction_gives_way_to_memory_that_fills_up(bench_over: Any) -> None
     job.finish()
     assert bench.store.memory_bytes > 8000
     assert files == bench.files
-    assert bench.store.wants_seal()
+    assert bench.store.wants_flush()
     assert 1000 == len(read_all(bench.store, "root.sg.d.s"))
 
 
@@ -472,7 +472,7 @@ def test_a_file_that_a_reader_or_a_snapshot_may_open_stays_until_they_let_go(ben
     bench.device("root.sg.d", s=I)
     for time in range(2):
         bench.write(tablet("root.sg.d", {"s": (I, [time])}, [time]))
-        bench.seal()
+        bench.flush()
     old = bench.files
     reader = bench.store.open_series("root.sg.d.s")
     snapshot = bench.store.snapshot()
@@ -491,7 +491,7 @@ def test_a_reader_that_is_forgotten_keeps_no_files(bench_over: Any) -> None:
     bench.device("root.sg.d", s=I)
     for time in range(2):
         bench.write(tablet("root.sg.d", {"s": (I, [time])}, [time]))
-        bench.seal()
+        bench.flush()
     readers = [bench.store.open_series("root.sg.d.s") for _ in range(2)]
     readers[0].next_batch(1)
     readers[1].close()
@@ -503,11 +503,11 @@ def test_a_reader_that_is_forgotten_keeps_no_files(bench_over: Any) -> None:
 def test_a_reader_keeps_the_state_in_which_it_was_opened(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(tablet("root.sg.d", {"s": (I, list(range(300)))}, list(range(300))))
-    bench.seal()
+    bench.flush()
     bench.write(InsertPlan(300, "root.sg.d", ("s",), ("300",)))
     reader = bench.store.open_series("root.sg.d.s")
     bench.write(DeletePlan(500, "root"), InsertPlan(7, "root.sg.d", ("s",), ("-7",)))
-    bench.seal()
+    bench.flush()
     found: list[int] = []
     while len(batch := reader.next_batch(77)[1]):
         found += batch.tolist()
@@ -515,13 +515,13 @@ def test_a_reader_keeps_the_state_in_which_it_was_opened(bench: Any) -> None:
     assert [(7, -7)] == read_all(bench.store, "root.sg.d.s")
 
 
-@pytest.mark.parametrize("is_sealed", [True, False])
-def test_long_texts_make_short_batches(bench: Any, is_sealed: bool) -> None:
+@pytest.mark.parametrize("is_flushed", [True, False])
+def test_long_texts_make_short_batches(bench: Any, is_flushed: bool) -> None:
     bench.device("root.sg.d", t=T)
     texts = [b"x" * 10, b"y" * 200, b"z" * 10, b"", b"w" * 90, b"v"]
     bench.write(tablet("root.sg.d", {"t": (T, texts)}, list(range(6))))
-    if is_sealed:
-        bench.seal()
+    if is_flushed:
+        bench.flush()
     reader = bench.store.open_series("root.sg.d.t")
     lengths = []
     while len(batch := reader.next_batch(4, max_bytes=100)[1]):
@@ -536,7 +536,7 @@ def test_an_unknown_series_has_nothing_to_read(bench: Any) -> None:
     assert bench.store.value_at("root.sg.d.s", 5) is None
 
 
-def test_readers_run_while_points_come_and_files_are_sealed_and_compacted(bench_over: Any) -> None:
+def test_readers_run_while_points_come_and_files_are_flushed_and_compacted(bench_over: Any) -> None:
     """Every point is written once, in order; whoever reads sees a beginning of the series without a gap."""
     bench = bench_over(compact_at_tiers=2, rows_per_row_group=128)
     bench.device("root.sg.d", s=I)
@@ -563,7 +563,7 @@ def test_readers_run_while_points_come_and_files_are_sealed_and_compacted(bench_
         bench.write(tablet("root.sg.d", {"s": (I, list(range(low, low + 30)))}, list(range(low, low + 30))))
         bench.write(*(InsertPlan(n, "root.sg.d", ("s",), (str(n),)) for n in range(low + 30, low + 40)))
         if number % 7 == 0:
-            bench.seal()
+            bench.flush()
             bench.compact()
     done.set()
     for thread in threads:
@@ -573,7 +573,7 @@ def test_readers_run_while_points_come_and_files_are_sealed_and_compacted(bench_
     assert all(not thread.is_alive() for thread in threads)
 
 
-def test_equal_logs_are_equal_content_however_they_were_sealed(bench_over: Any) -> None:
+def test_equal_logs_are_equal_content_however_they_were_flushed(bench_over: Any) -> None:
     one, other = bench_over(compact_at_tiers=2), bench_over(rows_per_row_group=3)
     for bench in (one, other):
         bench.device("root.sg.d", s=D, t=T)
@@ -581,7 +581,7 @@ def test_equal_logs_are_equal_content_however_they_were_sealed(bench_over: Any) 
         for bench in (one, other):
             bench.write(tablet("root.sg.d", {"t": (T, [b"%d" % number] * 5)}, list(range(number, number + 5))))
             bench.write(InsertPlan(number, "root.sg.d", ("s",), ("NaN",)), DeletePlan(number - 3, "root"))
-        one.seal()
+        one.flush()
         one.compact()
     assert content_hash(one.store) == content_hash(other.store)
     assert content_hash(one.store, ["root.sg"]) == content_hash(other.store, ["root.sg"])
@@ -649,7 +649,7 @@ def test_a_file_is_opened_once_however_many_of_its_series_are_read(
         names = tuple(f"s{number}" for number in range(count))
         bench.device("root.sg.d", **dict.fromkeys(names, I))
         bench.write(*[InsertPlan(time, "root.sg.d", names, ("1",) * count) for time in range(3)])
-        bench.seal()
+        bench.flush()
         disk.views = 0
         reads.clear()
         readers = [bench.store.open_series(f"root.sg.d.{name}") for name in names]
@@ -668,11 +668,11 @@ def test_files_without_a_value_of_a_series_are_not_read_for_it(bench: Any, monke
     bench.device("root.sg.e", alarm=I)
     bench.write(InsertPlan(0, "root.sg.d", ("speed", "alarm"), ("1", "7")))
     for time in range(1, 6):
-        bench.seal()
+        bench.flush()
         bench.write(
             InsertPlan(time, "root.sg.d", ("speed",), ("1",)), InsertPlan(time, "root.sg.e", ("alarm",), ("8",))
         )
-    bench.seal()
+    bench.flush()
     read_files: set[str] = set()
     read = FileReader._read
     monkeypatch.setattr(
@@ -689,7 +689,7 @@ def test_threads_that_read_one_opened_file_get_what_is_in_it(bench: Any) -> None
     bench.device("root.sg.d", **dict.fromkeys(names, I))
     times = list(range(1_000))
     bench.write(tablet("root.sg.d", {name: (I, [at * time for time in times]) for at, name in enumerate(names)}, times))
-    bench.seal()
+    bench.flush()
 
     def read() -> None:
         for at, name in enumerate(names):
@@ -710,7 +710,7 @@ def test_the_disk_space_of_a_removed_file_is_free_although_it_was_read(bench_ove
     bench.device("root.sg.d", s=I)
     for time in range(12):
         bench.write(tablet("root.sg.d", {"s": (I, [time])}, [time]))
-        bench.seal()
+        bench.flush()
     assert 12 == len(read_all(bench.store, "root.sg.d.s"))
     assert bench.compact()
     assert 12 == len(read_all(bench.store, "root.sg.d.s"))
@@ -738,27 +738,27 @@ def test_properties_change_only_if_they_are_those_that_were_read_and_stay_change
         bench.write(ChangePropertiesPlan("root.sg.d.a", (), second))
     with pytest.raises(PathNotFound):
         bench.write(ChangePropertiesPlan("root.sg.d.none", (), second))
-    bench.seal()
+    bench.flush()
     bench.write(ChangePropertiesPlan("root.sg.d.b", (), second))
     for _ in range(2):
         series = bench.store.series("root.sg", in_creation_order=True)
         assert [("root.sg.d.a", first), ("root.sg.d.b", second)] == [(each.path, each.props) for each in series]
-        bench.seal()
+        bench.flush()
         bench.reopen()
 
 
-def test_many_deletions_between_inserts_ask_for_a_seal(bench: Any) -> None:
+def test_many_deletions_between_inserts_ask_for_a_flush(bench: Any) -> None:
     """Otherwise a reader compares each deletion with each block: 2,000 of both took half a minute."""
     bench.device("root.sg.d", s=I)
-    seals = 0
+    flushes = 0
     for time in range(1000):
         bench.write(InsertPlan(time, "root.sg.d", ("s",), ("1",)), DeletePlan(time - 3, "root.sg.d.s", time - 3))
-        if bench.store.wants_seal():
-            bench.seal()
-            seals += 1
-            assert not bench.store.wants_seal()
-    assert 3 == seals
+        if bench.store.wants_flush():
+            bench.flush()
+            flushes += 1
+            assert not bench.store.wants_flush()
+    assert 3 == flushes
     assert [(time, 1) for time in (997, 998, 999)] == read_all(bench.store, "root.sg.d.s")
-    bench.seal()
+    bench.flush()
     bench.write(*(ExpirePlan("root.sg", time) for time in range(300)))
-    assert not bench.store.wants_seal(), "expired points of many storage groups would be sealed every minute"
+    assert not bench.store.wants_flush(), "expired points of many databases would be flushed every minute"

@@ -168,7 +168,7 @@ def test_a_byte_that_is_not_one_is_false(bench: Any) -> None:
     bench.device("root.sg.d", b=B)
     bench.write(TabletPlan("root.sg.d", ("b",), (B,), 3, np.array([1, 2, 3], ">i8").tobytes(), (b"\0\1\2",)))
     assert [(1, False), (2, True), (3, False)] == read_all(bench.store, "root.sg.d.b")
-    bench.seal()
+    bench.flush()
     assert [(1, False), (2, True), (3, False)] == read_all(bench.store, "root.sg.d.b")
 
 

@@ -34,7 +34,7 @@ class MemoryDisk:
     def after_crash(self) -> "MemoryDisk":
         return MemoryDisk(self.durable)
 
-    def list_folder(self, path: str) -> list[str]:
+    def list_directory(self, path: str) -> list[str]:
         prefix = f"{path}/" if path else ""
         return sorted({name[len(prefix) :].split("/")[0] for name in self.files if name.startswith(prefix)})
 
@@ -78,8 +78,8 @@ class MemoryDisk:
         self.files.pop(path, None)
         self.durable.pop(path, None)
 
-    def remove_folder(self, path: str) -> None:
-        self.step("remove folder", path)
+    def remove_directory(self, path: str) -> None:
+        self.step("remove directory", path)
         for name in [name for name in self.files if name.startswith(f"{path}/")]:
             del self.files[name]
             self.durable.pop(name, None)

@@ -75,9 +75,9 @@ def device_rows(rows: list[tuple[str, int, Cells]]) -> DeviceRows:
     return DeviceRows(tuple(devices), ends, np.array([time for _, time, _ in rows]), columns)
 
 
-def block(storage_group: str, rows: list[tuple[str, int, Cells]]) -> BlockPlan:
+def block(database: str, rows: list[tuple[str, int, Cells]]) -> BlockPlan:
     """A block from Python values, as it comes out of the log."""
-    plan = decode_plan(encode_plan(BlockPlan(storage_group, block_of(device_rows(rows)))))
+    plan = decode_plan(encode_plan(BlockPlan(database, block_of(device_rows(rows)))))
     assert isinstance(plan, BlockPlan)
     return plan
 
@@ -218,7 +218,7 @@ class Model:
 
     def block(self, plan: BlockPlan) -> set[int]:
         """Write the rows that can be; the positions of the others."""
-        if plan.storage_group not in self.groups:
+        if plan.database not in self.groups:
             return set(range(plan.block.rows))
         refused = set()
         for at, (device, time, cells) in enumerate(rows_in(plan)):
@@ -231,7 +231,9 @@ class Model:
         return refused
 
     def _is_expired(self, device: Any, time: int) -> bool:
-        return any(time <= until and f"{device}.".startswith(f"{sg}.") for sg, until in self.expired.items())
+        return any(
+            time <= until and f"{device}.".startswith(f"{database}.") for database, until in self.expired.items()
+        )
 
     @staticmethod
     def _value(text: str | None, data_type: DataType) -> Any:

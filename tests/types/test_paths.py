@@ -8,10 +8,10 @@ from iotdb_cluster.errors import PathIllegal
 from iotdb_cluster.types.paths import (
     MAX_LEVELS,
     MAX_PATH_CHARACTERS,
+    check_database,
     check_device,
     check_pattern,
     check_series,
-    check_storage_group,
     is_prefix,
     name_of,
     node_of,
@@ -134,11 +134,11 @@ def test_a_name_comes_back_out_of_its_node(name: str) -> None:
     assert node == stored_node(node) == stored_path(node)
 
 
-def test_storage_groups_name_folders() -> None:
-    assert ("root", "sg") == check_storage_group("root.sg")
+def test_databases_name_directories() -> None:
+    assert ("root", "sg") == check_database("root.sg")
     for path in ("root", "root.*", 'root."sg"', "root.a/b", "root.a\\b", "root." + "x" * 200, "root." + "温" * 70):
         with pytest.raises(PathIllegal):
-            check_storage_group(path)
+            check_database(path)
 
 
 def test_devices_and_patterns() -> None:

@@ -50,4 +50,4 @@ class Opened(Scene):
         self.run_until(self._unfinished, 120_000, "the cluster does not settle")
 
     def _unfinished(self):
-        return self._objection_to_founding() or self.nodes[0].node.report().change or self._objection()
+        return self._objection_to_bootstrap() or self.nodes[0].node.report().change or self._objection()

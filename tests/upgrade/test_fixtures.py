@@ -19,7 +19,7 @@ def flush(scene):
     scene.run_ms(10_000)  # Groups go back to their headers, and each new leader adds an entry.
     for node in scene.nodes:
         for member in node.node.groups:
-            node.now(member.seal_soon)
+            node.now(member.flush_soon)
     scene.run_ms(3_000)
     assert all(member.store.covered == member.applied for node in scene.nodes for member in node.node.groups)
 

@@ -78,9 +78,9 @@ def test_a_node_refuses_a_file_of_a_later_release_and_changes_nothing(change):
 def test_a_data_file_of_a_later_release_is_not_damage():
     disk = Opened("format1-one-files-stopped").nodes[0].disk
     with pytest.MonkeyPatch.context() as later_release:
-        later_release.setattr(parquet_schema, "SEALED_VERSION", 9)
+        later_release.setattr(parquet_schema, "DATA_FILE_VERSION", 9)
         opened(disk)
-    with pytest.raises(ReleaseTooOld, match="is a data file of the format 'iotdb-cluster sealed 9'"):
+    with pytest.raises(ReleaseTooOld, match="is a data file of the format 'iotdb-cluster flushed 9'"):
         opened(disk)
 
 

@@ -32,13 +32,13 @@ def disk():
     return Opened(FIXTURE).nodes[0].disk
 
 
-def folder_of(disk):
-    (header,) = disk.list_folder("data")
+def directory_of(disk):
+    (header,) = disk.list_directory("data")
     return f"data/{header}"
 
 
-def opened(disk, folder=None):
-    return GroupStore.open(disk, folder or folder_of(disk), StoreSettings(), lambda work: work())
+def opened(disk, directory=None):
+    return GroupStore.open(disk, directory or directory_of(disk), StoreSettings(), lambda work: work())
 
 
 def stored(disk):
@@ -67,14 +67,14 @@ def test_after_a_power_loss_at_any_step_the_next_start_gives_the_same_files(disk
             broken.crash(power_loss=True)
         else:
             break
-        assert [] == list(damage_in(broken, folder_of(broken))), steps
+        assert [] == list(damage_in(broken, directory_of(broken))), steps
         opened(broken)
         assert stored(whole) == stored(broken), steps
     assert steps > 100
 
 
 def test_it_shows_its_progress_and_leaves_no_old_file(disk):
-    old = {f"{folder_of(disk)}/{file.folder_path}" for file in load_manifest(disk, folder_of(disk)).files}
+    old = {f"{directory_of(disk)}/{file.directory_path}" for file in load_manifest(disk, directory_of(disk)).files}
     structlog.reset_defaults()
     with capture_logs() as lines:
         opened(disk)
@@ -97,7 +97,7 @@ def test_a_damaged_file_can_be_set_aside_before_it(disk):
     disk.flip(damaged, 100)
     with pytest.raises(Corruption, match=damaged):
         opened(disk)
-    assert [damaged] == [f"{folder_of(disk)}/{file.folder_path}" for file in set_aside(disk, folder_of(disk))]
+    assert [damaged] == [f"{directory_of(disk)}/{file.directory_path}" for file in set_aside(disk, directory_of(disk))]
     found = points(opened(disk))
     assert {"root.db7"} == {path[:8] for path in expected if expected[path] != found[path]}
 
@@ -112,13 +112,13 @@ def test_other_members_replace_a_damaged_file():
 
 def test_a_move_that_format_1_began_installs_converted_files(disk):
     expected = points(opened(disk.copy()))
-    old = load_manifest(disk, folder_of(disk))
-    content = MoveContent.decode(MoveContent(old.covered, old.storage_groups, old.deletions, version=1).encode())
+    old = load_manifest(disk, directory_of(disk))
+    content = MoveContent.decode(MoveContent(old.covered, old.databases, old.deletions, version=1).encode())
     target_disk = SimDisk(Random(1))
     staging = opened(target_disk, "data/7").staging(4)
     staging.begin(content)
     for file in content.files:
-        target_disk.put(staging.path_of(file), disk.read(f"{folder_of(disk)}/{file.folder_path}"))
+        target_disk.put(staging.path_of(file), disk.read(f"{directory_of(disk)}/{file.directory_path}"))
     # The second time, the entry is replayed after a crash.
     for _ in range(2):
         target = opened(target_disk)
@@ -127,7 +127,7 @@ def test_a_move_that_format_1_began_installs_converted_files(disk):
         assert expected == points(target)
         assert staging.is_complete(content)
     target.end_move(EntryId(1, 3), 4)
-    job = target.begin_seal(EntryId(1, 3), b"")
+    job = target.begin_flush(EntryId(1, 3), b"")
     job.run()
     job.finish()
     assert expected == points(opened(target_disk))

@@ -32,7 +32,7 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Timeseri
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, MetaSnapshot, RemoteFile
 from tests.payloads import by_hand
 
-FOLDER = Path(__file__).parent.parent / "golden"
+DIRECTORY = Path(__file__).parent.parent / "golden"
 Json = Any
 
 
@@ -50,7 +50,7 @@ class Vector:
 
 def load(file: str) -> list[Json]:
     """The vectors of a file as JSON."""
-    found: list[Json] = json.loads((FOLDER / file).read_text())["vectors"]
+    found: list[Json] = json.loads((DIRECTORY / file).read_text())["vectors"]
     return found
 
 

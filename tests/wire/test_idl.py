@@ -9,17 +9,17 @@ import thriftpy2
 from thriftpy2.thrift import TType
 
 from iotdb_cluster.wire import structs, structs_v3
-from iotdb_cluster.wire.idl import SERVICES, STRUCTS, Kind, thrift_folder
-from iotdb_cluster.wire.stubs import FOLDER as STUBS
+from iotdb_cluster.wire.idl import SERVICES, STRUCTS, Kind, thrift_directory
+from iotdb_cluster.wire.stubs import DIRECTORY as STUBS
 from iotdb_cluster.wire.stubs import stubs
-from tests.wire.golden import FOLDER
+from tests.wire.golden import DIRECTORY
 
-INTERFACE = json.loads((FOLDER / "cluster-interface.json").read_text())
-EXTENSION = thriftpy2.load(str(thrift_folder() / "extension.thrift"))
+INTERFACE = json.loads((DIRECTORY / "cluster-interface.json").read_text())
+EXTENSION = thriftpy2.load(str(thrift_directory() / "extension.thrift"))
 MODULES = {"cluster.thrift": EXTENSION.cluster, "rpc.thrift": EXTENSION.rpc}
 
 CURRENT = structs_v3.INTERFACE
-OFFICIAL = json.loads((FOLDER / "client_interfaces.json").read_text())
+OFFICIAL = json.loads((DIRECTORY / "client_interfaces.json").read_text())
 """By version of the official Python client: fields (id, type, name, required) and methods (arguments, result)."""
 
 

@@ -26,10 +26,10 @@ _PEM = serialization.Encoding.PEM
 class Authority:
     """Opens the authority in a directory, or creates it. Raises `CommandRefused`."""
 
-    def __init__(self, folder: Path, *, may_create: bool = True) -> None:
-        self.ca_file, key_file = folder / "ca.pem", folder / "ca.key"
+    def __init__(self, directory: Path, *, may_create: bool = True) -> None:
+        self.ca_file, key_file = directory / "ca.pem", directory / "ca.key"
         is_new = may_create and not (self.ca_file.exists() or key_file.exists())
-        self.advice = f"{'created a new' if is_new else 'using the'} authority in {folder}; keep its ca.key secret"
+        self.advice = f"{'created a new' if is_new else 'using the'} authority in {directory}; keep its ca.key secret"
         if is_new:
             # Two authorities with the same name would make refusals hard to understand.
             name, self._key = _name(f"iotdb-cluster authority {secrets.token_hex(4)}"), _new_key()
@@ -39,7 +39,7 @@ class Authority:
             certificate = x509.load_pem_x509_certificate(self.ca_file.read_bytes())
             key = serialization.load_pem_private_key(key_file.read_bytes(), None)
         except (OSError, ValueError, TypeError) as error:
-            raise CommandRefused(f"{folder} has no usable authority: {error}; pass the right directory") from error
+            raise CommandRefused(f"{directory} has no usable authority: {error}; pass the right directory") from error
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
             raise CommandRefused(f"{key_file} is not the key that 'iotdb-cluster cert' created for {self.ca_file}")
         self._name, self._key, self._ends = certificate.subject, key, certificate.not_valid_after_utc
@@ -52,7 +52,7 @@ class Authority:
         except ValueError as error:
             raise CommandRefused(f"{trusted} holds no certificates in PEM form") from error
 
-    def issue(self, folder: Path, *, hosts: Sequence[str] = (), client: str = "", days: int = VALID_DAYS) -> str:
+    def issue(self, directory: Path, *, hosts: Sequence[str] = (), client: str = "", days: int = VALID_DAYS) -> str:
         """Write the files for a node with these addresses and names, or for a client. Returns a line for the user."""
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if hosts else [])]
         extensions: list[x509.ExtensionType] = [x509.ExtendedKeyUsage(usages)]
@@ -60,9 +60,9 @@ class Authority:
             extensions.append(x509.SubjectAlternativeName([_alternative_name(host) for host in hosts]))
         ends = min(self._ends, datetime.now(UTC) + timedelta(days=days))
         kind = "node" if hosts else "client"
-        write_file(folder / "ca.pem", self.ca_file.read_bytes(), 0o644)
-        self._create(folder / f"{kind}.pem", _name(client or hosts[0]), _new_key(), ends, extensions)
-        return f"wrote ca.pem, {kind}.pem and {kind}.key in {folder}, valid until {ends:%Y-%m-%d}"
+        write_file(directory / "ca.pem", self.ca_file.read_bytes(), 0o644)
+        self._create(directory / f"{kind}.pem", _name(client or hosts[0]), _new_key(), ends, extensions)
+        return f"wrote ca.pem, {kind}.pem and {kind}.key in {directory}, valid until {ends:%Y-%m-%d}"
 
     def _create(
         self,

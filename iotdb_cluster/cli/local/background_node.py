@@ -46,14 +46,14 @@ Say = Callable[[str], None]
 
 
 class BackgroundNode:
-    """The node that a configuration folder describes."""
+    """The node that a configuration directory describes."""
 
     def __init__(self, conf: Path, say: Say) -> None:
         self.conf = conf
         self._configuration = load(conf)
         self.settings: Settings = self._configuration.settings
-        self.folder = Path(self.settings.data_dir)
-        _check_owner(self.folder)
+        self.directory = Path(self.settings.data_dir)
+        _check_owner(self.directory)
         self.address: Address = (self.settings.local_ip, self.settings.local_meta_port)
         remember_configuration(self.settings)
         self._say = say
@@ -67,8 +67,8 @@ class BackgroundNode:
         Returns the exit status for a script: 0 while the node runs. Raises `NodeEnded` with its last message.
         """
         if self.is_running:
-            pid = running_pid(self.folder)
-            raise CommandRefused(f"the node in {self.folder} runs already{f' as process {pid}' if pid else ''}")
+            pid = running_pid(self.directory)
+            raise CommandRefused(f"the node in {self.directory} runs already{f' as process {pid}' if pid else ''}")
         if show_address:
             self._say(self._configuration.summary)
         process = self._run("-s", *(["--show-address"] if show_address else []))
@@ -85,13 +85,15 @@ class BackgroundNode:
                     self._say(self._console_line())
                 return 0
             time.sleep(POLL_S)
-        self._say(f"process {process.pid} still starts after {START_TIMEOUT_S:.0f} s; its log is in {self.folder}/log")
+        self._say(
+            f"process {process.pid} still starts after {START_TIMEOUT_S:.0f} s; its log is in {self.directory}/log"
+        )
         return STILL_STARTING
 
     @property
     def is_running(self) -> bool:
-        """True while a process uses the folder."""
-        return is_in_use(self.folder / LOCK_FILE)
+        """True while a process uses the directory."""
+        return is_in_use(self.directory / LOCK_FILE)
 
     def _console_line(self) -> str:
         """Wait for the line in which the node names the address of its gateway."""
@@ -103,15 +105,15 @@ class BackgroundNode:
             if any("gateway_ended" in line or "node_ends" in line for line in lines):
                 break
             time.sleep(POLL_S)
-        return f"warning: HTTP is not served on port {self.settings.http_port}; see {self.folder}/log/gateway.log"
+        return f"warning: HTTP is not served on port {self.settings.http_port}; see {self.directory}/log/gateway.log"
 
     def _run(self, *options: str) -> subprocess.Popen[bytes]:
-        (self.folder / "log").mkdir(parents=True, exist_ok=True)
+        (self.directory / "log").mkdir(parents=True, exist_ok=True)
         self._read_from = {path: path.stat().st_size for path in self._logs() if path.exists()}
-        return spawn_node(self.conf, self.folder / OUTPUT_FILE, *options, detached=True)
+        return spawn_node(self.conf, self.directory / OUTPUT_FILE, *options, detached=True)
 
     def _logs(self) -> tuple[Path, ...]:
-        return (self.folder / OUTPUT_FILE, self.folder / (self.settings.log_file or OUTPUT_FILE))
+        return (self.directory / OUTPUT_FILE, self.directory / (self.settings.log_file or OUTPUT_FILE))
 
     def _new_lines(self, path: Path) -> list[str]:
         text = path.read_bytes()[self._read_from.get(path, 0) :] if path.exists() else b""
@@ -186,18 +188,18 @@ class BackgroundNode:
         gone = next(node for node in report.members if node.identifier == old)
         if self._identifier() == gone.identifier:
             raise CommandRefused(
-                f"{self.folder} belongs to node {gone.identifier} itself: run 'iotdb-cluster start', or, if it is "
+                f"{self.directory} belongs to node {gone.identifier} itself: run 'iotdb-cluster start', or, if it is "
                 "damaged, 'iotdb-cluster rejoin'"
             )
         self._put_other_cluster_aside(report)
         return self._take_place_of(gone, report, timeout_s)
 
     def _put_other_cluster_aside(self, report: Report) -> None:
-        """Empty the folder if this machine has bootstrapped a second cluster at the address of a member."""
+        """Empty the directory if this machine has bootstrapped a second cluster at the address of a member."""
         identity = self._identity()
         if identity is None or identity.cluster_id is None or identity.cluster_id.hex() == report.cluster_id:
             return
-        belongs = f"{self.folder} belongs to another cluster ({identity.cluster_id.hex()}, not {report.cluster_id})"
+        belongs = f"{self.directory} belongs to another cluster ({identity.cluster_id.hex()}, not {report.cluster_id})"
         if self.address not in (node.meta_address for node in report.members):
             raise CommandRefused(f"{belongs}: set data_dir to an empty directory, or correct seed_nodes")
         if self.is_running:
@@ -208,12 +210,12 @@ class BackgroundNode:
         )
 
     def rejoin(self, timeout_s: float) -> RemovalResult:
-        """Move the content of the folder away, and replace the old node by a new one in this folder.
+        """Move the content of the directory away, and replace the old node by a new one in this directory.
 
         Raises `CommandRefused` before anything is changed if the node runs, or if the cluster does not answer.
         """
         if self.is_running:
-            raise CommandRefused(f"{self.folder}: the node runs; stop it first")
+            raise CommandRefused(f"{self.directory}: the node runs; stop it first")
         report = self.cluster()
         at_address = [node for node in report.members if node.meta_address == self.address]
         identifier = self._identifier()
@@ -239,11 +241,11 @@ class BackgroundNode:
         return Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier).run(timeout_s, wait=True)
 
     def _identity(self) -> Identity | None:
-        """None if the folder is new, or too damaged to read its identity."""
-        if not (self.folder / IDENTITY_FILE).exists():
+        """None if the directory is new, or too damaged to read its identity."""
+        if not (self.directory / IDENTITY_FILE).exists():
             return None
         try:
-            return IdentityStore(RealDisk(self.folder, read_only=True)).load()
+            return IdentityStore(RealDisk(self.directory, read_only=True)).load()
         except Corruption:
             return None
 
@@ -252,19 +254,20 @@ class BackgroundNode:
         return None if identity is None else identity.identifier
 
     def _put_aside(self, identifier: NodeId | None) -> Path:
-        names = [name for name in OWN_FILES if (self.folder / name).exists()]
+        names = [name for name in OWN_FILES if (self.directory / name).exists()]
         if not names:
             raise CommandRefused(
-                f"{self.folder}: holds nothing of a node; 'iotdb-cluster replace OLD_IDENTIFIER' puts a new one there"
+                f"{self.directory}: holds nothing of a node; "
+                "'iotdb-cluster replace OLD_IDENTIFIER' puts a new one there"
             )
         name = f"left-{identifier if identifier is not None else 'unknown'}"
-        taken = len([path for path in self.folder.iterdir() if path.name.startswith(name)])
-        aside = self.folder / (f"{name}-{taken}" if taken else name)
-        with (self.folder / LOCK_FILE).open("ab") as lock:
+        taken = len([path for path in self.directory.iterdir() if path.name.startswith(name)])
+        aside = self.directory / (f"{name}-{taken}" if taken else name)
+        with (self.directory / LOCK_FILE).open("ab") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             aside.mkdir()
             for each in names:
-                (self.folder / each).rename(aside / each)
+                (self.directory / each).rename(aside / each)
         return aside
 
 
@@ -275,12 +278,12 @@ def spawn_node(conf: Path, output: Path, *options: str, detached: bool) -> subpr
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=detached)
 
 
-def _check_owner(folder: Path) -> None:
+def _check_owner(directory: Path) -> None:
     """Raise `CommandRefused` if root would start the node of another user."""
-    identity = folder / IDENTITY_FILE
+    identity = directory / IDENTITY_FILE
     if os.geteuid() == 0 and identity.exists() and (owner := identity.stat().st_uid) != 0:
         raise CommandRefused(
-            f"{folder}: belongs to user {owner}, who could not open the files of a node that root starts: run this "
+            f"{directory}: belongs to user {owner}, who could not open the files of a node that root starts: run this "
             f"command with sudo -u '#{owner}'"
         )
 

@@ -1,6 +1,6 @@
-"""A cluster of node processes on this machine, in one folder.
+"""A cluster of node processes on this machine, in one directory.
 
-`cluster.json` in the folder keeps the ports of the nodes, so the same folder is always the same cluster. Nothing
+`cluster.json` in the directory keeps the ports of the nodes, so the same directory is always the same cluster. Nothing
 restarts a node that dies, except `start_node`.
 """
 
@@ -54,12 +54,12 @@ ANSWER_TIMEOUT_MS = 1_000
 
 @dataclass(slots=True)
 class LocalNode:
-    """One node: its ports, its folder, and its process if it was started here."""
+    """One node: its ports, its directory, and its process if it was started here."""
 
     meta_port: int
     data_port: int
     client_port: int
-    folder: Path
+    directory: Path
     rpc_port: int = 0
     ip: str = LOOPBACK
     http_port: int = 0
@@ -72,7 +72,7 @@ class LocalNode:
 
     @property
     def name(self) -> str:
-        return self.folder.name
+        return self.directory.name
 
     @property
     def ports(self) -> set[int]:
@@ -95,7 +95,7 @@ class LocalNode:
     @property
     def has_cluster(self) -> bool:
         """True once the node belongs to a cluster. From then on, others know it by its ports."""
-        identity = IdentityStore(RealDisk(self.folder, read_only=True)).load()
+        identity = IdentityStore(RealDisk(self.directory, read_only=True)).load()
         return identity is not None and identity.cluster_id is not None
 
     def why_no_gateway(self) -> str:
@@ -107,7 +107,7 @@ class LocalNode:
             return ""
         if refusal := self.gateway_refusal():
             raise StartRefused(f"the gateway of {self.name}: {refusal}")
-        return f"{self.console} is not served ({self.folder / gateway.LOG_FILE})"
+        return f"{self.console} is not served ({self.directory / gateway.LOG_FILE})"
 
     def gateway_refusal(self) -> str:
         """Why the gateway has refused to start; empty if it has not."""
@@ -115,7 +115,7 @@ class LocalNode:
         return refusal[1] if refusal else ""
 
     def _gateway_output(self) -> str:
-        path = self.folder / gateway.LOG_FILE
+        path = self.directory / gateway.LOG_FILE
         return path.read_bytes()[self.gateway_log_start :].decode(errors="replace") if path.exists() else ""
 
     def report(self) -> Report:
@@ -124,14 +124,14 @@ class LocalNode:
     def described(self) -> dict[str, Any]:
         """The node in the line that `iotdb-cluster local` prints."""
         names = ("ip", "meta_port", "data_port", "client_port", "rpc_port", "http_port", "pid", "identifier")
-        return {name: getattr(self, name) for name in names} | {"dir": str(self.folder)}
+        return {name: getattr(self, name) for name in names} | {"dir": str(self.directory)}
 
 
 @dataclass(slots=True)
 class LocalCluster:
     """The node processes of one cluster. `settings` are written into the configuration of each node."""
 
-    folder: Path
+    directory: Path
     nodes: list[LocalNode]
     settings: dict[str, object]
     secret: str
@@ -144,7 +144,7 @@ class LocalCluster:
     @classmethod
     def open(
         cls,
-        folder: Path,
+        directory: Path,
         *,
         node_count: int,
         client_port: int | None = None,
@@ -153,26 +153,26 @@ class LocalCluster:
         with_gateways: bool = False,
         with_tls: bool = False,
     ) -> "LocalCluster":
-        """Open the cluster in `folder`, or make a new one; does not start it. Raises `StartRefused`.
+        """Open the cluster in `directory`, or make a new one; does not start it. Raises `StartRefused`.
 
         The client ports are `client_port`, `client_port + 1`, ..., or free ones. Gateways get the free ports from 18080
         on.
         """
         if node_count < 1:
             raise StartRefused(f"nodes = {node_count}: must be 1 or more")
-        folder = folder.resolve()
-        folder.mkdir(parents=True, exist_ok=True)
+        directory = directory.resolve()
+        directory.mkdir(parents=True, exist_ok=True)
         with ExitStack() as on_error:
-            _lock(folder, on_error)
-            nodes = remembered_nodes(folder)
+            _lock(directory, on_error)
+            nodes = remembered_nodes(directory)
             if nodes:
-                _check_same(folder, nodes, node_count, client_port)
+                _check_same(directory, nodes, node_count, client_port)
             else:
                 ports = enumerate(choose_ports(node_count, client_port), start=1)
-                nodes = [LocalNode(*three, folder / f"node{number}") for number, three in ports]
-                _remember(folder, nodes)
-            secret = secret_of(folder)
-            settings = {**(_tls_settings(folder) if with_tls else {}), **(settings or {})}
+                nodes = [LocalNode(*three, directory / f"node{number}") for number, three in ports]
+                _remember(directory, nodes)
+            secret = secret_of(directory)
+            settings = {**(_tls_settings(directory) if with_tls else {}), **(settings or {})}
             held = on_error.pop_all()
         if with_gateways:
             free = _free_among(range(FIRST_HTTP_PORT, PORTS.stop), {port for node in nodes for port in node.ports})
@@ -180,7 +180,7 @@ class LocalCluster:
                 node.http_port, node.scheme = next(free), "https" if with_tls else "http"
         settings = {"replica_num": min(3, node_count), **settings}
         cluster = cls(
-            folder, nodes, settings, secret, detached, has_chosen_client_ports=client_port is not None, _held=held
+            directory, nodes, settings, secret, detached, has_chosen_client_ports=client_port is not None, _held=held
         )
         for node in nodes:
             node.rpc_port = _next_rpc_port(nodes)
@@ -241,7 +241,7 @@ class LocalCluster:
                 node.http_port = next(free) if node.gateway_refusal() else kept_if_free(node.http_port)
         if before == [node.described() for node in self.nodes]:
             return False
-        _remember(self.folder, self.nodes)
+        _remember(self.directory, self.nodes)
         for node in self.nodes:
             self._write_configuration(node)
         return True
@@ -250,7 +250,7 @@ class LocalCluster:
         for port in sorted(node.ports):
             if not _is_free(port):
                 raise StartRefused(
-                    f"port {port} of {node.name}: is in use, and the cluster in {self.folder} keeps its ports; "
+                    f"port {port} of {node.name}: is in use, and the cluster in {self.directory} keeps its ports; "
                     "stop the program that has it, or pass another --dir"
                 )
 
@@ -261,24 +261,24 @@ class LocalCluster:
         """
         node = self.prepare_node(**settings)
         self.nodes.append(node)
-        _remember(self.folder, self.nodes)
+        _remember(self.directory, self.nodes)
         self.start_node(node, mode="-a")
         return node
 
     def prepare_node(self, **settings: object) -> LocalNode:
-        """Make the folder and configuration of a node that is not in the cluster yet."""
+        """Make the directory and configuration of a node that is not in the cluster yet."""
         free = _free_ports({port for node in self.nodes for port in node.ports})
-        # The folder of a removed node stays, and no other node may use it.
+        # The directory of a removed node stays, and no other node may use it.
         numbers = itertools.count(len(self.nodes) + 1)
-        folder = next(path for path in (self.folder / f"node{number}" for number in numbers) if not path.exists())
-        node = LocalNode(next(free), next(free), next(free), folder, _next_rpc_port(self.nodes))
+        directory = next(path for path in (self.directory / f"node{number}" for number in numbers) if not path.exists())
+        node = LocalNode(next(free), next(free), next(free), directory, _next_rpc_port(self.nodes))
         self._write_configuration(node, settings)
         return node
 
     def start_node(self, node: LocalNode, *, mode: str = "-s") -> None:
-        """Start the process of a node. Its output goes to `output.txt` in its folder."""
-        node.gateway_log_start = gateway.log_kept(node.folder / gateway.LOG_FILE)
-        node.process = spawn_node(node.folder / "conf", node.folder / "output.txt", mode, detached=self.detached)
+        """Start the process of a node. Its output goes to `output.txt` in its directory."""
+        node.gateway_log_start = gateway.log_kept(node.directory / gateway.LOG_FILE)
+        node.process = spawn_node(node.directory / "conf", node.directory / "output.txt", mode, detached=self.detached)
 
     def wait_until_ready(
         self, timeout_s: float = READY_TIMEOUT_S, *, give_up: Callable[[], bool] = lambda: False
@@ -305,7 +305,7 @@ class LocalCluster:
                         node.rpc_port = report.rpc_port
                 return
             time.sleep(POLL_S)
-        raise StartRefused(f"not ready after {timeout_s:.0f} s: {missing}; see output.txt in {self.folder}/node*")
+        raise StartRefused(f"not ready after {timeout_s:.0f} s: {missing}; see output.txt in {self.directory}/node*")
 
     def kill(self, node: LocalNode) -> None:
         """Kill the process of a node (SIGKILL), like a crash."""
@@ -342,38 +342,38 @@ class LocalCluster:
             "http_port": node.http_port,
             "http_nodes": ",".join(f"{each.ip}:{each.client_port}" for each in self.nodes),
             "seed_nodes": seeds,
-            "cluster_secret_file": str(self.folder / SECRET_FILE),
+            "cluster_secret_file": str(self.directory / SECRET_FILE),
             "data_dir": ".",
             "log_file": "log/node.log",
             **self.settings,
             **(own or {}),
         }
-        (node.folder / "conf").mkdir(parents=True, exist_ok=True)
+        (node.directory / "conf").mkdir(parents=True, exist_ok=True)
         text = yaml.safe_dump(values, sort_keys=False)
-        (node.folder / "conf" / "iotdb-cluster.yaml").write_text(text, encoding="utf-8")
+        (node.directory / "conf" / "iotdb-cluster.yaml").write_text(text, encoding="utf-8")
         with suppress(StartRefused):  # the node says it itself
-            remember_configuration(load(node.folder / "conf", to_start=False).settings)
+            remember_configuration(load(node.directory / "conf", to_start=False).settings)
         remember_secret([(node.ip, node.meta_port), (node.ip, node.data_port)], self.secret)
 
 
 SECRET_FILE = "secret"
 
 
-def secret_of(folder: Path) -> str:
-    """The secret in a cluster's folder; a new one for a new cluster."""
-    file = folder / SECRET_FILE
+def secret_of(directory: Path) -> str:
+    """The secret in a cluster's directory; a new one for a new cluster."""
+    file = directory / SECRET_FILE
     if not file.exists():
         file.touch(mode=0o600)
         file.write_text(f"{new_secret()}\n", encoding="ascii")
     return file.read_text(encoding="ascii").strip()
 
 
-def _tls_settings(folder: Path) -> dict[str, object]:
+def _tls_settings(directory: Path) -> dict[str, object]:
     """Issue a certificate that all nodes share, as they do their address. The authority stays the same."""
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
-    Authority(folder / "authority").issue(folder / "tls", hosts=[LOOPBACK, "localhost"])
-    files = {name: str(folder / getattr(Settings(), name)) for name in ("tls_ca", "tls_cert", "tls_key")}
+    Authority(directory / "authority").issue(directory / "tls", hosts=[LOOPBACK, "localhost"])
+    files = {name: str(directory / getattr(Settings(), name)) for name in ("tls_ca", "tls_cert", "tls_key")}
     return {"client_tls": "require", "peer_tls": "require", **files}
 
 
@@ -406,36 +406,36 @@ def why_not_ready(reports: Sequence[Report | None]) -> str:
 def last_output(node: LocalNode) -> str:
     """The last line that a node has printed, or logged if it printed nothing."""
     for name in ("output.txt", "log/node.log"):
-        path = node.folder / name
+        path = node.directory / name
         lines = path.read_text(encoding="utf-8", errors="replace").split("\n") if path.exists() else []
         if said := [line for line in lines if line.strip()]:
             return said[-1]
     return f"exit status {None if node.process is None else node.process.poll()}"
 
 
-def _lock(folder: Path, held: ExitStack) -> None:
-    """Lock `folder`, so that no other process runs the same cluster."""
-    file = held.enter_context((folder / "lock").open("a+"))
+def _lock(directory: Path, held: ExitStack) -> None:
+    """Lock `directory`, so that no other process runs the same cluster."""
+    file = held.enter_context((directory / "lock").open("a+"))
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         file.seek(0)
-        raise StartRefused(f"{folder}: in use by process {file.read().strip() or '(unknown)'}") from None
+        raise StartRefused(f"{directory}: in use by process {file.read().strip() or '(unknown)'}") from None
     file.truncate(0)
     file.write(str(os.getpid()))
     file.flush()
 
 
-def remembered_nodes(folder: Path) -> list[LocalNode]:
-    """The nodes of the cluster in a folder; none for a new folder."""
-    path = folder / REMEMBERED
+def remembered_nodes(directory: Path) -> list[LocalNode]:
+    """The nodes of the cluster in a directory; none for a new directory."""
+    path = directory / REMEMBERED
     if not path.exists():
         return []
     try:
         nodes = json.loads(path.read_text(encoding="utf-8"))["nodes"]
         return [
             LocalNode(
-                node["meta_port"], node["data_port"], node["client_port"], folder / node.get("name", f"node{number}")
+                node["meta_port"], node["data_port"], node["client_port"], directory / node.get("name", f"node{number}")
             )
             for number, node in enumerate(nodes, start=1)
         ]
@@ -443,23 +443,23 @@ def remembered_nodes(folder: Path) -> list[LocalNode]:
         raise StartRefused(f"{path}: is not a remembered cluster: {error!r}") from error
 
 
-def _check_same(folder: Path, nodes: list[LocalNode], node_count: int, client_port: int | None) -> None:
-    """Raise `StartRefused` if the cluster in a folder has other nodes or ports."""
+def _check_same(directory: Path, nodes: list[LocalNode], node_count: int, client_port: int | None) -> None:
+    """Raise `StartRefused` if the cluster in a directory has other nodes or ports."""
     if len(nodes) != node_count:
         raise StartRefused(
-            f"{folder}: holds a cluster of {counted(len(nodes), 'node')}, not {node_count}; "
+            f"{directory}: holds a cluster of {counted(len(nodes), 'node')}, not {node_count}; "
             f"pass --nodes {len(nodes)}, or another --dir"
         )
     if client_port is not None and client_port != nodes[0].client_port:
-        raise StartRefused(f"{folder}: its first client port is {nodes[0].client_port}, not {client_port}")
+        raise StartRefused(f"{directory}: its first client port is {nodes[0].client_port}, not {client_port}")
 
 
-def _remember(folder: Path, nodes: list[LocalNode]) -> None:
+def _remember(directory: Path, nodes: list[LocalNode]) -> None:
     known = [
         {"name": each.name, "meta_port": each.meta_port, "data_port": each.data_port, "client_port": each.client_port}
         for each in nodes
     ]
-    write_file(folder / REMEMBERED, json.dumps({"nodes": known}, indent=1).encode() + b"\n")
+    write_file(directory / REMEMBERED, json.dumps({"nodes": known}, indent=1).encode() + b"\n")
 
 
 def choose_ports(node_count: int, client_port: int | None) -> list[tuple[int, int, int]]:

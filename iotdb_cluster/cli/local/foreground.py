@@ -12,7 +12,7 @@ from iotdb_cluster.cli.local.running_clusters import note_cluster
 LOOK_S = 0.5
 
 
-def run_local(node_count: int, folder: Path, client_port: int | None, *, with_tls: bool = False) -> None:
+def run_local(node_count: int, directory: Path, client_port: int | None, *, with_tls: bool = False) -> None:
     """Start the nodes, print one JSON line when all is ready and all ports listen, and stop at SIGINT or SIGTERM.
 
     At a terminal, standard error shows what to do next. A node that dies is not restarted, because people use this
@@ -23,13 +23,13 @@ def run_local(node_count: int, folder: Path, client_port: int | None, *, with_tl
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda received, _frame: told.append(received))
     cluster = LocalCluster.open(
-        folder, node_count=node_count, client_port=client_port, with_gateways=True, with_tls=with_tls
+        directory, node_count=node_count, client_port=client_port, with_gateways=True, with_tls=with_tls
     )
     try:
         cluster.start_on_free_ports(give_up=lambda: bool(told))
         if told:
             return
-        note_cluster(cluster.folder)
+        note_cluster(cluster.directory)
         ca_file = cluster.settings.get("tls_ca")
         print(json.dumps({"nodes": [node.described() for node in cluster.nodes], "ca_file": ca_file}), flush=True)
         if sys.stderr.isatty():

@@ -45,23 +45,25 @@ LOGIN_MS = 10_000
 
 
 def write_joining_configurations(
-    conf: Path, folder: Path, hosts: Sequence[str], *, systemd: bool, authority_folder: Path | None
+    conf: Path, directory: Path, hosts: Sequence[str], *, systemd: bool, authority_directory: Path | None
 ) -> list[str]:
-    """Write a directory in `folder` for each host that joins the node in `conf`. Returns what to tell the user.
+    """Write a directory in `directory` for each host that joins the node in `conf`. Returns what to tell the user.
 
     If that node lacks the secret or the TLS that the new ones get, its configuration is changed, too. Raises
     `CommandRefused` or `StartRefused` before anything is written.
     """
     existing = load(conf)
-    growth = _Growth(existing, _members(existing), [host.strip("[]") for host in hosts], authority_folder is not None)
+    growth = _Growth(
+        existing, _members(existing), [host.strip("[]") for host in hosts], authority_directory is not None
+    )
     growth.check()
     changes = growth.changes()
     changed_file = with_settings(existing.file, changes) if changes else None
-    nodes = {folder / host: growth.settings_of(host, changes, systemd=systemd) for host in growth.hosts}
+    nodes = {directory / host: growth.settings_of(host, changes, systemd=systemd) for host in growth.hosts}
     for values in nodes.values():
         Settings(**values)
     check_unused(nodes)
-    authority = None if authority_folder is None else _authority(authority_folder, existing.settings)
+    authority = None if authority_directory is None else _authority(authority_directory, existing.settings)
 
     lines = [authority.advice] if authority else []
     if changed_file is not None:
@@ -73,7 +75,7 @@ def write_joining_configurations(
             # While an authority is being replaced, this file holds both.
             write_file(home / "conf" / "tls" / "ca.pem", Path(existing.settings.tls_ca).read_bytes(), 0o644)
     lines.append("the cluster keeps its users and passwords")
-    return [*lines, *growth.warnings(), *growth.next_steps(folder, needs_restart=bool(changes), systemd=systemd)]
+    return [*lines, *growth.warnings(), *growth.next_steps(directory, needs_restart=bool(changes), systemd=systemd)]
 
 
 @dataclass(frozen=True)
@@ -210,7 +212,7 @@ class _Growth:
             )
         return lines
 
-    def next_steps(self, folder: Path, *, needs_restart: bool, systemd: bool) -> list[str]:
+    def next_steps(self, directory: Path, *, needs_restart: bool, systemd: bool) -> list[str]:
         steps = []
         if needs_restart:
             conf = self.existing.file.parent
@@ -222,7 +224,9 @@ class _Growth:
             old = next((node for node in self.members if node.meta_address == address), None)
             command = "add -d" if old is None else f"replace {old.identifier}"
             where = (
-                f"in {folder / host}," if self._leaves_loopback else f"copy {folder / host} to its machine, and there"
+                f"in {directory / host},"
+                if self._leaves_loopback
+                else f"copy {directory / host} to its machine, and there"
             )
             as_service = " as in 'With systemd' of docs/deploy.md" if systemd else ""
             steps.append(f"{where} run 'iotdb-cluster {command}'{as_service}")
@@ -275,12 +279,14 @@ def _is_own_address(host: str) -> bool:
     return host == address[0] or not is_loopback(str(address[0]))
 
 
-def _authority(folder: Path, settings: Settings) -> "Authority":
+def _authority(directory: Path, settings: Settings) -> "Authority":
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
-    authority = Authority(folder, may_create=not settings.has_tls)
+    authority = Authority(directory, may_create=not settings.has_tls)
     if settings.has_tls and not authority.is_among(Path(settings.tls_ca)):
-        raise CommandRefused(f"the authority in {folder} is not in {settings.tls_ca}, so the nodes would not trust it")
+        raise CommandRefused(
+            f"the authority in {directory} is not in {settings.tls_ca}, so the nodes would not trust it"
+        )
     return authority
 
 

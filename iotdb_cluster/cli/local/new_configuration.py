@@ -28,26 +28,31 @@ PLAIN_TEXT_WARNING = "warning: passwords and data will cross the network in plai
 
 
 def write_configurations(
-    folder: Path, hosts: Sequence[str], password: str | None, *, systemd: bool, authority_folder: Path | None = None
+    directory: Path,
+    hosts: Sequence[str],
+    password: str | None,
+    *,
+    systemd: bool,
+    authority_directory: Path | None = None,
 ) -> list[str]:
-    """Write `conf/` into `folder`, or into a subdirectory for each of several hosts. Returns what to tell the user.
+    """Write `conf/` into `directory`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
     Without hosts, the node listens on loopback. Raises `CommandRefused` or `StartRefused` before anything is written.
     """
     hosts = [host.strip("[]") for host in hosts]
     shared = _shared_settings(hosts, password, systemd=systemd)
-    shared |= REQUIRE_TLS if authority_folder else {}
+    shared |= REQUIRE_TLS if authority_directory else {}
     if len(hosts) > 1:
-        nodes = {folder / host: address_settings(host) | shared for host in hosts}
+        nodes = {directory / host: address_settings(host) | shared for host in hosts}
     else:
-        nodes = {folder: (address_settings(hosts[0]) if hosts else {}) | shared}
+        nodes = {directory: (address_settings(hosts[0]) if hosts else {}) | shared}
     on_loopback = [values.get("local_ip") for values in nodes.values() if Settings(**values).is_loopback_only]
     if 0 < len(on_loopback) < len(nodes):
         raise CommandRefused(f"{on_loopback[0]}: the other machines cannot reach this address; pass the real one")
     check_unused(nodes)
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
-    authority = None if authority_folder is None else Authority(authority_folder)
+    authority = None if authority_directory is None else Authority(authority_directory)
     lines = [authority.advice] if authority else []
     for home, values in nodes.items():
         lines += write_directory(home, values, authority, systemd=systemd)
@@ -58,7 +63,7 @@ def write_configurations(
     if len(hosts) == 2:
         lines.append("warning: two nodes stop serving if either fails; three tolerate the loss of one")
     step = f"follow the steps at the top of {UNIT_NAME}" if systemd else "run 'iotdb-cluster start -d'"
-    where = "copy each directory to its machine, and there" if len(hosts) > 1 else f"in {folder.resolve()},"
+    where = "copy each directory to its machine, and there" if len(hosts) > 1 else f"in {directory.resolve()},"
     return [*lines, f"next: {where} {step}"]
 
 

@@ -12,13 +12,13 @@ from iotdb_cluster.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.node.config import load
 
 
-def note_cluster(folder: Path) -> None:
-    """Store the folder of a running cluster, so that commands find it without an option."""
+def note_cluster(directory: Path) -> None:
+    """Store the directory of a running cluster, so that commands find it without an option."""
     path = _clusters_file()
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        known = [each for each in _noted_clusters() if each != folder and _running_in(each)]
-        path.write_text("".join(f"{each}\n" for each in [*known, folder]), encoding="utf-8")
+        known = [each for each in _noted_clusters() if each != directory and _running_in(each)]
+        path.write_text("".join(f"{each}\n" for each in [*known, directory]), encoding="utf-8")
     except OSError as error:
         print(f"{path}: {error.strerror}; commands need --node and --meta", file=sys.stderr)
 
@@ -29,13 +29,13 @@ def running_nodes() -> list[LocalNode]:
     Also loads the secrets and certificates of all local clusters.
     """
     found: list[LocalNode] = []
-    for folder in _noted_clusters():
-        running = _running_in(folder)
+    for directory in _noted_clusters():
+        running = _running_in(directory)
         for node in running:
             with suppress(StartRefused):  # then flags or the environment must name the certificates
-                remember_configuration(load(node.folder / "conf", to_start=False).settings)
-        if (folder / SECRET_FILE).exists():
-            remember_secret([(node.ip, node.meta_port) for node in running], secret_of(folder))
+                remember_configuration(load(node.directory / "conf", to_start=False).settings)
+        if (directory / SECRET_FILE).exists():
+            remember_secret([(node.ip, node.meta_port) for node in running], secret_of(directory))
         found = running or found
     return found
 
@@ -47,17 +47,18 @@ def check_ports(conf: Path) -> None:
     except StartRefused:
         return  # the node says it itself, with its exit status
     wanted = {settings.local_meta_port, settings.local_data_port, settings.local_client_port}
-    for folder in _noted_clusters():
-        for node in _running_in(folder):
+    for directory in _noted_clusters():
+        for node in _running_in(directory):
             if taken := wanted & node.ports:
                 raise CommandRefused(
-                    f"the local cluster in {folder} runs and has port {min(taken)}, which this node needs. Stop that "
+                    f"the local cluster in {directory} runs and has port {min(taken)}, which this node needs. "
+                    "Stop that "
                     "cluster first (Ctrl-C in its terminal, or 'kill' its process), or use it: 'iotdb-cluster sql'"
                 )
 
 
 def _clusters_file() -> Path:
-    """The file with the folders of local clusters, one in each line."""
+    """The file with the directories of local clusters, one in each line."""
     state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
     return Path(state, "iotdb-cluster", "local-clusters")
 
@@ -67,9 +68,9 @@ def _noted_clusters() -> list[Path]:
     return [Path(line) for line in path.read_text(encoding="utf-8").splitlines()] if path.exists() else []
 
 
-def _running_in(folder: Path) -> list[LocalNode]:
-    """The running nodes of a noted cluster; none if its folder has changed since."""
+def _running_in(directory: Path) -> list[LocalNode]:
+    """The running nodes of a noted cluster; none if its directory has changed since."""
     try:
-        return [node for node in remembered_nodes(folder) if is_in_use(node.folder / LOCK_FILE)]
+        return [node for node in remembered_nodes(directory) if is_in_use(node.directory / LOCK_FILE)]
     except StartRefused:
         return []

@@ -6,13 +6,13 @@ from iotdb_cluster.node.config import YAML_NAME, files_in
 from iotdb_cluster.node.config_text import as_yaml
 
 CONFIGURED = Path("conf")
-FOLDER = ".iotdb-cluster"
+DIRECTORY = ".iotdb-cluster"
 """In the home directory."""
 SETTINGS = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1, "data_dir": ".", "log_file": "log/node.log"}
 
 
 def single_conf() -> Path:
-    return Path.home() / FOLDER / "conf"
+    return Path.home() / DIRECTORY / "conf"
 
 
 def conf_to_start(*, single: bool) -> Path:

@@ -17,14 +17,14 @@ POLL_S = 0.05
 
 def stop_node(confs: Sequence[Path]) -> str:
     """Stop the first running node of these configurations, and wait for its exit. Raises `CommandRefused`."""
-    folders = [Path(load(conf, to_start=False).settings.data_dir) for conf in confs]
-    folder = next((each for each in folders if is_in_use(each / LOCK_FILE)), None)
-    if folder is None:
-        where = f"in {' or '.join(map(str, folders))}" if folders else "here"
+    directories = [Path(load(conf, to_start=False).settings.data_dir) for conf in confs]
+    directory = next((each for each in directories if is_in_use(each / LOCK_FILE)), None)
+    if directory is None:
+        where = f"in {' or '.join(map(str, directories))}" if directories else "here"
         raise CommandRefused(f"no node runs {where}; pass -c CONF_DIR to stop another one")
-    pid = running_pid(folder)
+    pid = running_pid(directory)
     if pid is None:
-        raise CommandRefused(f"{folder}: the node is still starting, or is another user's; try again, or use sudo")
+        raise CommandRefused(f"{directory}: the node is still starting, or is another user's; try again, or use sudo")
     os.kill(pid, signal.SIGTERM)
     ends_at_s = time.monotonic() + STOP_TIMEOUT_S
     while not _has_exited(pid):
@@ -36,14 +36,14 @@ def stop_node(confs: Sequence[Path]) -> str:
     return f"node stopped (process {pid})"
 
 
-def running_pid(folder: Path) -> int | None:
-    """The process that serves from `folder`.
+def running_pid(directory: Path) -> int | None:
+    """The process that serves from `directory`.
 
     After a crash, the pid file may name an unrelated process. So the process must have the directory's lock file open.
     """
-    lock = os.path.realpath(folder / LOCK_FILE)
+    lock = os.path.realpath(directory / LOCK_FILE)
     with suppress(OSError, ValueError):
-        pid = int((folder / PID_FILE).read_text(encoding="ascii"))
+        pid = int((directory / PID_FILE).read_text(encoding="ascii"))
         for link in Path(f"/proc/{pid}/fd").iterdir():
             with suppress(FileNotFoundError):  # closed meanwhile
                 if os.readlink(link) == lock:

@@ -111,7 +111,8 @@ class ClusterStatus:
     moves: tuple[MoveStatus, ...] = ()
     slots_to_move: int = 0
     waits_for: dict[str, str] = field(default_factory=dict)
-    """Before the cluster is founded: the seed nodes that the asked node has not reached, by address, and why not."""
+    """Before the cluster is bootstrapped: the seed nodes that the asked node has not reached, by address, and why not.
+    """
     quorum_ms: float | None = None
     """How long a majority took to agree. None if it did not, so writes are not possible, or if it was not asked."""
     format: int | None = None

@@ -248,7 +248,7 @@ class CopyController:
         member, content = self._groups.get(group), MoveContent.decode(step.content)
         if member is None or member.store.staging(step.move).is_complete(content):
             return
-        leader = None if member.leader is None else self._context.directory.find(member.leader)
+        leader = None if member.leader is None else self._context.address_book.find(member.leader)
         if leader is None or leader.identifier == self._context.me.identifier:
             return
         digest = digest_of(step) if supports(self._cluster.state.format, Feature.INSTALL_DIGESTS) else None

@@ -14,7 +14,7 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.transfer.pull import PULL_BYTES, RateLimit, pull_file, pulled_bytes
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
@@ -168,7 +168,7 @@ class MoveCopier:
             log.info("move_copied", group=member.group, move=move, bytes=count, ms=took_ms, source=str(source.node))
 
     async def _pull(
-        self, staging: MoveStaging, source: MoveSource, file: SealedFile, path: str, progress: CopyProgress, pace: Pace
+        self, staging: MoveStaging, source: MoveSource, file: DataFile, path: str, progress: CopyProgress, pace: Pace
     ) -> None:
         context = self._context
 

@@ -1,4 +1,4 @@
-"""Founds a new cluster: its seed nodes find each other, and enter the first membership."""
+"""Bootstraps a new cluster: its seed nodes find each other, and enter the first membership."""
 
 import structlog
 
@@ -20,7 +20,7 @@ ASK_MS = 250
 """The pause between two rounds of questions to the seed nodes."""
 
 
-class Founder:
+class Bootstrapper:
     """Asks the seed nodes who they are, until the first membership is known here."""
 
     def __init__(
@@ -38,7 +38,7 @@ class Founder:
         self._built: frozenset[Node] = frozenset()
 
     async def run(self) -> None:
-        """Return when the cluster is founded; raises `StartRefused` if this node has no place in it."""
+        """Return when the cluster is bootstrapped; raises `StartRefused` if this node has no place in it."""
         own = self._context.me.meta_address
         if own not in [(seed.ip, seed.meta_port) for seed in self._seeds]:
             raise StartRefused(
@@ -46,13 +46,13 @@ class Founder:
                 "a node that is to join a running cluster is started by 'iotdb-cluster add' or sbin/add-node.sh"
             )
         listening = Deadline.after(self._context.clock, self._context.settings.listen_before_bootstrap_ms)
-        while not self._cluster.state.is_founded:
+        while not self._cluster.state.is_bootstrapped:
             for seed in self._seeds:
                 if (seed.ip, seed.meta_port) != own:
                     await self._ask(seed.ip, seed.meta_port)
             self._node.waits_for = dict(self._absent)
             if await self._may_bootstrap(listening):
-                self._found_if_complete()
+                self._bootstrap_if_complete()
             await pause(Deadline.after(self._context.clock, ASK_MS))
 
     async def _may_bootstrap(self, listening: Deadline) -> bool:
@@ -99,12 +99,12 @@ class Founder:
                 "node, with 'iotdb-cluster add'"
             )
 
-    def _found_if_complete(self) -> None:
+    def _bootstrap_if_complete(self) -> None:
         nodes = [self._context.me, *(self._met[address] for address in sorted(self._met))]
         complete = len(nodes) == len(self._seeds) and len({node.identifier for node in nodes}) == len(nodes)
         if complete and frozenset(nodes) != self._built:
             self._built = frozenset(nodes)
-            self._context.runtime.call_soon(lambda: self._node.found_cluster(nodes))
+            self._context.runtime.call_soon(lambda: self._node.bootstrap_cluster(nodes))
 
     def _say(self, address: str, what: str) -> None:
         if self._said.get(address) != what:

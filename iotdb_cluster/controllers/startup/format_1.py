@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 
-from iotdb_cluster.controllers.startup.group_maker import store_folder, stored_image
+from iotdb_cluster.controllers.startup.group_maker import store_directory, stored_image
 from iotdb_cluster.errors import Corruption, MalformedInput, PathIllegal, StartRefused
 from iotdb_cluster.logstore.group_log import RecoveredGroup
 from iotdb_cluster.logstore.snapshots import MetaSnapshotFile
@@ -29,7 +29,7 @@ def read_manifests(disk: Disk) -> dict[str, Manifest]:
     with suppress(Corruption):
         stored_image(MetaSnapshotFile(disk))
     manifests: dict[str, Manifest] = {}
-    for header in disk.list_folder("data"):
+    for header in disk.list_directory("data"):
         with suppress(Corruption):
             manifests[f"data/{header}"] = load_manifest(disk, f"data/{header}") or Manifest()
     return manifests
@@ -39,7 +39,7 @@ def has_format_1(manifests: Mapping[str, Manifest], logs: Mapping[GroupId, Recov
     """True if a data group has files or names of format 1. Raises `StartRefused` if a name cannot be kept."""
     found = False
     for group, log in logs.items():
-        manifest = manifests.get(store_folder(NodeId(group)), Manifest())
+        manifest = manifests.get(store_directory(NodeId(group)), Manifest())
         if group == META_GROUP or not log.present:
             continue
         paths: dict[PlanKind, set[str]] = {kind: set() for kind in _SCHEMA_PLANS}
@@ -59,7 +59,7 @@ def has_format_1(manifests: Mapping[str, Manifest], logs: Mapping[GroupId, Recov
 def _named_paths(manifest: Manifest, log: RecoveredGroup) -> Iterator[tuple[PlanKind, str]]:
     """The databases and series of a group that format 1 may have named, and the patterns that its log deletes."""
     if manifest.version != MANIFEST_VERSION:
-        for group in manifest.storage_groups:
+        for group in manifest.databases:
             yield PlanKind.SET_STORAGE_GROUP, group.path
             yield from ((PlanKind.CREATE_TIMESERIES, series.schema.path) for series in group.series)
     for entry in log.entries:

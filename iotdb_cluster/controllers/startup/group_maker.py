@@ -1,4 +1,4 @@
-"""Creates the members of groups: from the disk at a start, at the founding, and for a new replica of this node."""
+"""Creates the members of groups: from the disk at a start, at the bootstrap, and for a new replica of this node."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
@@ -10,7 +10,7 @@ from iotdb_cluster.datagroup.moves import prepare_installs
 from iotdb_cluster.errors import Corruption, UnknownVersion
 from iotdb_cluster.logstore.group_log import RecoveredGroup
 from iotdb_cluster.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
-from iotdb_cluster.metagroup.bootstrap import Founding, founding_of, nodes_named_by
+from iotdb_cluster.metagroup.bootstrap import Bootstrap, bootstrap_of, nodes_named_by
 from iotdb_cluster.metagroup.member import MetaGroupMember, MetaImage, MetaListener, decode_image
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.moves import GroupSlots
@@ -38,8 +38,8 @@ from iotdb_cluster.types.identity import (
 )
 from iotdb_cluster.types.membership import Membership
 
-FOUNDING_ID = EntryId(0, 1)
-"""The entry that founds a data group. Every member derives the same one from the meta log."""
+BOOTSTRAP_ID = EntryId(0, 1)
+"""The entry that bootstraps a data group. Every member derives the same one from the meta log."""
 
 
 def raft_settings(settings: Settings) -> RaftSettings:
@@ -50,7 +50,7 @@ def store_settings(settings: Settings) -> StoreSettings:
     return StoreSettings(memtable_limit_bytes=settings.memtable_limit_mb * MIB)
 
 
-def store_folder(header: NodeId) -> str:
+def store_directory(header: NodeId) -> str:
     return f"data/{header}"
 
 
@@ -59,11 +59,13 @@ class GroupMaker:
     context: Context
     listener: MetaListener
     hooks: NodeHooks
-    founding: Callable[[], Founding | None]
+    bootstrap: Callable[[], Bootstrap | None]
     """The first nodes and settings of the cluster. None if this node does not know them."""
     store_settings: StoreSettings
 
-    def meta(self, recovered: RecoveredGroup | None, founders: frozenset[NodeId], *, founded: bool) -> MetaGroupMember:
+    def meta(
+        self, recovered: RecoveredGroup | None, initial_members: frozenset[NodeId], *, bootstrapped: bool
+    ) -> MetaGroupMember:
         """The member of the meta group, from its log and snapshot if there are any."""
         file = MetaSnapshotFile(self.context.disk)
         image = stored_image(file)
@@ -87,15 +89,15 @@ class GroupMaker:
             raise Corruption(META_SNAPSHOT_FILE, 0, f"missing, but the log begins after entry {log.snapshot.index}")
         mark = None if recovered is None else recovered.mark
         committed = 0 if recovered is None else recovered.commit_index
-        raft = self._raft(log, hard_state, mark, committed, founders=founders, founded=founded)
+        raft = self._raft(log, hard_state, mark, committed, initial_members=initial_members, bootstrapped=bootstrapped)
         return MetaGroupMember(self.context, raft, state, file, self.listener)
 
-    def founded_data_group(self, header: Node, membership: Membership) -> DataGroupMember:
+    def bootstrapped_data_group(self, header: Node, membership: Membership) -> DataGroupMember:
         group = GroupId(header.identifier)
         journal = self.context.runtime.journal
         hard_state = journal.create_group(group)
-        journal.save_snapshot_point(group, FOUNDING_ID, membership, False)
-        log = RaftLog(snapshot=FOUNDING_ID, snapshot_membership=membership)
+        journal.save_snapshot_point(group, BOOTSTRAP_ID, membership, False)
+        log = RaftLog(snapshot=BOOTSTRAP_ID, snapshot_membership=membership)
         return self._data_member(header, log, hard_state, None)
 
     def joined_data_group(self, header: Node) -> DataGroupMember:
@@ -109,23 +111,23 @@ class GroupMaker:
     def recovered_data_group(
         self, header: Node, recovered: RecoveredGroup, store: GroupStore | None = None
     ) -> DataGroupMember:
-        """A data group from the disk; `store` if its folder is open already. Raises `Corruption`."""
+        """A data group from the disk; `store` if its directory is open already. Raises `Corruption`."""
         return self._data_member(
             header, log_of(recovered), recovered.hard_state, recovered.mark, store, recovered.commit_index
         )
 
-    def open_store(self, folder: str) -> GroupStore:
-        founding = self.founding()
-        assert founding is not None, "a node with a data group knows the founding of its cluster"
-        settings = replace(self.store_settings, precision=founding.precision)
-        return GroupStore.open(self.context.disk, folder, settings, self.context.submit)
+    def open_store(self, directory: str) -> GroupStore:
+        bootstrap = self.bootstrap()
+        assert bootstrap is not None, "a node with a data group knows the bootstrap of its cluster"
+        settings = replace(self.store_settings, precision=bootstrap.precision)
+        return GroupStore.open(self.context.disk, directory, settings, self.context.submit)
 
-    def _founding_slots(self, header: NodeId) -> Sequence[Slot]:
-        """The slots that the group of this header owned when the cluster was founded."""
-        founding = self.founding()
-        if founding is None or header not in founding.table.identifiers:
+    def _bootstrap_slots(self, header: NodeId) -> Sequence[Slot]:
+        """The slots that the group of this header owned when the cluster was bootstrapped."""
+        bootstrap = self.bootstrap()
+        if bootstrap is None or header not in bootstrap.table.identifiers:
             return ()
-        return founding.table.slots_of(header)
+        return bootstrap.table.slots_of(header)
 
     def _data_member(
         self,
@@ -136,7 +138,7 @@ class GroupMaker:
         store: GroupStore | None = None,
         committed: LogIndex = 0,
     ) -> DataGroupMember:
-        store = store or self.open_store(store_folder(header.identifier))
+        store = store or self.open_store(store_directory(header.identifier))
         if store.covered.index > log.snapshot.index and not log.contains(store.covered):
             # The node crashed after it installed the snapshot, and before it saved the new log.
             membership, _ = Membership.decode(store.context)
@@ -146,21 +148,21 @@ class GroupMaker:
                 hard_state = HardState(store.covered.term)
                 journal.save_hard_state(group, hard_state)
             journal.save_snapshot_point(group, store.covered, membership, drop_log)
-        if store.covered.index < log.snapshot.index and log.snapshot != FOUNDING_ID:
+        if store.covered.index < log.snapshot.index and log.snapshot != BOOTSTRAP_ID:
             raise Corruption(
-                store_folder(header.identifier),
+                store_directory(header.identifier),
                 0,
                 f"its files end at entry {store.covered.index}, but its log begins after entry {log.snapshot.index}",
             )
         self._drop_covered_installs(GroupId(header.identifier), log, store.covered)
-        founding_slots = self._founding_slots(header.identifier)
+        bootstrap_slots = self._bootstrap_slots(header.identifier)
         if log.last_index > store.covered.index:
-            slots = slots_in(store.context) if store.context else GroupSlots.founded(founding_slots)
+            slots = slots_in(store.context) if store.context else GroupSlots.bootstrapped(bootstrap_slots)
             first = max(store.covered.index, log.snapshot.index) + 1
             prepare_installs(store, slots, log.entries(first, log.last_index))
         # The files hold committed entries only, and they do so in every format.
         raft = self._raft(log, hard_state, mark, max(committed, store.covered.index))
-        return DataGroupMember(self.context, header, raft, store, self.hooks, founding_slots)
+        return DataGroupMember(self.context, header, raft, store, self.hooks, bootstrap_slots)
 
     def _drop_covered_installs(self, group: GroupId, log: RaftLog, covered: EntryId) -> None:
         """Shorten the log past the installs whose files may be gone: after a repair, or a crash right after a flush."""
@@ -179,8 +181,8 @@ class GroupMaker:
         mark: LeftMark | None,
         committed: LogIndex,
         *,
-        founders: frozenset[NodeId] = frozenset(),
-        founded: bool = True,
+        initial_members: frozenset[NodeId] = frozenset(),
+        bootstrapped: bool = True,
     ) -> Raft:
         return Raft(
             me=self.context.me.identifier,
@@ -188,8 +190,8 @@ class GroupMaker:
             log=log,
             hard_state=hard_state,
             draw=self.context.draw,
-            founders=founders,
-            founded=founded,
+            initial_members=initial_members,
+            bootstrapped=bootstrapped,
             mark=mark,
             now_ms=self.context.clock.now_ms(),
             stored_commit_index=committed,
@@ -220,17 +222,17 @@ def committed_in(recovered: RecoveredGroup) -> CommittedHistory:
     return CommittedHistory(history_up_to(log_of(recovered).history, index), index)
 
 
-def sweep_folders(disk: Disk, recovered: Mapping[GroupId, RecoveredGroup]) -> None:
-    """Delete the folders of replicas that are dropped from the log already."""
+def sweep_directories(disk: Disk, recovered: Mapping[GroupId, RecoveredGroup]) -> None:
+    """Delete the directories of replicas that are dropped from the log already."""
     for group in sorted(recovered):
-        folder = store_folder(NodeId(group))
-        if not recovered[group].present and disk.exists(folder):
-            disk.remove_folder(folder)
+        directory = store_directory(NodeId(group))
+        if not recovered[group].present and disk.exists(directory):
+            disk.remove_directory(directory)
 
 
-def founding_in_log(recovered: RecoveredGroup | None) -> Founding | None:
+def bootstrap_in_log(recovered: RecoveredGroup | None) -> Bootstrap | None:
     first = recovered.entries[0] if recovered is not None and recovered.entries else None
-    return founding_of(first) if first is not None else None
+    return bootstrap_of(first) if first is not None else None
 
 
 def nodes_in_log(recovered: RecoveredGroup) -> tuple[Node, ...]:

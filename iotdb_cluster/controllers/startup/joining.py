@@ -55,7 +55,7 @@ class Joiner:
             if unasked := [address for address in await self._calling_members() if address not in seeds]:
                 seeds += unasked
                 continue
-            if not was_heard and not self._cluster.state.is_founded:
+            if not was_heard and not self._cluster.state.is_bootstrapped:
                 if refusals:
                     raise StartRefused(f"this node can't join: {refusals[0]}")
                 if not seeds and listening.has_passed(self._context.clock.now_ms()):
@@ -66,7 +66,7 @@ class Joiner:
             await pause(Deadline.after(self._context.clock, ASK_MS))
 
     async def _calling_members(self) -> list[tuple[str, int]]:
-        if self._has_found_cluster or self._cluster.state.is_founded:
+        if self._has_found_cluster or self._cluster.state.is_bootstrapped:
             return []
         await self._others.call_back()
         return [each.node.meta_address for each in self._others.callers]

@@ -8,7 +8,7 @@ from starlette.responses import Response
 from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
 
-FOLDER = Path(__file__).parent.with_name("web")
+DIRECTORY = Path(__file__).parent.with_name("web")
 EDITOR_STYLES = (
     b"position:absolute;top:0;opacity:0;padding-inline-end:inherit",
     b"color:#0000;contain:strict;padding:0 var(--_pse) 0 var(--padding-left)",
@@ -34,7 +34,7 @@ class Console(StaticFiles):
     """The files of the console, with the headers that protect it."""
 
     def __init__(self) -> None:
-        super().__init__(directory=FOLDER, html=True)
+        super().__init__(directory=DIRECTORY, html=True)
 
     async def get_response(self, path: str, scope: Scope) -> Response:
         """Answer with one file."""

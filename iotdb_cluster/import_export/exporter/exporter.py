@@ -45,13 +45,13 @@ class Parts:
     """The directory beside the target with the fetched rows as Parquet files. A small export does not need it."""
 
     def __init__(self, target: Path) -> None:
-        self.folder = target.with_name(target.name + PARTS_SUFFIX)
+        self.directory = target.with_name(target.name + PARTS_SUFFIX)
         self.state = State("")
 
     def begin(self, source: str, *, resume: bool) -> State:
         """The state to continue from; a new one without `resume`. Raises `CommandRefused` for another export."""
         self.state = State(source)
-        file = self.folder / STATE_FILE
+        file = self.directory / STATE_FILE
         if not resume:
             self.remove()
         elif file.exists():
@@ -59,31 +59,31 @@ class Parts:
                 self.state = State(**json.loads(file.read_text(encoding="utf-8")))
             except (ValueError, TypeError) as error:
                 raise CommandRefused(
-                    f"{file}: is not the state of an export ({error}); remove {self.folder}"
+                    f"{file}: is not the state of an export ({error}); remove {self.directory}"
                 ) from error
             if self.state.source != source:
-                raise CommandRefused(f"{self.folder}: holds parts of another export ({self.state.source}); "
+                raise CommandRefused(f"{self.directory}: holds parts of another export ({self.state.source}); "
                                      "run without --resume to begin anew")  # fmt: skip
         return self.state
 
     def add(self, table: pa.Table) -> None:
         """Write one more part. After a crash it is either complete or not there."""
-        self.folder.mkdir(exist_ok=True)
+        self.directory.mkdir(exist_ok=True)
         state = self.state
         pa.parquet.write_table(table, self._path(state.parts))
         last = table.column(0)[-1].cast(pa.int64()).as_py() if table.schema.names[:1] == [TIME] else None
         self.state = State(state.source, columns_of(table.schema), state.rows + len(table), state.parts + 1, last)
-        write_file(self.folder / STATE_FILE, json.dumps(asdict(self.state)).encode())
+        write_file(self.directory / STATE_FILE, json.dumps(asdict(self.state)).encode())
 
     def paths(self) -> list[Path]:
         return [self._path(number) for number in range(self.state.parts)]
 
     def remove(self) -> None:
-        if (self.folder / STATE_FILE).exists():
-            shutil.rmtree(self.folder)
+        if (self.directory / STATE_FILE).exists():
+            shutil.rmtree(self.directory)
 
     def _path(self, number: int) -> Path:
-        return self.folder / f"{number:06}.parquet"
+        return self.directory / f"{number:06}.parquet"
 
 
 def export_query(

@@ -88,7 +88,7 @@ class LocalAggregator:
 
 
 class _Group:
-    """The series of one storage group."""
+    """The series of one database."""
 
     def __init__(self, reader: GroupReader, series: LocalSeries, bounds: tuple[int, int], *, only_last: bool) -> None:
         self.reader = reader

@@ -16,7 +16,7 @@ from iotdb_cluster.query.predicates import time_range
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.scan.row_scan import scan_rows
-from iotdb_cluster.query.scan.slot_checks import storage_groups_met
+from iotdb_cluster.query.scan.slot_checks import databases_met
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, NodeId
@@ -56,12 +56,12 @@ class MirroredReads:
         cluster, context, pattern = self._node.cluster, self._context(), Pattern.parse(path)
 
         def is_own(database: str) -> bool:
-            return cluster.group_of_storage_group(database) == group or cluster.is_spread(path)
+            return cluster.group_of_database(database) == group or cluster.is_spread(path)
 
-        if not ((database := cluster.state.storage_group_of(path)) and is_own(database)):
+        if not ((database := cluster.state.database_of(path)) and is_own(database)):
             await cluster.catch_up(context.deadline)
-        own = list(filter(is_own, storage_groups_met(cluster.state, pattern)))
-        if not own and cluster.state.storage_group_of(path) and cluster.state.moves.newest:
+        own = list(filter(is_own, databases_met(cluster.state, pattern)))
+        if not own and cluster.state.database_of(path) and cluster.state.moves.newest:
             raise WrongGroup(f"{path} is not held by the data group of header {group}")
         patterns = [".".join((each, *pattern.nodes[len(nodes_of(each)) :])) for each in own]
         catalog = await CatalogReader(self._node, context).find(patterns)

@@ -21,8 +21,8 @@ async def check_series(
     await check_readable(node, member, moved, deadline)
     schema = member.store.find(path)
     if schema is None:
-        if node.cluster.state.storage_group_of(path) is None:
-            # Another node may have created the storage group just now. Only the newest meta log can tell.
+        if node.cluster.state.database_of(path) is None:
+            # Another node may have created the database just now. Only the newest meta log can tell.
             await node.cluster.catch_up(deadline)
         if (owner := node.cluster.group_of(split_series(path)[0])) not in (None, member.group):
             raise WrongGroup(f"{path} {NOT_HELD} of header {member.group} but by that of {owner}")

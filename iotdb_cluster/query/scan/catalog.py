@@ -22,9 +22,9 @@ from iotdb_cluster.query.scan.slot_checks import (
     check_held,
     check_known,
     check_readable,
+    databases_met,
     only_owned,
     owner_of,
-    storage_groups_met,
 )
 from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries
 from iotdb_cluster.sql.rules import CURRENT, Rules
@@ -72,13 +72,13 @@ class _Routes:
         self.patterns: dict[GroupId, list[str]] = {}
         """The data groups that can have matches, each with its patterns."""
         self.unsorted: set[str] = set()
-        """The patterns that can have matches in several storage groups, or in several devices of a spread one."""
+        """The patterns that can have matches in several databases, or in several devices of a spread one."""
         self.need_meta = False
-        """False if all patterns lie in known storage groups. Storage groups do not nest, so no others can match."""
+        """False if all patterns lie in known databases. Databases do not nest, so no others can match."""
         slots: dict[GroupId, set[Slot]] = {}
         for path in patterns:
             pattern = _parsed(path)
-            databases = storage_groups_met(state, pattern)
+            databases = databases_met(state, pattern)
             if path in narrow:
                 regions = [self.table.region_of(each, split_series(path)[0]) for each in databases]
             else:
@@ -89,7 +89,7 @@ class _Routes:
                 slots.setdefault(group, set()).update(own)
             if sum(len(region.slots) for region in regions) > 1:
                 self.unsorted.add(path)
-            self.need_meta = self.need_meta or pattern.has_wildcard or state.storage_group_of(pattern.path) is None
+            self.need_meta = self.need_meta or pattern.has_wildcard or state.database_of(pattern.path) is None
         self.slots = {group: sorted(found) for group, found in slots.items()}
         """The slots of each data group that can have matches."""
 
@@ -120,7 +120,7 @@ class CatalogReader:
         self._meta_is_level = False
 
     async def find(self, patterns: Iterable[str], narrow: frozenset[str] = frozenset()) -> Catalog:
-        """The series of each pattern, sorted by storage group, by device if that is spread, then by creation.
+        """The series of each pattern, sorted by database, by device if that is spread, then by creation.
 
         If a device has no series of a name, its series with this alias is found. Raises 401 for an invalid pattern.
         A `narrow` pattern needs only the group of the device before its last node, and may lack other devices.
@@ -145,7 +145,7 @@ class CatalogReader:
         if series := next((each for each in sorted(above) if each in [known.path for known in found[each]]), None):
             raise PathExists(f"device {split_series(path)[0]}: lies below the series {series}")
         if any(len(nodes_of(known.path)) > len(nodes) for known in found[path]):
-            raise PathExists(f"series {path}: the path has series below it or is a storage group")
+            raise PathExists(f"series {path}: the path has series below it or is a database")
 
     async def listed(self, listing: Listing, take: Callable[[Iterator[Listed]], T]) -> T:
         """What `take` makes of the rows of a listing. It is called again if they end with `SlotMoving`."""
@@ -218,7 +218,7 @@ class CatalogReader:
         routes = await self._level_routes(patterns, narrow)
         found = await self._ask(routes)
         if len(found) < len(patterns) and self._context.is_strong and not self._meta_is_level:
-            # This node's copy of the meta log may be old: a storage group may be new, or may be in another group now.
+            # This node's copy of the meta log may be old: a database may be new, or may be in another group now.
             await self._catch_up((), with_meta=True)
             missed = self._routes(tuple([path for path in patterns if path not in found]), narrow)
             await self._catch_up(missed.patterns, with_meta=False)
@@ -246,7 +246,7 @@ class CatalogReader:
         routes = self._routes(patterns, narrow)
         if routes.need_meta:
             await self._catch_up(routes.patterns, with_meta=True)
-            # The catch-up may have brought new storage groups, and with them other data groups.
+            # The catch-up may have brought new databases, and with them other data groups.
             routes = self._routes(patterns, narrow)
         await self._catch_up(routes.patterns, with_meta=False)
         return routes
@@ -294,7 +294,7 @@ class CatalogReader:
         is_narrow = listing.kind is Kind.SERIES and not listing.matches_below and _names_device(listing.pattern)
         routes = await self._level_routes((wide,), frozenset([wide] if is_narrow else ()))
         state, rows = routes.state, dict[str, list[Iterable[Listed]]]()
-        owners = {each: dict(routes.table.regions_of(each)) for each in storage_groups_met(state, _parsed(wide))}
+        owners = {each: dict(routes.table.regions_of(each)) for each in databases_met(state, _parsed(wide))}
 
         async def ask(group: GroupId) -> dict[str, Iterable[Listed]]:
             databases = [each for each, owner in owners.items() if group in owner]
@@ -333,8 +333,8 @@ def _tree_of(state: MetaState, schemas: Iterable[TimeseriesSchema]) -> SchemaTre
     """Before format 4, other nodes cannot list. They send all series that may match."""
     tree = SchemaTree()
     for schema in schemas:
-        if database := state.storage_group_of(schema.path):
-            tree.storage_groups.setdefault(database, {})
+        if database := state.database_of(schema.path):
+            tree.databases.setdefault(database, {})
             tree.add_series(database, split_series(schema.path)[0], (measurement_of(schema),))
     return tree
 
@@ -358,7 +358,7 @@ def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[Kn
 
     def place(series: KnownSeries) -> tuple[str, tuple[str, ...]]:
         if (device := split_series(series.path)[0]) not in devices:
-            database = routes.state.storage_group_of(device) or ""
+            database = routes.state.database_of(device) or ""
             devices[device] = database, nodes_of(device) if routes.state.names.is_spread(database) else ()
         return devices[device]
 

@@ -57,23 +57,23 @@ def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int
             raise SlotMoving(f"{database} was spread, and the node that reads it does not know that yet")
 
 
-def storage_groups_met(state: MetaState, pattern: Pattern) -> Sequence[str]:
-    """The storage groups that can have matches."""
+def databases_met(state: MetaState, pattern: Pattern) -> Sequence[str]:
+    """The databases that can have matches."""
     if not pattern.has_wildcard:
-        owner = state.storage_group_of(pattern.path)
-        return state.storage_groups_below(pattern.path) if owner is None else (owner,)
-    return [path for path in state.storage_groups if pattern.may_match_below(nodes_of(path))]
+        owner = state.database_of(pattern.path)
+        return state.databases_below(pattern.path) if owner is None else (owner,)
+    return [path for path in state.databases if pattern.may_match_below(nodes_of(path))]
 
 
 def owner_of(state: MetaState, device: str) -> GroupId | None:
-    """The data group to which the partition table assigns a device. None if it has no storage group."""
-    database = state.storage_group_of(device)
+    """The data group to which the partition table assigns a device. None if it has no database."""
+    database = state.database_of(device)
     return None if database is None or state.table is None else state.table.region_of(database, device).group
 
 
 def slots_here(node: NodeParts, member: DataGroupMember, series: str) -> Sequence[Slot]:
     """The slot of a series, if it has a database. Its data group may know more than this node's meta log."""
-    database = node.cluster.state.storage_group_of(series) or member.slots.owner(series)
+    database = node.cluster.state.database_of(series) or member.slots.owner(series)
     return () if database is None else (member.slots.states.names.slot_of(database, split_series(series)[0]),)
 
 

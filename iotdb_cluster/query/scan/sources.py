@@ -22,7 +22,7 @@ from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.schema import DataType
 
 BATCH_ROWS = 65_536
-"""Rows in one read from a source. A row group of a sealed file has as many."""
+"""Rows in one read from a source. A row group of a data file has as many."""
 
 
 def batch_rows(limit: int | None) -> int:
@@ -142,8 +142,8 @@ class Sources:
                 found += readers
                 names = member.slots.states.names
                 for reader in readers:
-                    devices = reader.devices if names.is_spread(reader.storage_group) else reader.devices[:1]
-                    check_held(member, {names.slot_of(reader.storage_group, device) for device in devices})
+                    devices = reader.devices if names.is_spread(reader.database) else reader.devices[:1]
+                    check_held(member, {names.slot_of(reader.database, device) for device in devices})
                 for device in set(members).difference(*[reader.devices for reader in readers]):
                     check_held(member, slots_here(self.node, member, members[device].path))
         except BaseException:

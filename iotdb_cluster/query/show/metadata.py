@@ -47,16 +47,16 @@ class MetadataQueries:
         return [path_text(series.path) for series in await self._matching(stored_path(pattern))]
 
     async def as_json(self) -> str:
-        """The tree of all series and storage groups."""
+        """The tree of all series and databases."""
         state = await self._catalog.level_with_meta()
         tree: dict[str, Any] = {ROOT: {}}
-        for group in filter(self._sees, state.storage_groups):
+        for group in filter(self._sees, state.databases):
             _place(tree, group)
         for series in await self._matching(ROOT):
             schema = series.schema
             leaf = {
                 "args": "{" + ", ".join(f"{key}={value}" for key, value in schema.props) + "}",
-                "StorageGroup": state.storage_group_of(schema.path),
+                "StorageGroup": state.database_of(schema.path),
                 "DataType": schema.data_type.name,
                 "Compressor": schema.compression.name,
                 "Encoding": schema.encoding.name,

@@ -135,7 +135,7 @@ class SchemaListing:
 
     async def _databases(self) -> list[str]:
         matchers = [self._rules.matcher(pattern) for pattern in self._statement.patterns]
-        seen = filter(self._sees, (await self._catalog.level_with_meta()).storage_groups)
+        seen = filter(self._sees, (await self._catalog.level_with_meta()).databases)
         return [path for path in seen if any(matches(path) for matches in matchers)]
 
     def _database_row(self, path: str) -> Row:
@@ -151,8 +151,8 @@ class SchemaListing:
         state, named = await self._catalog.level_with_meta(), self._statement.patterns
         is_2020, ttls = self._dialect is Dialect.V2020, dict(state.ttls)
         wanted = [NodePattern.parse(each) for each in named if not is_2020 or ANY_NODES in each]
-        named += tuple(path for path in state.storage_groups if path + BELOW in named)
-        known = sorted({*ttls, *(state.storage_groups if is_2020 else ())})
+        named += tuple(path for path in state.databases if path + BELOW in named)
+        known = sorted({*ttls, *(state.databases if is_2020 else ())})
         found = [path for path in known if path in named or any(each.matches(path) for each in wanted)]
         shown = [path for path in found if self._sees is None or self._sees(path.removesuffix(BELOW))]
         rows = [{"database": self._text(path), "ttl": self._ttl(path, None if is_2020 else "INF")} for path in shown]
@@ -164,7 +164,7 @@ class SchemaListing:
         return for_ever if ttl_ms == FOR_EVER else ttl_ms
 
     def _database_of(self, path: str) -> str:
-        return self._node.cluster.ready_state().storage_group_of(path) or ""
+        return self._node.cluster.ready_state().database_of(path) or ""
 
     # ---- series and devices
 
@@ -260,7 +260,7 @@ class SchemaListing:
         # A device of one data group may be an inner node in another one. The greater kind counts.
         rows = await self._listed(listing, lambda rows: sorted(rows, key=lambda row: row.kind))
         kinds = {nodes_of(row.path): _TYPES[row.kind] for row in rows}
-        for path in filter(self._sees, (await self._catalog.level_with_meta()).storage_groups):
+        for path in filter(self._sees, (await self._catalog.level_with_meta()).databases):
             nodes = nodes_of(path)
             kinds[nodes] = "DATABASE"
             for length in range(1, len(nodes)):

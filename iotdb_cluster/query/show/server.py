@@ -115,7 +115,7 @@ async def _member(parts: NodeParts, node: Node) -> _Member:
     context, roster = parts.context, parts.cluster.ready_state().roster
     assert roster is not None, "a cluster with a table has a roster"
     status = "Removing" if node.identifier in roster.leaving else "Running"
-    port = context.directory.client_port_of(node.identifier)
+    port = context.address_book.client_port_of(node.identifier)
     if node.identifier != context.me.identifier:
         try:
             port = (await context.peers.introduce(node.ip, node.meta_port, ALIVE_TIMEOUT_MS)).client_port

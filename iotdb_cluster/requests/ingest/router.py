@@ -1,4 +1,4 @@
-"""Brings rows to the data groups of their devices, and creates the storage groups that they need."""
+"""Brings rows to the data groups of their devices, and creates the databases that they need."""
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -31,7 +31,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.block import are_inside, storage_group_runs
+from iotdb_cluster.types.block import are_inside, database_runs
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import named
@@ -43,23 +43,23 @@ Refused = dict[int, RequestError]
 """Why rows were not written, by their position in the request."""
 
 Places = Mapping[str, Sequence[int]]
-"""For each storage group, the positions of its devices in a block."""
+"""For each database, the positions of its devices in a block."""
 
 _ROUNDS_MAX = 3
-"""Rows are routed again so often if a group does not know their storage group: after a DROP, or to divide a block."""
+"""Rows are routed again so often if a group does not know their database: after a DROP, or to divide a block."""
 
 
 class _Part(NamedTuple):
-    """The rows of a block for one data group, with all storage groups that they belong to."""
+    """The rows of a block for one data group, with all databases that they belong to."""
 
     group: GroupId
-    storage_groups: Sequence[str]
+    databases: Sequence[str]
     slots: Sequence[Slot]
     rows: PlacedBlock
 
     def plan(self, state: MetaState) -> bytes:
-        path = self.storage_groups[0] if len(self.storage_groups) == 1 else paths.ROOT
-        generations = named(map(state.generations.living.get, self.storage_groups))
+        path = self.databases[0] if len(self.databases) == 1 else paths.ROOT
+        generations = named(map(state.generations.living.get, self.databases))
         return in_slots(self.slots, of_generations(generations, encode_plan(BlockPlan(path, self.rows.block))))
 
 
@@ -87,12 +87,12 @@ class Router:
         context: Context,
         cluster: ClusterView,
         reach: Reach,
-        set_storage_group: Callable[[str, Deadline], Awaitable[None]],
+        create_database: Callable[[str, Deadline], Awaitable[None]],
     ) -> None:
         self._context = context
         self._cluster = cluster
         self._reach = reach
-        self._set_storage_group = set_storage_group
+        self._set_database = create_database
 
     async def insert_plan(self, device: str, plan: bytes, deadline: Deadline) -> None:
         """The shortcut for a row or tablet of 2020, which has one device and goes as it is. Raises what refuses it."""
@@ -104,16 +104,16 @@ class Router:
             await self.to_device(device, plan, deadline, may_create=True)
         except RequestError as error:
             state = self._cluster.ready_state()
-            refusal = with_ttl(error, state.storage_group_of(device) or "", state)
+            refusal = with_ttl(error, state.database_of(device) or "", state)
             raise refusal or error from error
 
     async def to_device(self, device: str, plan: bytes, deadline: Deadline, *, may_create: bool) -> None:
-        """Bring a plan to the group of its device. With `may_create`, a missing storage group is created for it."""
+        """Bring a plan to the group of its device. With `may_create`, a missing database is created for it."""
 
         async def attempt() -> None:
-            storage_group = await self.storage_group_of(device, deadline, made_for=plan if may_create else None)
-            group, slots = self._cluster.ready_table().region_of(storage_group, device)
-            generation = self._cluster.state.generations.living.get(storage_group)
+            database = await self.database_of(device, deadline, made_for=plan if may_create else None)
+            group, slots = self._cluster.ready_table().region_of(database, device)
+            generation = self._cluster.state.generations.living.get(database)
             meant = of_generations((generation,), plan) if generation else plan
             await self._reach.one(group, in_slots(slots, meant), deadline)
 
@@ -123,11 +123,11 @@ class Router:
         """Write the rows of a request; returns by position why rows were not written, empty when all were.
 
         This is the way in for every protocol. The columns have types, or are still texts, which the leader of the group
-        converts. The rows of a device take effect in their order. Missing storage groups and series are created, if
+        converts. The rows of a device take effect in their order. Missing databases and series are created, if
         settings allow it.
         """
         refused = {row: error for error, positions in rows.refusals for row in positions}
-        # A block for several storage groups may have to be sent again, which must not change the order of a device.
+        # A block for several databases may have to be sent again, which must not change the order of a device.
         devices = [device for each in rows.blocks for device in each.block.devices] if len(rows.blocks) > 1 else ()
         has_format = supports(self._cluster.ready_state().format, Feature.MULTI_DATABASE_BLOCKS)
         may_span = has_format and len(set(devices)) == len(devices)
@@ -158,47 +158,47 @@ class Router:
         return refused
 
     def _refused(self, part: _Part, found: RequestError) -> Iterator[tuple[int, RequestError]]:
-        outcome = with_ttl(found, part.storage_groups[0], self._cluster.ready_state()) or found
+        outcome = with_ttl(found, part.databases[0], self._cluster.ready_state()) or found
         if not isinstance(outcome, RowsNotWritten):
             return ((row, outcome) for row in part.rows.rows.tolist())
         return ((row, error) for error, positions in outcome.refusals for row in part.rows.rows[positions].tolist())
 
-    async def storage_group_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> str:
-        """The storage group that contains `path`.
+    async def database_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> str:
+        """The database that contains `path`.
 
         A missing one is created at level 2 for the plan `made_for`, unless that plan would be refused there. Without a
         plan, `StorageGroupUnknown` is raised.
         """
-        found = self._cluster.ready_state().storage_group_of(path)
+        found = self._cluster.ready_state().database_of(path)
         if found is None:
             # It may have been created by another node, or by this one, before the entry was applied here. To create one
             # at level 2 would then be refused for lying above it, and "unknown" would be wrong.
             await self._cluster.catch_up(deadline)
-            found = self._cluster.ready_state().storage_group_of(path)
+            found = self._cluster.ready_state().database_of(path)
         if found is not None:
             return found
         if made_for is None:
-            raise StorageGroupUnknown(f"no storage group is a prefix of {path}")
-        return await self._create_storage_group(path, made_for, deadline)
+            raise StorageGroupUnknown(f"no database is a prefix of {path}")
+        return await self._create_database(path, made_for, deadline)
 
-    async def _create_storage_group(self, path: str, plan: bytes, deadline: Deadline) -> str:
+    async def _create_database(self, path: str, plan: bytes, deadline: Deadline) -> str:
         if not self._context.settings.enable_auto_create_schema:
             raise PathNotFound(f"{path} does not exist and enable_auto_create_schema is off")
         nodes = paths.nodes_of(path)
         if len(nodes) < 2:
-            raise PathIllegal(f"{path} has no node below root to make a storage group of")
+            raise PathIllegal(f"{path} has no node below root to make a database of")
         check_first(plan)
-        storage_group = ".".join(nodes[:2])
-        await self._set_storage_group(storage_group, deadline)
-        if self._cluster.state.generation_of(storage_group) is None:
+        database = ".".join(nodes[:2])
+        await self._set_database(database, deadline)
+        if self._cluster.state.generation_of(database) is None:
             await self._cluster.catch_up(deadline)  # Its plans must name its generation.
-        return storage_group
+        return database
 
     async def _parts(
         self, blocks: Sequence[PlacedBlock], refused: Refused, deadline: Deadline, *, may_span: bool
     ) -> list[_Part]:
-        """Divide blocks among the data groups; adds what refuses rows that have no storage group."""
-        known = self._cluster.ready_state().storage_groups
+        """Divide blocks among the data groups; adds what refuses rows that have no database."""
+        known = self._cluster.ready_state().databases
         found: list[tuple[PlacedBlock, Places]] = []
         for each in blocks:
             try:
@@ -207,18 +207,18 @@ class Router:
                 refused |= dict.fromkeys(each.rows.tolist(), refusal)
         # One table for all blocks. Otherwise a later row of a device could be accepted, but not an earlier one.
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
-        may_span = may_span and state.storage_groups is known
+        may_span = may_span and state.databases is known
         return [part for each, places in found for part in _divided(each, places, table, may_span=may_span)]
 
     async def _places(self, given: PlacedBlock, refused: Refused, deadline: Deadline) -> Places:
-        """Find or create the storage groups of a block."""
+        """Find or create the databases of a block."""
         state, devices = self._cluster.ready_state(), given.block.devices
-        owner = state.storage_group_of(devices[0])
+        owner = state.database_of(devices[0])
         if owner is not None and are_inside(devices, owner):
             return {owner: range(len(devices))}
         places: dict[str, list[int]] = {}
         unknown: list[int] = []
-        for owner, low, high in storage_group_runs(devices, state.storage_group_of):
+        for owner, low, high in database_runs(devices, state.database_of):
             (unknown if owner is None else places.setdefault(owner, [])).extend(range(low, high))
         if unknown:
             # They may have been created by another node. To create one above them would be refused.
@@ -226,7 +226,7 @@ class Router:
             state = self._cluster.ready_state()
         new: dict[str, list[int]] = {}
         for place in unknown:
-            owner = state.storage_group_of(devices[place])
+            owner = state.database_of(devices[place])
             if owner is None:
                 new.setdefault(".".join(paths.nodes_of(devices[place])[:2]), []).append(place)
             else:
@@ -235,7 +235,7 @@ class Router:
             part = given.of_devices(members)
             try:
                 plan = encode_plan(BlockPlan(path, part.block))
-                places[await self._create_storage_group(path, plan, deadline)] = members
+                places[await self._create_database(path, plan, deadline)] = members
             except RequestError as refusal:
                 refused |= dict.fromkeys(part.rows.tolist(), refusal)
         return places
@@ -258,26 +258,26 @@ class Router:
 
 
 def _divided(given: PlacedBlock, places: Places, table: PartitionTable, *, may_span: bool) -> list[_Part]:
-    """A part for each data group; unless `may_span`, for each of its storage groups.
+    """A part for each data group; unless `may_span`, for each of its databases.
 
     A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
     """
     if len(places) == 1 and len(regions := table.regions_of(only := next(iter(places)))) == 1:
         return [_Part(regions[0].group, (only,), regions[0].slots, given.of_devices(places[only]))]
     found: dict[tuple[GroupId, str], tuple[list[str], list[Slot], list[int]]] = {}
-    for storage_group, own in places.items():
-        regions = table.regions_of(storage_group)
+    for database, own in places.items():
+        regions = table.regions_of(database)
         by_group: dict[int, list[int]] = {region.group: [] for region in regions}
         if len(regions) == 1:
             by_group[regions[0].group] += own
         else:
-            slots = table.names.slots_of(storage_group)
+            slots = table.names.slots_of(database)
             owners, devices = table.owners[slots.start : slots.stop], given.block.devices
             for place in own:
                 by_group[owners[bucket_of(devices[place])]].append(place)
         for group, owned in (region for region in regions if by_group[region.group]):
-            databases, needed, members = found.setdefault((group, "" if may_span else storage_group), ([], [], []))
-            databases.append(storage_group)
+            databases, needed, members = found.setdefault((group, "" if may_span else database), ([], [], []))
+            databases.append(database)
             needed += owned
             members += by_group[group]
     return [

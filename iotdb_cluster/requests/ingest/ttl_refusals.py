@@ -1,4 +1,4 @@
-"""Says in a refusal of expired rows how long their storage group keeps points.
+"""Says in a refusal of expired rows how long their database keeps points.
 
 The data group that refuses the rows does not know the time to live. The meta group does.
 """
@@ -15,20 +15,20 @@ from iotdb_cluster.types.wording import counted
 _UNITS = {86_400_000: "day", 3_600_000: "hour", 60_000: "minute", 1_000: "second", 1: "millisecond"}
 
 
-def with_ttl(outcome: Outcome, storage_group: str, state: MetaState) -> Outcome:
+def with_ttl(outcome: Outcome, database: str, state: MetaState) -> Outcome:
     """The same outcome, in which refusals of expired rows name the time to live."""
     if isinstance(outcome, RowsNotWritten):
-        return RowsNotWritten([(_with_ttl(error, storage_group, state), rows) for error, rows in outcome.refusals])
-    return None if outcome is None else _with_ttl(outcome, storage_group, state)
+        return RowsNotWritten([(_with_ttl(error, database, state), rows) for error, rows in outcome.refusals])
+    return None if outcome is None else _with_ttl(outcome, database, state)
 
 
-def _with_ttl(error: RequestError, storage_group: str, state: MetaState) -> RequestError:
+def _with_ttl(error: RequestError, database: str, state: MetaState) -> RequestError:
     if error.code != StatusCode.OUT_OF_TTL_ERROR:
         return error
-    rule = rule_for(storage_group + BELOW, state.ttl_rules)
-    if not rule or any(is_prefix(storage_group, each) and each != storage_group for each, _ in state.ttls):
+    rule = rule_for(database + BELOW, state.ttl_rules)
+    if not rule or any(is_prefix(database, each) and each != database for each, _ in state.ttls):
         return OutOfTtl(f"{error.message}: 'SHOW ALL TTL' lists how long its devices keep points")
-    ttl_ms, path = state.ttl_rules[rule], path_text(storage_group if storage_group in state.ttl_rules else rule)
+    ttl_ms, path = state.ttl_rules[rule], path_text(database if database in state.ttl_rules else rule)
     return OutOfTtl(
         f"{path} keeps points for {_duration(ttl_ms)} only (its TTL), and these are older. A longer TTL, or "
         f"'UNSET TTL TO {path}', lets them in"

@@ -2,8 +2,8 @@
 
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.errors import PathNotFound
-from iotdb_cluster.metagroup.continuous_queries import Rollup, RollupDropped, RulesAdded
-from iotdb_cluster.metagroup.member import rollup_plan
+from iotdb_cluster.metagroup.continuous_queries import ContinuousQuery, ContinuousQueryDropped, RulesAdded
+from iotdb_cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.functions.evaluation import needs_all_rows
@@ -12,7 +12,7 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.scope_binder import has_aggregate, patterns_below
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
-from iotdb_cluster.requests.statements.continuous_query_run import RollupRun
+from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
 from iotdb_cluster.requests.statements.into_targets import target_patterns
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQuery
 from iotdb_cluster.sql.expressions import paths_in
@@ -27,7 +27,7 @@ from iotdb_cluster.types.time_zones import zone_of
 USE_CQ = "USE_CQ"
 
 
-async def change_rollups(
+async def change_continuous_queries(
     statement: CreateContinuousQuery | DropContinuousQuery, node: NodeParts, session: Session
 ) -> None:
     deadline = node.context.write_deadline()
@@ -35,20 +35,20 @@ async def change_rollups(
     Permissions(node, session).require(USE_CQ, [ROOT])
     state = node.cluster.ready_state()
     state.require(Feature.CONTINUOUS_QUERIES)
-    step: RulesAdded | RollupDropped = RollupDropped(statement.name)
+    step: RulesAdded | ContinuousQueryDropped = ContinuousQueryDropped(statement.name)
     if isinstance(statement, CreateContinuousQuery):
         created = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
         step = RulesAdded((_new(statement, created, session, node),))
-        bound, _ = await RollupRun(node, step.queries[0]).bound(range(1))
+        bound, _ = await ContinuousQueryRun(node, step.queries[0]).bound(range(1))
         if session.rules.needs_match and not bound.scopes:
             raise PathNotFound(
                 "the query finds no series. It is in the current dialect, where ** matches all below a path"
             )
-    state.rollups.after(step)  # Raised here, a refusal has the code that clients of IoTDB know.
-    await node.reach.one(META_GROUP, rollup_plan(step), deadline)
+    state.continuous_queries.after(step)  # Raised here, a refusal has the code that clients of IoTDB know.
+    await node.reach.one(META_GROUP, continuous_query_plan(step), deadline)
 
 
-def _new(statement: CreateContinuousQuery, created: int, session: Session, node: NodeParts) -> Rollup:
+def _new(statement: CreateContinuousQuery, created: int, session: Session, node: NodeParts) -> ContinuousQuery:
     """`created` is the time of `now()` in each run of the query, and FILL begins there at the latest."""
     query, unit = statement.query, statement.schedule.unit
     selected = [item.expression for item in query.items]
@@ -61,13 +61,13 @@ def _new(statement: CreateContinuousQuery, created: int, session: Session, node:
     longest = (31 * unit.months + unit.days + bool(unit.months or unit.days)) * node.precision.per_day + unit.fixed
     reach = 0 if unit == statement.schedule.step else min(longest, ALL_TIMES.last)
     creator = session.user, session.login.identity, session.time_zone
-    return Rollup(statement.name, statement.text, *creator, created, reach, reads, target_patterns(query))
+    return ContinuousQuery(statement.name, statement.text, *creator, created, reach, reads, target_patterns(query))
 
 
-def show_rollups(state: MetaState, node: NodeParts, session: Session) -> Answer:
+def show_continuous_queries(state: MetaState, node: NodeParts, session: Session) -> Answer:
     Permissions(node, session).require(USE_CQ, [ROOT])
     rows: list[tuple[Cell, ...]] = []
-    for each in state.rollups.queries:
+    for each in state.continuous_queries.queries:
         until = None
         if each.computed_until != ALL_TIMES.first:
             until = to_datetime(each.computed_until, zone_of(session.time_zone), node.precision)[0].isoformat()

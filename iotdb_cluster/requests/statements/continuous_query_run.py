@@ -11,7 +11,7 @@ from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.controllers.continuous_queries import statement_of
 from iotdb_cluster.controllers.expiry import expiry_of
 from iotdb_cluster.errors import NoLeader
-from iotdb_cluster.metagroup.continuous_queries import Rollup, latest_expiry
+from iotdb_cluster.metagroup.continuous_queries import ContinuousQuery, latest_expiry
 from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
@@ -37,22 +37,24 @@ _CELLS_MAX = 1_000_000
 _NO_POINTS = Points(np.empty(0, TIME), np.empty(0, TIME))
 
 
-class RollupRun:
+class ContinuousQueryRun:
     """One run, with the privileges that the creator of the query has now."""
 
-    def __init__(self, node: NodeParts, rollup: Rollup) -> None:
-        self._node, self._rollup = node, rollup
+    def __init__(self, node: NodeParts, continuous_query: ContinuousQuery) -> None:
+        self._node, self._continuous_query = node, continuous_query
         self._writes = Writes(node.context, node.cluster, node.reach.guarded(self._check_current))
-        statement = statement_of(rollup, node.precision)
+        statement = statement_of(continuous_query, node.precision)
         self._query, self._schedule = statement.query, statement.schedule
         clock, settings = node.context.clock, node.context.settings
         self._context = QueryContext(0, clock, settings, CONSISTENCY_STRONG, self._schedule.zone, node.precision)
         self._planner = QueryPlanner(node, self._context, CURRENT)
         self._into = SelectInto(node, self._writes, self._context)
-        creator = Session(0, Login(rollup.user, rollup.identity, ""), rollup.time_zone, sql=Dialect.V1)
+        creator = Session(
+            0, Login(continuous_query.user, continuous_query.identity, ""), continuous_query.time_zone, sql=Dialect.V1
+        )
         self._permissions = Permissions(node, creator)
-        self._permissions.require(READ_TIMESERIES, rollup.reads)
-        self._permissions.require(INSERT_TIMESERIES, rollup.writes)
+        self._permissions.require(READ_TIMESERIES, continuous_query.reads)
+        self._permissions.require(INSERT_TIMESERIES, continuous_query.writes)
         parts = [part for item in self._query.items for part in parts_of(item.expression)]
         self._counts = any(isinstance(part, Call) and part.name.startswith("count") for part in parts)
         self._warning = ""
@@ -63,7 +65,7 @@ class RollupRun:
             bound = await self._in_windows(self._query, windows)
         except ExpressionRefused:
             # `avg(*)` must not stop for all series when a device gets one with strings.
-            found = await CatalogReader(self._node, self._context).named(self._rollup.reads)
+            found = await CatalogReader(self._node, self._context).named(self._continuous_query.reads)
             named = {
                 one.path for pattern in found if WILDCARD not in split_series(pattern)[1] for one in found[pattern]
             }
@@ -114,12 +116,16 @@ class RollupRun:
 
     async def _first_part(self, windows: range) -> range:
         """Skip the windows before the next point or result, and take as many as one run may have."""
-        schedule, rollup = self._schedule, self._rollup
+        schedule, continuous_query = self._schedule, self._continuous_query
         end = schedule.end_of(windows.stop - 1)
-        bound = await self._in_windows(Query(_items(rollup.reads + rollup.writes, "min_time"), (ROOT,)), windows)
+        bound = await self._in_windows(
+            Query(_items(continuous_query.reads + continuous_query.writes, "min_time"), (ROOT,)), windows
+        )
         firsts = [column.present(rows.times).values for rows in await self._pages(bound) for column in rows.columns]
-        first = min([rollup.created if self._query.fill else end, *(int(each[0]) for each in firsts if len(each))])
-        low = min(max(windows.start, schedule.window_at(first - rollup.reach)), windows.stop)
+        first = min(
+            [continuous_query.created if self._query.fill else end, *(int(each[0]) for each in firsts if len(each))]
+        )
+        low = min(max(windows.start, schedule.window_at(first - continuous_query.reach)), windows.stop)
         longest = self._node.precision.per_day // (24 if self._query.grouping is None else 1)
         high = min(schedule.window_at(schedule.start_of(low) + longest), low + _CELLS_MAX // max(1, len(firsts)))
         return range(low, min(max(high, low + 1), windows.stop))
@@ -137,7 +143,7 @@ class RollupRun:
 
     async def _stored(self, windows: range) -> Mapping[str, Points]:
         """The results that the targets have now."""
-        targets = [split_series(pattern) for pattern in self._rollup.writes]
+        targets = [split_series(pattern) for pattern in self._continuous_query.writes]
         devices = tuple(dict.fromkeys(device for device, _ in targets))
         items = tuple(dict.fromkeys(Item(Path(name)) for _, name in targets))
         bound = await self._in_windows(Query(items, devices, by_device=self._query.by_device), windows)
@@ -158,7 +164,9 @@ class RollupRun:
 
     async def _check_current(self) -> None:
         await self._node.cluster.catch_up(self._node.context.write_deadline())
-        if not any(self._rollup.step == known.step for known in self._node.cluster.state.rollups.queries):
+        if not any(
+            self._continuous_query.step == known.step for known in self._node.cluster.state.continuous_queries.queries
+        ):
             raise NoLeader("the query was dropped, or another leader has continued it")
 
     async def _expired(self, copies: Sequence[Copy]) -> Mapping[Copy, int]:
@@ -166,7 +174,7 @@ class RollupRun:
         await self._check_current()
         node, state = self._node, self._node.cluster.state
         time_ns = await agreed_time_ns(node.context, node.cluster) if state.ttls else 0
-        rules = latest_expiry(dict(state.rollups.expired), expiry_of(state, time_ns))
+        rules = latest_expiry(dict(state.continuous_queries.expired), expiry_of(state, time_ns))
         devices = {copy: {copy.device, *(split_series(path)[0] for path in copy.reads)} for copy in copies}
         return {copy: max(expired_for(device, rules) for device in devices[copy]) for copy in copies}
 
@@ -200,7 +208,7 @@ class RollupRun:
         """
         schedule, query, allowed = self._schedule, self._query, np.zeros(len(times), np.bool_)
         end = schedule.start_of(windows.stop)
-        for first, last, deleted in self._rollup.backlog.taken:
+        for first, last, deleted in self._continuous_query.backlog.taken:
             if deleted and first < end and any(map(Pattern.parse(deleted).matches, copy.reads)):
                 allowed |= (times >= schedule.start_of(schedule.window_at(first))) & (times <= last)
         if (query.where or query.having or self._fills(copy)) and not allowed.all():

@@ -17,7 +17,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
-from iotdb_cluster.requests.statements.continuous_queries import show_rollups
+from iotdb_cluster.requests.statements.continuous_queries import show_continuous_queries
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.requests.statements.updates import Change
@@ -142,7 +142,7 @@ class Statements:
         assert isinstance(statement, sql.ShowInfo), "there is no other kind of query"
         if statement.what == "continuous queries":
             await self._node.cluster.catch_up(context.deadline)
-            return show_rollups(self._node.cluster.ready_state(), self._node, session)
+            return show_continuous_queries(self._node.cluster.ready_state(), self._node, session)
         if statement.what == "queries":
             return await self._running.answer(session)
         return await show_server(statement.what, self._node, session.sql, session.user)

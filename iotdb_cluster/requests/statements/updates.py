@@ -28,14 +28,14 @@ from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.requests.audit import audited
+from iotdb_cluster.requests.audit import audited_statement
 from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
 from iotdb_cluster.requests.ingest.literals import LiteralRows, blocks_of_literals
 from iotdb_cluster.requests.ingest.router import with_likely_times
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
-from iotdb_cluster.requests.statements.continuous_queries import change_rollups
+from iotdb_cluster.requests.statements.continuous_queries import change_continuous_queries
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.tags import altered
 from iotdb_cluster.requests.writes import Writes, row_plan
@@ -65,9 +65,9 @@ _AUDITED = (
     account_sql.AccountChange
     | sql.DeleteData
     | sql.DeleteTimeseries
-    | sql.SetStorageGroup
+    | sql.CreateDatabase
     | sql.AlterDatabase
-    | sql.DeleteStorageGroups
+    | sql.DropDatabases
     | sql.SetTtl
     | sql.UnsetTtl
     | CreateContinuousQuery
@@ -122,7 +122,7 @@ class Change:
     def _audit(self, statement: sql.Statement) -> AbstractContextManager[None]:
         if not isinstance(statement, _AUDITED):
             return nullcontext()
-        return audited(type(statement).__name__, statement, self._session.user, self._session.login.address)
+        return audited_statement(statement, self._session.user, self._session.login.address)
 
     async def _execute(self, statement: sql.Statement) -> None:
         match statement:
@@ -130,7 +130,7 @@ class Change:
                 await self._insert_one(statement)
             case sql.DeleteData():
                 await self._delete_points(statement)
-            case sql.SetStorageGroup(path, groups):
+            case sql.CreateDatabase(path, groups):
                 await self._create_database(path, groups)
             case sql.AlterDatabase(path, groups):
                 await self._spread(path, groups)
@@ -138,7 +138,7 @@ class Change:
                 await self._set_ttl(path, ttl_ms)
             case sql.UnsetTtl(path):
                 await self._set_ttl(path, None)
-            case sql.DeleteStorageGroups(patterns):
+            case sql.DropDatabases(patterns):
                 await self._delete_databases(patterns)
             case sql.CreateTimeseries(schema):
                 await self._create_series(schema)
@@ -150,9 +150,9 @@ class Change:
                 for each in statements:
                     await self.carry_out(each)
             case CreateContinuousQuery() | DropContinuousQuery():
-                await change_rollups(statement, self._node, self._session)
-            case sql.Flush(storage_groups):
-                await self._flush(storage_groups)
+                await change_continuous_queries(statement, self._node, self._session)
+            case sql.Flush(databases):
+                await self._flush(databases)
             case sql.KillQueries(query_id):
                 await self._running.kill(self._session, query_id)
             case sql.SetTimeZone(time_zone):
@@ -264,12 +264,12 @@ class Change:
         state = await self._finder.level_with_meta()
         restoring = [each.path for each in state.backups.restores if not each.is_done]
         # A DROP that is repeated after a timeout waits for the purge of the first one.
-        known = (*state.storage_groups, *restoring, *sorted(each.database for each in state.generations.purges))
+        known = (*state.databases, *restoring, *sorted(each.database for each in state.generations.purges))
         if self._rules.needs_match:
             found = list(dict.fromkeys(patterns))
             for path in found:
                 if path not in known:
-                    raise MetadataRefused(f"{path} is not a storage group; nothing was deleted")
+                    raise MetadataRefused(f"{path} is not a database; nothing was deleted")
         else:
             wanted = [NodePattern.parse(pattern) for pattern in patterns]
             found = [path for path in known if any(each.matches(path) for each in wanted)]
@@ -282,10 +282,10 @@ class Change:
     async def _create_database(self, path: str, groups: int | None) -> None:
         if self._rules.refuses_existing:
             await self._check_new_database(path)
-        paths.check_storage_group(path)
+        paths.check_database(path)
         if groups is not None:
             state = await self._finder.level_with_meta()
-            if path in state.storage_groups:
+            if path in state.databases:
                 self._warn(f"{path} exists already and stays as it is: ALTER DATABASE changes its data groups")
             elif not supports(state.format, Feature.SPREAD_DATABASES) and groups > 1:
                 self._warn(f"{path} is not spread, because the upgrade is not finished: run ALTER DATABASE afterwards")
@@ -294,7 +294,7 @@ class Change:
 
     async def _spread(self, path: str, groups: int) -> None:
         state = await self._finder.level_with_meta()
-        if path not in state.storage_groups:
+        if path not in state.databases:
             raise PathNotFound(f"{path} is not a database: SHOW DATABASES lists them")
         await self._writes.databases.spread(path, groups, self._deadline)
         if groups > 1 and state.placement.limits.get(path, 1) == 1:
@@ -316,43 +316,43 @@ class Change:
             raise PathIllegal(
                 "root is not a legal path, because the database name in tree model must start with 'root.'."
             )
-        paths.check_storage_group(path)
+        paths.check_database(path)
         state = await self._finder.level_with_meta()
-        above = state.storage_group_of(path)
+        above = state.database_of(path)
         if above is not None:
             raise StorageGroupExists(f"{above} has already been created as database")
-        if state.storage_groups_below(path):
+        if state.databases_below(path):
             raise StorageGroupsBelow(f"some children of {path} have already been created as database")
 
     async def _set_ttl(self, path: str, ttl_ms: int | None) -> None:
         state = await self._finder.level_with_meta()
         if self._session.is_strict:
-            paths.check_storage_group(path)
-            if path not in state.storage_groups:
-                raise MetadataRefused(f"{path} is not a storage group")
+            paths.check_database(path)
+            if path not in state.databases:
+                raise MetadataRefused(f"{path} is not a database")
         check_rule(path)
-        if ttl_ms is not None and not path.endswith(BELOW) and state.storage_group_of(path) not in (None, path):
+        if ttl_ms is not None and not path.endswith(BELOW) and state.database_of(path) not in (None, path):
             devices = {paths.split_series(each.path)[0] for each in (await self._finder.find([path]))[path]}
             if devices and path not in devices:
                 raise MetadataRefused(f"{path} is not a device. A TTL needs one, or a pattern such as {path}{BELOW}")
         await self._writes.databases.set_ttl(path, ttl_ms, self._deadline)
 
-    async def _flush(self, storage_groups: Sequence[str]) -> None:
-        """Write the points in memory to files, for these storage groups or for all.
+    async def _flush(self, databases: Sequence[str]) -> None:
+        """Write the points in memory to files, for these databases or for all.
 
         Returns when the replicas of this node have done so. The others begin at the same entry of their log.
         """
         state = await self._finder.level_with_meta()
-        for path in storage_groups:
-            if path not in state.storage_groups:
-                raise RequestError(f"{path} is not a storage group", code=StatusCode.NOT_STORAGE_GROUP_ERROR)
+        for path in databases:
+            if path not in state.databases:
+                raise RequestError(f"{path} is not a database", code=StatusCode.NOT_STORAGE_GROUP_ERROR)
         by_group: dict[GroupId, list[bytes]] = {}
-        for path in storage_groups or state.storage_groups:
+        for path in databases or state.databases:
             for region in self._node.cluster.ready_table().regions_of(path):
                 by_group.setdefault(region.group, []).append(_close_file(path))
         for group, plans in sorted(by_group.items()):
             for outcome in await self._node.reach.leader(group, plans, self._deadline):
-                # A data group learns of a storage group with its first series. Without series, there is nothing to
+                # A data group learns of a database with its first series. Without series, there is nothing to
                 # write.
                 if outcome is not None and outcome.code != StatusCode.STORAGE_GROUP_ERROR:
                     raise outcome
@@ -360,7 +360,7 @@ class Change:
             member = self._node.groups.serving(group)
             if member is not None:
                 await member.catch_up(self._deadline, CONSISTENCY_STRONG)
-                await member.sealing.seal_up_to(member.applied.index, self._deadline)
+                await member.flushing.flush_up_to(member.applied.index, self._deadline)
 
     # ---- series
 
@@ -388,7 +388,7 @@ class Change:
             await cluster.catch_up(self._deadline)
             if cluster.group_of(path) is None:
                 raise StorageGroupUnknown(
-                    f"no storage group is a prefix of {path}, and enable_auto_create_schema is off: "
+                    f"no database is a prefix of {path}, and enable_auto_create_schema is off: "
                     f"run CREATE DATABASE {self._rules.path_text('.'.join(paths.nodes_of(path)[:2]))} first"
                 )
 
@@ -422,6 +422,6 @@ class Change:
         return next((known.schema for known in (await self._finder.named([path]))[path]), None)
 
 
-def _close_file(storage_group: str) -> bytes:
+def _close_file(database: str) -> bytes:
     """The plan by which a data group's leader enters a CLOSE_FILE."""
-    return bytes((PlanKind.CLOSE_FILE,)) + encode_close_file(CloseFile(storage_group, is_sequence=True))
+    return bytes((PlanKind.CLOSE_FILE,)) + encode_close_file(CloseFile(database, is_sequence=True))

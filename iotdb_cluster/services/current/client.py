@@ -119,8 +119,8 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
     # -- schema ------------------------------------------------------------------------------------------------------
 
     async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:
-        """Create a storage group, which these clients call a database."""
-        return await self._carry_out(sql.SetStorageGroup(stored_path(path)), session)
+        """Create a database, which these clients call a database."""
+        return await self._carry_out(sql.CreateDatabase(stored_path(path)), session)
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
         """Create a series."""

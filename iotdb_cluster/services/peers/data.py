@@ -97,7 +97,7 @@ class DataService(RaftService):
         snapshots = await member.slots_snapshot(slots, self._read_deadline())
         await self._node.cluster.catch_up(self._read_deadline())
         state = self._node.cluster.state
-        for path in filter(state.names.is_spread, state.storage_groups):
+        for path in filter(state.names.is_spread, state.databases):
             if slot_of(path) in slots and member.slots.states.state_of(slot_of(path)).is_held:
                 raise Unsupported(f"{path} is spread, so slot {slot_of(path)} lacks its files: use querySingleSeries")
         return structs.PullSnapshotResp(snapshotBytes=snapshots or None)
@@ -145,7 +145,7 @@ class DataService(RaftService):
     ) -> Any:
         if member is None:
             return await self._forward(request.header, "pullSnapshot", (request,), caller)
-        leader = None if member.leader is None else self._node.context.directory.find(member.leader)
+        leader = None if member.leader is None else self._node.context.address_book.find(member.leader)
         if leader is None or caller.peer is not None:
             raise NotLeader("this member does not lead the group: ask again", member.leader)
         timeout_ms = self._node.context.settings.connection_time_out_ms
@@ -158,7 +158,7 @@ class DataService(RaftService):
         self._data_member(request.header)
         requester = NodeId(request.requester.nodeIdentifier)
         asked = OpenSeries(convert.group_of(request.header), requester, request.queryId, path, data_type)
-        if cluster.state.storage_group_of(path) is None:
+        if cluster.state.database_of(path) is None:
             await cluster.catch_up(self._read_deadline())
         if cluster.is_spread(path):
             return None, asked

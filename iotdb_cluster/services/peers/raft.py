@@ -350,5 +350,5 @@ class RaftService:
         return structs.NodeReport(json=self._parts.own.report().to_json())
 
     def _leader_struct(self, leader: NodeId | None) -> structs.Node | None:
-        node = None if leader is None else self._node.context.directory.find(leader)
+        node = None if leader is None else self._node.context.address_book.find(leader)
         return None if node is None else nodes.node_struct(node)

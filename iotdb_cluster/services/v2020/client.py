@@ -91,7 +91,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         return structs.NodeReport(json=(report.seen(sees) if sees else report).to_json())
 
     async def health(self, confirm: bool, connection: Caller) -> structs.NodeReport:
-        """The report without storage groups. Needs no login.
+        """The report without databases. Needs no login.
 
         With `confirm`, it also says how long a majority takes to agree.
         """
@@ -117,14 +117,14 @@ class ClientService(ClientCalls[structs.TSStatus]):
     # -- schema ------------------------------------------------------------------------------------------------------
 
     async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:
-        """Create a storage group; 200 also when it exists already."""
+        """Create a database; 200 also when it exists already."""
         path = self._permitted(session, SET_STORAGE_GROUP, path)
-        paths.check_storage_group(path)
+        paths.check_database(path)
         await self._writes.of(session).databases.create(path, self._deadline())
         return self._done
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
-        """Create a series; a missing storage group is created at level 2 where that is on."""
+        """Create a series; a missing database is created at level 2 where that is on."""
         path = self._permitted(session, CREATE_TIMESERIES, request.path)
         schema = TimeseriesSchema(
             path,

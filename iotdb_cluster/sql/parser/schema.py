@@ -44,7 +44,7 @@ def create_database(reader: Reader) -> sql.Statement:
     """CREATE DATABASE, or SET STORAGE GROUP TO."""
     path = reader.pattern()
     options = _database_options(reader) if reader.accept_new("WITH") else {}
-    return _with_ttl(sql.SetStorageGroup(path, options.get(_GROUPS) or None), options)
+    return _with_ttl(sql.CreateDatabase(path, options.get(_GROUPS) or None), options)
 
 
 def alter_database(reader: Reader) -> sql.Statement:
@@ -67,8 +67,8 @@ def _database_options(reader: Reader) -> dict[str, int]:
     return options
 
 
-def _with_ttl(first: sql.SetStorageGroup | sql.AlterDatabase, options: dict[str, int]) -> sql.Statement:
-    return StatementSequence((first, sql.SetTtl(first.storage_group, options["TTL"]))) if "TTL" in options else first
+def _with_ttl(first: sql.CreateDatabase | sql.AlterDatabase, options: dict[str, int]) -> sql.Statement:
+    return StatementSequence((first, sql.SetTtl(first.database, options["TTL"]))) if "TTL" in options else first
 
 
 def create_series(reader: Reader) -> sql.Statement:
@@ -179,7 +179,7 @@ def _storage(kind: str, options: dict[str, str], default_compression: str) -> tu
 
 
 def delete_databases(reader: Reader) -> sql.Statement:
-    return sql.DeleteStorageGroups(reader.patterns())
+    return sql.DropDatabases(reader.patterns())
 
 
 def delete_series(reader: Reader) -> sql.Statement:

@@ -1,1 +1,1 @@
-"""Work on files beside the log: seals, compactions, snapshots, moves and checks."""
+"""Work on files beside the log: flushes, compactions, snapshots, moves and checks."""

@@ -22,19 +22,19 @@ _EDGE = 64
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The files of a storage group to be rewritten, oldest first, and the spans of the partitions that they cover."""
+    """The files of a database to be rewritten, oldest first, and the spans of the partitions that they cover."""
 
-    storage_group: str
+    database: str
     files: tuple[Indexed, ...]
     spans: tuple[Span, ...]
-    seals: int
+    flushes: int
     """The number of versions among the files."""
     is_cut: bool = False
     """True if a move waits for it."""
 
 
 @dataclass(slots=True)
-class _Seal:
+class _Flush:
     """The files of one version that have times of one partition."""
 
     files: list[Indexed] = field(default_factory=list)
@@ -65,61 +65,61 @@ class _Seal:
 
 
 class _Candidates:
-    """Finds work among the files of one storage group."""
+    """Finds work among the files of one database."""
 
     def __init__(self, path: str, files: Sequence[Indexed], settings: StoreSettings) -> None:
         self._path = path
         self._settings = settings
         self._partitions = Partitions(map(load_of, files), settings)
-        found: dict[int, dict[int, _Seal]] = {}
+        found: dict[int, dict[int, _Flush]] = {}
         for file, index in reversed(files):
             numbers = self._partitions.numbers(file.min_time, file.max_time)
             for number in numbers:
-                seal = found.setdefault(number, {}).setdefault(file.version, _Seal())
-                seal.add((file, index))
-                seal.borders = max(seal.borders, len(numbers) - 1)
-        self._seals = [list(found[number].values()) for number in sorted(found, reverse=True)]
-        """The seals of each partition. The latest partition and the newest seal come first."""
+                flush = found.setdefault(number, {}).setdefault(file.version, _Flush())
+                flush.add((file, index))
+                flush.borders = max(flush.borders, len(numbers) - 1)
+        self._flushes = [list(found[number].values()) for number in sorted(found, reverse=True)]
+        """The flushes of each partition. The latest partition and the newest flush come first."""
 
     def merges(self) -> Iterator[Choice]:
-        """Runs of seals with a similar size."""
-        for seals in self._seals:
-            for borders, adjacent in groupby(seals, lambda seal: seal.borders):
+        """Runs of flushes with a similar size."""
+        for flushes in self._flushes:
+            for borders, adjacent in groupby(flushes, lambda flush: flush.borders):
                 if not borders:
                     yield from map(self._choice, _runs(list(adjacent), self._settings))
 
     def rewrites(self, most_bytes: float) -> Iterator[Choice]:
-        """Seals with many deleted rows or many deletions, of which at most `most_bytes` would be left."""
+        """Flushes with many deleted rows or many deletions, of which at most `most_bytes` would be left."""
         settings = self._settings
-        for seal in (seal for seals in self._seals for seal in seals if seal.left_bytes <= most_bytes):
+        for flush in (flush for flushes in self._flushes for flush in flushes if flush.left_bytes <= most_bytes):
             if (
-                seal.deleted > settings.compact_at_deleted * seal.rows
-                or seal.deletions >= settings.compact_at_deletions
+                flush.deleted > settings.compact_at_deleted * flush.rows
+                or flush.deletions >= settings.compact_at_deletions
             ):
-                yield self._choice([seal])
+                yield self._choice([flush])
 
     def folds(self, deletions: Sequence[Deletion], most_bytes: float) -> Iterator[Choice]:
         """Work that writes much for a small change: late or deleted points, a new border, an earlier format."""
         settings = self._settings
-        filling = max(self._seals, key=lambda seals: seals[0].files[0][0].version, default=None)
-        for seals in self._seals:
-            size, cells = sum([seal.size for seal in seals]), sum([seal.cells for seal in seals])
+        filling = max(self._flushes, key=lambda flushes: flushes[0].files[0][0].version, default=None)
+        for flushes in self._flushes:
+            size, cells = sum([flush.size for flush in flushes]), sum([flush.cells for flush in flushes])
             fits = size <= settings.compacted_max_bytes and cells <= settings.compacted_max_cells
-            is_due = _reach_back(seals, is_filling=seals is filling)
-            is_due |= seals is not filling and len(seals) > settings.compact_at_tiers
-            is_due = is_due and not _are_in_order(seals, settings)
-            if is_due and fits and not any(seal.borders for seal in seals):
-                yield self._choice(seals)
-            for seal in (seal for seal in seals if seal.left_bytes <= most_bytes):
+            is_due = _reach_back(flushes, is_filling=flushes is filling)
+            is_due |= flushes is not filling and len(flushes) > settings.compact_at_tiers
+            is_due = is_due and not _are_in_order(flushes, settings)
+            if is_due and fits and not any(flush.borders for flush in flushes):
+                yield self._choice(flushes)
+            for flush in (flush for flush in flushes if flush.left_bytes <= most_bytes):
                 # One border does no harm, unless it prevents a merge.
-                is_split = seal.borders > (0 if is_due else 1)
-                if is_split or any(_is_outdated(each, deletions, settings) for each in seal.files):
-                    yield self._choice([seal])
+                is_split = flush.borders > (0 if is_due else 1)
+                if is_split or any(_is_outdated(each, deletions, settings) for each in flush.files):
+                    yield self._choice([flush])
 
-    def _choice(self, seals: Sequence[_Seal]) -> Choice:
-        files = tuple([each for seal in seals for each in seal.files][::-1])
+    def _choice(self, flushes: Sequence[_Flush]) -> Choice:
+        files = tuple([each for flush in flushes for each in flush.files][::-1])
         numbers = self._partitions.numbers(*_span_of(files))
-        return Choice(self._path, files, tuple(map(self._partitions.span, numbers)), len(seals))
+        return Choice(self._path, files, tuple(map(self._partitions.span, numbers)), len(flushes))
 
 
 class Chooser:
@@ -128,7 +128,7 @@ class Chooser:
     def __init__(self, settings: StoreSettings) -> None:
         self._most_cells = self._merge_cells = settings.compacted_max_cells
         self._stopped_rewrites = 0
-        self._seals_until_rewrite = 0
+        self._flushes_until_rewrite = 0
 
     def choose(
         self,
@@ -144,9 +144,9 @@ class Chooser:
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
         found = [_Candidates(path, groups[path], settings) for path in sorted(groups)]
-        best = max((choice for each in found for choice in each.merges()), key=lambda each: each.seals, default=None)
+        best = max((choice for each in found for choice in each.merges()), key=lambda each: each.flushes, default=None)
         best = best or next_cut(groups, cuts, most_bytes)
-        if best is None and not self._seals_until_rewrite:
+        if best is None and not self._flushes_until_rewrite:
             rewrites = (choice for each in found for choice in each.rewrites(most_bytes))
             best = min(rewrites, key=lambda choice: min(file.clean for file, _ in choice.files), default=None)
             if best is None and may_fold:
@@ -155,29 +155,29 @@ class Chooser:
             self._allow_larger_merges()
         return best
 
-    def note_seal(self) -> None:
-        self._seals_until_rewrite = max(0, self._seals_until_rewrite - 1)
+    def note_flush(self) -> None:
+        self._flushes_until_rewrite = max(0, self._flushes_until_rewrite - 1)
 
     def note_done(self, choice: Choice) -> None:
-        if choice.seals == 1:
+        if choice.flushes == 1:
             self._stopped_rewrites = 0
         self._allow_larger_merges()
 
     def note_stopped(self, choice: Choice, *, is_memory_full: bool) -> None:
-        """The next merge is half as large. The next rewrite waits for twice as many seals as the last one did."""
-        if choice.seals > 1:
+        """The next merge is half as large. The next rewrite waits for twice as many flushes as the last one did."""
+        if choice.flushes > 1:
             self._merge_cells = max(1, self._merge_cells // 2)
         elif is_memory_full:
             self._stopped_rewrites += 1
-            self._seals_until_rewrite = 1 << min(self._stopped_rewrites, 10)
+            self._flushes_until_rewrite = 1 << min(self._stopped_rewrites, 10)
 
     def _allow_larger_merges(self) -> None:
         self._merge_cells = min(2 * self._merge_cells, self._most_cells)
 
 
 def undamaged(files: Sequence[Indexed], damaged: Container[str]) -> Sequence[Indexed]:
-    """The files of a storage group that may be compacted: those that are newer than all damaged ones."""
-    newest = max((file.version for file, _ in files if file.folder_path in damaged), default=None)
+    """The files of a database that may be compacted: those that are newer than all damaged ones."""
+    newest = max((file.version for file, _ in files if file.directory_path in damaged), default=None)
     return files if newest is None else [entry for entry in files if entry[0].version > newest]
 
 
@@ -194,9 +194,9 @@ def _span_of(files: Sequence[Indexed]) -> Span:
     return min(file.min_time for file, _ in files), max(file.max_time for file, _ in files)
 
 
-def _reach_back(seals: Sequence[_Seal], *, is_filling: bool) -> bool:
-    """True if a seal begins before the end of an older one."""
-    spans = [_span_of(seal.files) for seal in reversed(seals)]
+def _reach_back(flushes: Sequence[_Flush], *, is_filling: bool) -> bool:
+    """True if a flush begins before the end of an older one."""
+    spans = [_span_of(flush.files) for flush in reversed(flushes)]
     edge = (max(last for _, last in spans) - min(spans)[0]) // _EDGE if is_filling else 0
     ends = accumulate((last for _, last in spans), max)
     return any(first <= end - edge for (first, _), end in zip(spans[1:], ends, strict=False))
@@ -211,53 +211,53 @@ def _is_outdated(source: Indexed, deletions: Iterable[Deletion], settings: Store
     return any(each.since != LEAST_TIME or each.until >= file.max_time for each in hiding)
 
 
-def _runs(seals: Sequence[_Seal], settings: StoreSettings) -> Iterator[list[_Seal]]:
-    """Neighbouring seals that are worth merging."""
-    small = sum(not _is_large(seal, settings) for seal in seals)
+def _runs(flushes: Sequence[_Flush], settings: StoreSettings) -> Iterator[list[_Flush]]:
+    """Neighbouring flushes that are worth merging."""
+    small = sum(not _is_large(flush, settings) for flush in flushes)
     start = 0
-    while start < len(seals):
-        run, is_full = _similar(seals, start, settings)
+    while start < len(flushes):
+        run, is_full = _similar(flushes, start, settings)
         is_worth = is_full or len(run) >= settings.compact_at_tiers
         if is_worth and _are_in_order(run, settings):
-            run = list(takewhile(lambda seal: not _is_large(seal, settings), run)) or run[:1]
+            run = list(takewhile(lambda flush: not _is_large(flush, settings), run)) or run[:1]
             is_worth = small >= settings.ordered_at_tiers and len(run) >= settings.compact_at_tiers
         if is_worth:
             yield run
         start += len(run)
 
 
-def _similar(seals: Sequence[_Seal], start: int, settings: StoreSettings) -> tuple[list[_Seal], bool]:
-    """The seal at `start`, and older ones up to the limits of a merge. True if one more like the first would not fit.
+def _similar(flushes: Sequence[_Flush], start: int, settings: StoreSettings) -> tuple[list[_Flush], bool]:
+    """The flush at `start`, and older ones up to the limits of a merge. True if one more like the first would not fit.
 
     Each has at most half as many cells again as all newer ones together. So a file must grow a lot before its points
     are written again. Bytes would not tell how much work that is: values that repeat need hardly any.
     """
-    first = seals[start]
+    first = flushes[start]
     run, size, cells = [first], first.size, first.cells
 
-    def fits(seal: _Seal) -> bool:
-        return size + seal.size <= settings.compacted_max_bytes and cells + seal.cells <= settings.compacted_max_cells
+    def fits(flush: _Flush) -> bool:
+        return size + flush.size <= settings.compacted_max_bytes and cells + flush.cells <= settings.compacted_max_cells
 
-    for at in range(start + 1, len(seals)):
-        seal = seals[at]
-        if 2 * seal.cells > 3 * cells or not fits(seal):
+    for at in range(start + 1, len(flushes)):
+        flush = flushes[at]
+        if 2 * flush.cells > 3 * cells or not fits(flush):
             break
-        run.append(seal)
-        size += seal.size
-        cells += seal.cells
+        run.append(flush)
+        size += flush.size
+        cells += flush.cells
     return run, len(run) > 1 and not fits(first)
 
 
-def _is_large(seal: _Seal, settings: StoreSettings) -> bool:
-    return seal.size >= settings.large_seal_bytes or 2 * seal.cells >= settings.compacted_max_cells
+def _is_large(flush: _Flush, settings: StoreSettings) -> bool:
+    return flush.size >= settings.large_flush_bytes or 2 * flush.cells >= settings.compacted_max_cells
 
 
-def _are_in_order(run: Sequence[_Seal], settings: StoreSettings) -> bool:
+def _are_in_order(run: Sequence[_Flush], settings: StoreSettings) -> bool:
     """True if a merge would only put files one behind the other.
 
     Each device then has many rows in each file, and those of newer files are later.
     """
-    files = [each for seal in reversed(run) for each in seal.files]
+    files = [each for flush in reversed(run) for each in flush.files]
     if sum(file.rows for file, _ in files) < settings.many_device_rows * sum(len(index.devices) for _, index in files):
         return False
     newest: dict[str, int] = {}

@@ -1,4 +1,4 @@
-"""Compaction: merges or splits files of a storage group, and drops deleted and replaced points."""
+"""Compaction: merges or splits files of a database, and drops deleted and replaced points."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -8,7 +8,7 @@ from itertools import count, product
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.timeseries.jobs.choice import Choice
-from iotdb_cluster.timeseries.jobs.flush import Job, StoreFolder, file_name, needed_deletions
+from iotdb_cluster.timeseries.jobs.flush import Job, StoreDirectory, file_name, needed_deletions
 from iotdb_cluster.timeseries.memory.deletions import Deletion, DeletionList, Span, spans_left, without_deleted
 from iotdb_cluster.timeseries.parquet.file_layout import (
     Layout,
@@ -18,11 +18,11 @@ from iotdb_cluster.timeseries.parquet.file_layout import (
     select_devices,
 )
 from iotdb_cluster.timeseries.parquet.format import Signature
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, SealedFile, save_manifest
+from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
 from iotdb_cluster.timeseries.parquet.merging import Piece, merged, regrouped, rows_within
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, verify_file
-from iotdb_cluster.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_sealed
+from iotdb_cluster.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.types.paths import series_path
 
@@ -37,13 +37,13 @@ class CompactionTask:
     base: Manifest
     choice: Choice
     written: list[Indexed] = field(default_factory=list)
-    files: tuple[SealedFile, ...] = ()
-    """All files of the storage group afterwards."""
+    files: tuple[DataFile, ...] = ()
+    """All files of the database afterwards."""
     manifest: Manifest | None = None
 
 
 class _Stopped(Exception):
-    """The job stops early, because a seal is more urgent."""
+    """The job stops early, because a flush is more urgent."""
 
 
 class CompactionJob(Job):
@@ -55,7 +55,7 @@ class CompactionJob(Job):
 
     def __init__(
         self,
-        place: StoreFolder,
+        place: StoreDirectory,
         task: CompactionTask,
         on_finish: Callable[[], None],
         on_end: Callable[[], None],
@@ -73,7 +73,7 @@ class CompactionJob(Job):
         if not all(self._is_intact(file) for file, _ in task.choice.files):
             return
         sources = [index.devices for _, index in task.choice.files]
-        cut = self._place.cuts.get(task.choice.storage_group)
+        cut = self._place.cuts.get(task.choice.database)
         try:
             for (signature, devices), span in product(cut_layout(self._outputs(), sources, cut), task.choice.spans):
                 found = self._write(signature, devices, span)
@@ -83,15 +83,15 @@ class CompactionJob(Job):
             self._remove_written()
             return
         manifest = self._manifest()
-        save_manifest(self._place.disk, self._place.folder, manifest)
+        save_manifest(self._place.disk, self._place.directory, manifest)
         task.manifest = manifest
 
-    def _is_intact(self, file: SealedFile) -> bool:
+    def _is_intact(self, file: DataFile) -> bool:
         """Parquet's own checksums leave out the footer and the headers of pages. A new file would hide their damage."""
         try:
-            verify_file(self._place.disk, f"{self._place.folder}/{file.folder_path}", file)
+            verify_file(self._place.disk, f"{self._place.directory}/{file.directory_path}", file)
         except Corruption as damage:
-            self._place.health.damaged[file.folder_path] = damage
+            self._place.health.damaged[file.directory_path] = damage
             return False
         return True
 
@@ -113,7 +113,7 @@ class CompactionJob(Job):
 
     def _write(self, signature: Signature, devices: frozenset[str] | None, span: Span) -> Indexed | None:
         task = self._task
-        plan = self._place.plan(task.choice.storage_group, self._next_file, self._version, task.base, signature)
+        plan = self._place.plan(task.choice.database, self._next_file, self._version, task.base, signature)
         files = [each for each in task.choice.files if devices is None or not devices.isdisjoint(each[1].devices)]
         self._next_file += 1
 
@@ -123,23 +123,23 @@ class CompactionJob(Job):
             return rows if devices is None else select_devices(rows, devices).with_values()
 
         def rows() -> Iterator[DeviceRows]:
-            opened = OpenedFiles(self._place.disk, self._place.folder, _FOOTERS_BYTES, self._place.health)
+            opened = OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
             sources = [pieces_of(opened, each, task.base.deletions, span, select, devices) for each in files]
             row_target = self._place.settings.rows_per_row_group_with(len(signature))
             return regrouped(merged(sources, row_target), row_target)
 
-        return write_sealed(self._place.disk, plan, rows)
+        return write_data_file(self._place.disk, plan, rows)
 
     def _manifest(self) -> Manifest:
-        task, base, path = self._task, self._task.base, self._task.choice.storage_group
+        task, base, path = self._task, self._task.base, self._task.choice.database
         gone = {file.name for file, _ in task.choice.files}
-        kept = [file for file in base.files if file.storage_group == path and file.name not in gone]
+        kept = [file for file in base.files if file.database == path and file.name not in gone]
         files = [*kept, *(file for file, _ in task.written)]
         task.files = tuple(sorted(files, key=lambda file: (file.version, file.name)))
-        groups = [replace(group, files=task.files) if group.path == path else group for group in base.storage_groups]
+        groups = [replace(group, files=task.files) if group.path == path else group for group in base.databases]
         return replace(
             base,
-            storage_groups=tuple(groups),
+            databases=tuple(groups),
             deletions=needed_deletions(base.deletions, groups),
             next_file=self._next_file,
             format=self._place.settings.format,
@@ -147,9 +147,9 @@ class CompactionJob(Job):
 
     def _remove_written(self) -> None:
         for file, _ in self._task.written:
-            self._place.disk.remove(f"{self._place.folder}/{file.folder_path}")
+            self._place.disk.remove(f"{self._place.directory}/{file.directory_path}")
         self._task.written.clear()
-        begun = f"{self._place.folder}/{self._task.choice.storage_group}/{file_name(self._next_file - 1)}"
+        begun = f"{self._place.directory}/{self._task.choice.database}/{file_name(self._next_file - 1)}"
         self._place.disk.remove(begun + TEMPORARY_SUFFIX)
 
 
@@ -171,7 +171,7 @@ def pieces_of(
     def read(row_group: int) -> DeviceRows:
         rows = reader.rows(row_group)
         if next(reads) % per_opening == 0 or row_group == len(index.row_groups) - 1:
-            opened.forget(file.folder_path)
+            opened.forget(file.directory_path)
         return without_deleted(rows_within(select(rows), span), file.clean, deletions)
 
     for row_group in range(len(index.row_groups)):

@@ -1,4 +1,4 @@
-"""Sealing, and the common parts of all background jobs.
+"""Flushing, and the common parts of all background jobs.
 
 The runtime's thread begins and finishes a job; any thread may run it. A job reads values that no longer change, and
 writes new files. It takes effect when its manifest is durable. If the node crashes before, a start removes the files.
@@ -24,9 +24,9 @@ from iotdb_cluster.timeseries.parquet.file_layout import (
     select_devices,
 )
 from iotdb_cluster.timeseries.parquet.format import Signature
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, StorageGroupContent, save_manifest
+from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, Manifest, save_manifest
 from iotdb_cluster.timeseries.parquet.merging import rows_within
-from iotdb_cluster.timeseries.parquet.writer import FilePlan, row_groups, write_sealed
+from iotdb_cluster.timeseries.parquet.writer import FilePlan, row_groups, write_data_file
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.read.deleted_rows import checked
 from iotdb_cluster.timeseries.schema.file import (
@@ -45,22 +45,22 @@ from iotdb_cluster.types.generations import Generation
 
 
 @dataclass(frozen=True, slots=True)
-class StoreFolder:
-    """The folder of a store, as its jobs use it."""
+class StoreDirectory:
+    """The directory of a store, as its jobs use it."""
 
     disk: Disk
-    folder: str
+    directory: str
     settings: StoreSettings
     health: FileHealth = field(default_factory=FileHealth)
     cuts: Mapping[str, Cut] = field(default_factory=dict)
-    """For the storage groups of which some buckets are about to move."""
+    """For the databases of which some buckets are about to move."""
 
     def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
-        """A new file of a storage group. It will be written without the points that `base` has deleted."""
-        group, covered = self.folder.rpartition("/")[2], base.covered
+        """A new file of a database. It will be written without the points that `base` has deleted."""
+        group, covered = self.directory.rpartition("/")[2], base.covered
         return FilePlan(
-            folder=self.folder,
-            storage_group=path,
+            directory=self.directory,
+            database=path,
             name=file_name(number),
             version=version,
             clean=base.next_deletion - 1,
@@ -110,8 +110,8 @@ class Job:
 
 
 @dataclass(frozen=True, slots=True)
-class GroupToSeal:
-    """A storage group when the seal began. `memory` no longer changes."""
+class GroupToFlush:
+    """A database when the flush began. `memory` no longer changes."""
 
     path: str
     files: tuple[Indexed, ...]
@@ -122,34 +122,34 @@ class GroupToSeal:
 
 
 @dataclass(slots=True)
-class SealTask:
-    """Input and result of a seal. `base` is the new manifest without its files and the schema changes.
+class FlushTask:
+    """Input and result of a flush. `base` is the new manifest without its files and the schema changes.
 
-    `files` holds the files of each storage group after the seal.
+    `files` holds the files of each database after the flush.
     """
 
     base: Manifest
-    groups: tuple[GroupToSeal, ...]
+    groups: tuple[GroupToFlush, ...]
     schema_changes: Sequence[Change]
     version: int
     files: dict[str, tuple[Indexed, ...]] = field(default_factory=dict)
     manifest: Manifest | None = None
 
     def forget_memory(self) -> None:
-        """Free the sealed points block by block. Freeing all at once would block the other threads for long."""
+        """Free the flushed points block by block. Freeing all at once would block the other threads for long."""
         for group in self.groups:
             while group.memory.blocks:
                 group.memory.blocks.pop()
 
 
-class SealJob(Job):
+class FlushJob(Job):
     """Writes the frozen memory tables to files, then the manifest that covers everything up to an entry.
 
     It also finds out how much of the older files is deleted. The manifest no longer names those without points.
     """
 
     def __init__(
-        self, place: StoreFolder, task: SealTask, on_finish: Callable[[], None], on_end: Callable[[], None]
+        self, place: StoreDirectory, task: FlushTask, on_finish: Callable[[], None], on_end: Callable[[], None]
     ) -> None:
         super().__init__(on_finish, on_end)
         self._place = place
@@ -158,25 +158,25 @@ class SealJob(Job):
 
     def _work(self) -> None:
         task, clean = self._task, self._task.base.next_deletion - 1
-        contents: list[StorageGroupContent] = []
+        contents: list[DatabaseContent] = []
         for group in task.groups:
             deletions = [each for each in task.base.deletions if concerns(each, group.path)]
             old = [found for each in group.files if (found := checked(each, deletions, clean)) is not None]
             files = task.files[group.path] = (*old, *(self._write(group) if group.memory else ()))
-            sealed = tuple(file for file, _ in files)
-            contents.append(StorageGroupContent(group.path, (), sealed, group.expired, group.marks, group.generation))
+            flushed = tuple(file for file, _ in files)
+            contents.append(DatabaseContent(group.path, (), flushed, group.expired, group.marks, group.generation))
         schema, self._next_file = save_changes(self._place, task.base.schema, task.schema_changes, self._next_file)
         manifest = replace(
             task.base,
-            storage_groups=tuple(contents),
+            databases=tuple(contents),
             deletions=needed_deletions(task.base.deletions, contents),
             next_file=self._next_file,
             schema=schema,
         )
-        save_manifest(self._place.disk, self._place.folder, manifest)
+        save_manifest(self._place.disk, self._place.directory, manifest)
         task.manifest = manifest
 
-    def _write(self, group: GroupToSeal) -> Iterator[Indexed]:
+    def _write(self, group: GroupToFlush) -> Iterator[Indexed]:
         blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in group.memory.parts()]
         by_kind = joined_by_kind([rows for rows in blocks if len(rows)])
         for parts in _by_partition(by_kind, group.files, self._place.settings):
@@ -197,7 +197,7 @@ class SealJob(Job):
             for low, high in row_groups(order.ends, row_target):
                 yield order.rows(low, high, signature)
 
-        found = write_sealed(self._place.disk, plan, rows)
+        found = write_data_file(self._place.disk, plan, rows)
         if found is not None:
             yield found
 
@@ -218,27 +218,27 @@ def _by_partition(
 
 
 def save_changes(
-    place: StoreFolder, mark: SchemaMark | None, changes: Sequence[Change], next_file: int
+    place: StoreDirectory, mark: SchemaMark | None, changes: Sequence[Change], next_file: int
 ) -> tuple[SchemaMark | None, int]:
     """Append changes to the schema file, and rewrite it if it has grown much. Also return the next file number."""
     if not changes:
         return mark, next_file
     if mark is None:
-        return write_schema(place.disk, place.folder, next_file, changes), next_file + 1
-    mark = append_changes(place.disk, place.folder, mark, changes)
+        return write_schema(place.disk, place.directory, next_file, changes), next_file + 1
+    mark = append_changes(place.disk, place.directory, mark, changes)
     if not mark.wants_rewrite:
         return mark, next_file
-    tree = load_schema(place.disk, place.folder, mark)
-    series = {path: runs_in(tree, path) for path in tree.storage_groups}
-    return write_schema(place.disk, place.folder, next_file, whole_schema(series)), next_file + 1
+    tree = load_schema(place.disk, place.directory, mark)
+    series = {path: runs_in(tree, path) for path in tree.databases}
+    return write_schema(place.disk, place.directory, next_file, whole_schema(series)), next_file + 1
 
 
 def file_name(number: int) -> str:
-    """The name of a sealed file. No number is used twice in a group's folder."""
+    """The name of a data file. No number is used twice in a group's directory."""
     return f"{number:010d}.parquet"
 
 
-def needed_deletions(deletions: Iterable[Deletion], groups: Sequence[StorageGroupContent]) -> tuple[Deletion, ...]:
+def needed_deletions(deletions: Iterable[Deletion], groups: Sequence[DatabaseContent]) -> tuple[Deletion, ...]:
     """The deletions that still affect one of the files."""
     return tuple(
         deletion

@@ -20,7 +20,7 @@ from iotdb_cluster.columns.arrow_arrays import column_from_arrow
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.timeseries.jobs.flush import StoreFolder, file_name
+from iotdb_cluster.timeseries.jobs.flush import StoreDirectory, file_name
 from iotdb_cluster.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_prefix, staged_name
 from iotdb_cluster.timeseries.memory.deletions import Deletion
@@ -28,14 +28,14 @@ from iotdb_cluster.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.timeseries.parquet.format import COLUMNS_KEY, FIXED_COLUMNS, PARTS_KEY
 from iotdb_cluster.timeseries.parquet.manifest import (
     MANIFEST_VERSION,
+    DatabaseContent,
+    DataFile,
     Manifest,
-    SealedFile,
-    StorageGroupContent,
     save_manifest,
 )
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFile
 from iotdb_cluster.timeseries.parquet.reader import verify_file
-from iotdb_cluster.timeseries.parquet.writer import FilePlan, row_groups, write_sealed
+from iotdb_cluster.timeseries.parquet.writer import FilePlan, row_groups, write_data_file
 from iotdb_cluster.timeseries.schema.file import runs_of, whole_schema, write_schema
 from iotdb_cluster.timeseries.schema.tree import SeriesRun, measurement_of
 from iotdb_cluster.timeseries.settings import MIB
@@ -46,60 +46,60 @@ from iotdb_cluster.types.schema import DataType
 log = structlog.get_logger()
 
 
-def migrate(place: StoreFolder, old: Manifest) -> Manifest:
+def migrate(place: StoreDirectory, old: Manifest) -> Manifest:
     """Convert a store with a manifest of version 1. Raise `Corruption`, or `StartRefused` without enough disk space."""
-    disk, folder = place.disk, place.folder
+    disk, directory = place.disk, place.directory
     total = sum(file.size for file in old.files)
     if disk.free_bytes() < total:
         raise StartRefused(
-            f"converting {folder} from format 1 needs {total // MIB + 1} MB of free disk space, but "
+            f"converting {directory} from format 1 needs {total // MIB + 1} MB of free disk space, but "
             f"{disk.free_bytes() // MIB} MB are free. Nothing is lost: make room, and start the node again"
         )
-    log.info("migration_begins", directory=folder, files=len(old.files), total_mb=total // MIB)
+    log.info("migration_begins", directory=directory, files=len(old.files), total_mb=total // MIB)
     numbers = count(old.next_file)
     names = map(file_name, numbers)
-    groups: list[StorageGroupContent] = []
+    groups: list[DatabaseContent] = []
     done = 0
-    for group in old.storage_groups:
+    for group in old.databases:
         converter = _Converter(place, group, old.deletions)
-        files: list[SealedFile] = []
+        files: list[DataFile] = []
         for file in group.files:
             files += converter.converted(file, file.name, names)
             before, done = done, done + file.size
             if 100 * done // total > 100 * before // total:
-                log.info("migration_progress", directory=folder, percent=100 * done // total)
+                log.info("migration_progress", directory=directory, percent=100 * done // total)
         groups.append(replace(group, runs=(), files=tuple(files)))
-    series = {group.path: _respelled_series(group) for group in old.storage_groups}
-    schema = write_schema(disk, folder, next(numbers), whole_schema(series))
+    series = {group.path: _respelled_series(group) for group in old.databases}
+    schema = write_schema(disk, directory, next(numbers), whole_schema(series))
     new = replace(
         old,
-        storage_groups=tuple(groups),
+        databases=tuple(groups),
         deletions=(),
         next_file=next(numbers),
         schema=schema,
         version=MANIFEST_VERSION,
     )
-    save_manifest(disk, folder, new)
-    remove_leftovers(disk, folder, new)
-    log.info("migration_done", directory=folder)
+    save_manifest(disk, directory, new)
+    remove_leftovers(disk, directory, new)
+    log.info("migration_done", directory=directory)
     return new
 
 
-def converted_move(place: StoreFolder, move: int, old: MoveContent) -> MoveContent:
+def converted_move(place: StoreDirectory, move: int, old: MoveContent) -> MoveContent:
     """Convert the staged files of a move of format 1. The old ones stay until it ends: other members may pull them."""
-    groups: list[StorageGroupContent] = []
-    for group in old.storage_groups:
+    groups: list[DatabaseContent] = []
+    for group in old.databases:
         converter = _Converter(place, group, old.deletions)
         names = (f"{move_prefix(move)}new-{number}" for number in count())
         files = [new for file in group.files for new in converter.converted(file, staged_name(move, file), names)]
         for file in files:
-            folder = f"{place.folder}/{group.path}"
-            place.disk.rename(f"{folder}/{file.name}", f"{folder}/{staged_name(move, file)}")
+            directory = f"{place.directory}/{group.path}"
+            place.disk.rename(f"{directory}/{file.name}", f"{directory}/{staged_name(move, file)}")
         groups.append(replace(group, runs=_respelled_series(group), files=tuple(files)))
     return MoveContent(old.covered, tuple(groups))
 
 
-def _respelled_series(group: StorageGroupContent) -> tuple[SeriesRun, ...]:
+def _respelled_series(group: DatabaseContent) -> tuple[SeriesRun, ...]:
     schemas = ((one.created, replace(one.schema, path=respelled(one.schema.path))) for one in group.series)
     return runs_of((created, split_series(each.path)[0], measurement_of(each)) for created, each in schemas)
 
@@ -113,24 +113,24 @@ class _Output(NamedTuple):
 
 
 class _Converter:
-    """Writes the files of one storage group again."""
+    """Writes the files of one database again."""
 
-    def __init__(self, place: StoreFolder, group: StorageGroupContent, deletions: Sequence[Deletion]) -> None:
+    def __init__(self, place: StoreDirectory, group: DatabaseContent, deletions: Sequence[Deletion]) -> None:
         self._place = place
         self._deletions = deletions
         self._series = {(one.schema.path, one.schema.data_type) for one in group.series}
 
-    def converted(self, file: SealedFile, name_here: str, new_names: Iterator[str]) -> Iterator[SealedFile]:
+    def converted(self, file: DataFile, name_here: str, new_names: Iterator[str]) -> Iterator[DataFile]:
         """The new files for an old one. They have its version, and no device is in two of them."""
         place = self._place
-        path = f"{place.folder}/{file.storage_group}/{name_here}"
+        path = f"{place.directory}/{file.database}/{name_here}"
         verify_file(place.disk, path, file)
         old = _OldFile(OpenedFile(pa.BufferReader(pa.py_buffer(place.disk.view(path)))))
         deletions = [each for each in self._deletions if each.hides_in(file.clean, file.min_time, file.max_time)]
         for output, devices in self._outputs(old).items():
             plan = FilePlan(
-                folder=place.folder,
-                storage_group=file.storage_group,
+                directory=place.directory,
+                database=file.database,
                 name=next(new_names),
                 version=file.version,
                 clean=file.clean,
@@ -139,7 +139,7 @@ class _Converter:
                 origin={"converted_from": file.digest.hex()},
             )
             rows = partial(self._rows, old, output, frozenset(devices), deletions)
-            written = write_sealed(place.disk, plan, rows)
+            written = write_data_file(place.disk, plan, rows)
             if written is not None:
                 yield written[0]
 

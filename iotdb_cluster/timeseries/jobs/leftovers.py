@@ -1,34 +1,34 @@
-"""Removes files that a crash left in a group's folder."""
+"""Removes files that a crash left in a group's directory."""
 
 from iotdb_cluster.timeseries.jobs.move_content import move_of
-from iotdb_cluster.timeseries.jobs.move_staging import MOVES_FOLDER, recorded_moves
+from iotdb_cluster.timeseries.jobs.move_staging import MOVES_DIRECTORY, recorded_moves
 from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_FILE, Manifest
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.paths import nodes_of
 
-STAGED_FOLDER = "staged"
-"""The folder for files of other members until they are installed. No storage group has this name."""
+STAGED_DIRECTORY = "staged"
+"""The directory for files of other members until they are installed. No database has this name."""
 
 
-def remove_leftovers(disk: Disk, folder: str, manifest: Manifest) -> None:
-    """Remove all files and folders that neither the manifest nor a running move needs."""
+def remove_leftovers(disk: Disk, directory: str, manifest: Manifest) -> None:
+    """Remove all files and directories that neither the manifest nor a running move needs."""
     named = set(manifest.paths)
-    kept_folders = {group.path for group in manifest.storage_groups}
-    kept_names = {MANIFEST_FILE, STAGED_FOLDER, MOVES_FOLDER, *named}
-    moves = set(recorded_moves(disk, folder)) - set(manifest.ended_moves)
-    for name in disk.list_folder(folder):
+    kept_directories = {group.path for group in manifest.databases}
+    kept_names = {MANIFEST_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, *named}
+    moves = set(recorded_moves(disk, directory)) - set(manifest.ended_moves)
+    for name in disk.list_directory(directory):
         if name in kept_names:
             continue
         if nodes_of(name)[0] != "root":
-            disk.remove(f"{folder}/{name}")
+            disk.remove(f"{directory}/{name}")
             continue
-        inside = disk.list_folder(f"{folder}/{name}")
+        inside = disk.list_directory(f"{directory}/{name}")
         kept = [file for file in inside if f"{name}/{file}" in named or move_of(file) in moves]
-        if not kept and name not in kept_folders:
-            disk.remove_folder(f"{folder}/{name}")
+        if not kept and name not in kept_directories:
+            disk.remove_directory(f"{directory}/{name}")
             continue
         for file in sorted(set(inside) - set(kept)):
-            disk.remove(f"{folder}/{name}/{file}")
-    for name in disk.list_folder(f"{folder}/{MOVES_FOLDER}"):
+            disk.remove(f"{directory}/{name}/{file}")
+    for name in disk.list_directory(f"{directory}/{MOVES_DIRECTORY}"):
         if not name.isdigit() or int(name) not in moves:
-            disk.remove(f"{folder}/{MOVES_FOLDER}/{name}")
+            disk.remove(f"{directory}/{MOVES_DIRECTORY}/{name}")

@@ -1,7 +1,7 @@
-"""The storage groups of a slot move, as one store sends them to another.
+"""The databases of a slot move, as one store sends them to another.
 
 A member of the source offers its files and a `MoveContent`. The members of the target pull the files. They add the
-storage groups to their own when they apply the install entry. Numbers of deletions, versions of files and the order of
+databases to their own when they apply the install entry. Numbers of deletions, versions of files and the order of
 creation are valid in one store only, so `translated` adapts them.
 """
 
@@ -13,7 +13,7 @@ from itertools import accumulate
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns
-from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, DatabaseContent, DataFile, Manifest
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import is_prefix, nodes_of
@@ -21,27 +21,27 @@ from iotdb_cluster.types.paths import is_prefix, nodes_of
 
 @dataclass(frozen=True, slots=True)
 class MoveContent:
-    """Some storage groups of a source, as they were after the log entry `covered`.
+    """Some databases of a source, as they were after the log entry `covered`.
 
-    If `covered` has reached the fence, this is their final state. `deletions` affect only these storage groups and have
+    If `covered` has reached the fence, this is their final state. `deletions` affect only these databases and have
     the source's numbers.
     """
 
     covered: EntryId
-    storage_groups: tuple[StorageGroupContent, ...] = ()
+    databases: tuple[DatabaseContent, ...] = ()
     deletions: tuple[Deletion, ...] = ()
     version: int = MANIFEST_VERSION
     """1 only in a move that format 1 has begun."""
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """The storage groups, ascending."""
-        return tuple(group.path for group in self.storage_groups)
+        """The databases, ascending."""
+        return tuple(group.path for group in self.databases)
 
     @property
-    def files(self) -> tuple[SealedFile, ...]:
-        """All files. The path at the source is `{source's folder}/{file.folder_path}`."""
-        return tuple(file for group in self.storage_groups for file in group.files)
+    def files(self) -> tuple[DataFile, ...]:
+        """All files. The path at the source is `{source's directory}/{file.directory_path}`."""
+        return tuple(file for group in self.databases for file in group.files)
 
     @property
     def size_bytes(self) -> int:
@@ -49,24 +49,24 @@ class MoveContent:
 
     def encode(self) -> bytes:
         """Encode the content for an install entry. Equal contents give equal bytes."""
-        return Manifest(self.covered, b"", self.storage_groups, self.deletions, version=self.version).encode()
+        return Manifest(self.covered, b"", self.databases, self.deletions, version=self.version).encode()
 
     @staticmethod
     @lru_cache(4)
     def decode(data: bytes) -> "MoveContent":
         """Decode the result of `encode`. Raise `MalformedInput` if it is damaged. Several steps read each entry."""
         found = Manifest.decode(data)
-        for group in found.storage_groups:
+        for group in found.databases:
             digests = {file.digest for file in group.files}
             if len(digests) < len(group.files):
                 raise MalformedInput(f"{group.path}: two files with one digest")
-        return MoveContent(found.covered, found.storage_groups, found.deletions, found.version)
+        return MoveContent(found.covered, found.databases, found.deletions, found.version)
 
 
-def move_content_of(manifest: Manifest, storage_groups: Iterable[str]) -> MoveContent:
-    """Select storage groups of a durable manifest, with the deletions that affect them."""
-    wanted = set(storage_groups)
-    groups = tuple(group for group in manifest.storage_groups if group.path in wanted)
+def move_content_of(manifest: Manifest, databases: Iterable[str]) -> MoveContent:
+    """Select databases of a durable manifest, with the deletions that affect them."""
+    wanted = set(databases)
+    groups = tuple(group for group in manifest.databases if group.path in wanted)
     deletions = tuple(
         replace(deletion, path=narrowed(deletion.path, group.path))
         for deletion in manifest.deletions
@@ -77,10 +77,10 @@ def move_content_of(manifest: Manifest, storage_groups: Iterable[str]) -> MoveCo
 
 
 def of_buckets(content: MoveContent, buckets: Mapping[str, Buckets | None]) -> MoveContent:
-    """Keep only the series and deletions of some buckets of each storage group. Its files stay as they are."""
-    groups: list[StorageGroupContent] = []
+    """Keep only the series and deletions of some buckets of each database. Its files stay as they are."""
+    groups: list[DatabaseContent] = []
     deletions: list[Deletion] = []
-    for group in content.storage_groups:
+    for group in content.databases:
         kept = buckets[group.path]
         runs = [run._replace(devices=tuple([each for each in run.devices if is_in(each, kept)])) for run in group.runs]
         groups.append(replace(group, runs=tuple([run for run in runs if run.devices])))
@@ -88,16 +88,16 @@ def of_buckets(content: MoveContent, buckets: Mapping[str, Buckets | None]) -> M
             common = each.buckets if kept is None else kept if each.buckets is None else kept & each.buckets
             deletions += [] if common == frozenset() else [replace(each, buckets=common)]
     deletions.sort(key=lambda deletion: deletion.number)
-    return replace(content, storage_groups=tuple(groups), deletions=tuple(deletions))
+    return replace(content, databases=tuple(groups), deletions=tuple(deletions))
 
 
-def narrowed(pattern: str, storage_group: str) -> str:
-    """Restrict a pattern to a storage group."""
-    below = nodes_of(pattern)[len(nodes_of(storage_group)) :]
-    return ".".join((storage_group, *below))
+def narrowed(pattern: str, database: str) -> str:
+    """Restrict a pattern to a database."""
+    below = nodes_of(pattern)[len(nodes_of(database)) :]
+    return ".".join((database, *below))
 
 
-def staged_name(move: int, file: SealedFile) -> str:
+def staged_name(move: int, file: DataFile) -> str:
     """The name of a moved file at the target. It has the digest, because the source's members use different names."""
     return f"{move_prefix(move)}{file.digest.hex()}.parquet"
 
@@ -107,7 +107,7 @@ def move_prefix(move: int) -> str:
 
 
 def move_of(name: str) -> int | None:
-    """The move that brought a file, complete or not. None for a file that this group sealed."""
+    """The move that brought a file, complete or not. None for a file that this group flushed."""
     word, _, rest = name.partition("-")
     number = rest.partition("-")[0]
     return int(number) if word == "move" and number.isascii() and number.isdigit() else None
@@ -117,7 +117,7 @@ def move_of(name: str) -> int | None:
 class TranslatedMove:
     """The content of a move with the numbers of its target."""
 
-    storage_groups: tuple[StorageGroupContent, ...]
+    databases: tuple[DatabaseContent, ...]
     deletions: tuple[Deletion, ...]
 
 
@@ -125,17 +125,17 @@ def translated(content: MoveContent, move: int, next_deletion: int, next_created
     """Translate a content for a store whose next deletion and next series get these numbers.
 
     Each deletion affects the same files as at the source. Files get versions up to 0, so they are older than all files
-    that the target seals itself.
+    that the target flushes itself.
     """
     deletions = sorted(content.deletions, key=lambda deletion: (deletion.number, deletion.path))
     numbers = [deletion.number for deletion in deletions]
     versions = sorted({file.version for file in content.files})
     ages = {version: place - len(versions) + 1 for place, version in enumerate(versions)}
-    runs = sorted((run for group in content.storage_groups for run in group.runs), key=lambda run: run.created)
+    runs = sorted((run for group in content.databases for run in group.runs), key=lambda run: run.created)
     starts = accumulate([run.size for run in runs], initial=next_created)
     places = dict(zip([run.created for run in runs], starts, strict=False))
 
-    def file_here(file: SealedFile) -> SealedFile:
+    def file_here(file: DataFile) -> DataFile:
         carried_out = bisect_right(numbers, file.clean)
         return replace(
             file,
@@ -144,8 +144,8 @@ def translated(content: MoveContent, move: int, next_deletion: int, next_created
             clean=next_deletion - 1 + carried_out,
         )
 
-    groups: list[StorageGroupContent] = []
-    for group in content.storage_groups:
+    groups: list[DatabaseContent] = []
+    for group in content.databases:
         own = tuple([run._replace(created=places[run.created]) for run in group.runs])
         files = sorted(map(file_here, group.files), key=lambda file: (file.version, file.name))
         groups.append(replace(group, runs=own, files=tuple(files)))
@@ -154,7 +154,7 @@ def translated(content: MoveContent, move: int, next_deletion: int, next_created
 
 
 def check_narrow(content: MoveContent) -> None:
-    """Raise `MalformedInput` if a deletion affects more than the storage groups of the content."""
+    """Raise `MalformedInput` if a deletion affects more than the databases of the content."""
     for deletion in content.deletions:
         if not any(is_prefix(path, deletion.path) for path in content.paths):
             raise MalformedInput(f"a deletion of {deletion.path} in a move of {', '.join(content.paths)}")

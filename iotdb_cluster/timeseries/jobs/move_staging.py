@@ -1,29 +1,29 @@
 """Files of a slot move that a target pulls, possibly over several starts.
 
-A file is stored in the folder of its storage group. Its name contains the number of the move and its digest. A start
+A file is stored in the directory of its database. Its name contains the number of the move and its digest. A start
 removes the files unless the record of the move, `moves/{number}`, exists.
 """
 
 from dataclasses import dataclass
 
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, check_narrow, move_prefix, staged_name
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.disk import Disk
 
-MOVES_FOLDER = "moves"
+MOVES_DIRECTORY = "moves"
 
 
 @dataclass(frozen=True, slots=True)
 class MoveStaging:
-    """The files of one move in a target's folder. For one thread at a time."""
+    """The files of one move in a target's directory. For one thread at a time."""
 
     disk: Disk
-    folder: str
+    directory: str
     move: int
 
     @property
     def _record(self) -> str:
-        return f"{self.folder}/{MOVES_FOLDER}/{self.move}"
+        return f"{self.directory}/{MOVES_DIRECTORY}/{self.move}"
 
     def begin(self, content: MoveContent) -> None:
         """Record durably which files the move needs. Call it again if the source offers newer files."""
@@ -37,14 +37,14 @@ class MoveStaging:
         try:
             return MoveContent.decode(self.disk.read(self._record))
         except FileNotFoundError:
-            # `remove` runs in the background after a seal that covers the end of the move.
+            # `remove` runs in the background after a flush that covers the end of the move.
             return None
 
-    def path_of(self, file: SealedFile) -> str:
+    def path_of(self, file: DataFile) -> str:
         """The path of a complete file here. Other members of the target may pull it from there."""
-        return f"{self.folder}/{file.storage_group}/{staged_name(self.move, file)}"
+        return f"{self.directory}/{file.database}/{staged_name(self.move, file)}"
 
-    def missing(self, content: MoveContent) -> tuple[SealedFile, ...]:
+    def missing(self, content: MoveContent) -> tuple[DataFile, ...]:
         return tuple(file for file in content.files if not self.disk.exists(self.path_of(file)))
 
     def is_complete(self, content: MoveContent) -> bool:
@@ -52,16 +52,16 @@ class MoveStaging:
         return not self.missing(content)
 
     def remove(self, kept: frozenset[str]) -> None:
-        """Remove the move's files except those in `kept` (paths in the group's folder), then its record."""
+        """Remove the move's files except those in `kept` (paths in the group's directory), then its record."""
         prefix = move_prefix(self.move)
-        for group in self.disk.list_folder(self.folder):
+        for group in self.disk.list_directory(self.directory):
             if group.startswith("root."):
-                for name in self.disk.list_folder(f"{self.folder}/{group}"):
+                for name in self.disk.list_directory(f"{self.directory}/{group}"):
                     if name.startswith(prefix) and f"{group}/{name}" not in kept:
-                        self.disk.remove(f"{self.folder}/{group}/{name}")
+                        self.disk.remove(f"{self.directory}/{group}/{name}")
         self.disk.remove(self._record)
 
 
-def recorded_moves(disk: Disk, folder: str) -> list[int]:
-    """The moves with a record in a group's folder, ascending."""
-    return sorted(int(name) for name in disk.list_folder(f"{folder}/{MOVES_FOLDER}") if name.isdigit())
+def recorded_moves(disk: Disk, directory: str) -> list[int]:
+    """The moves with a record in a group's directory, ascending."""
+    return sorted(int(name) for name in disk.list_directory(f"{directory}/{MOVES_DIRECTORY}") if name.isdigit())

@@ -1,4 +1,4 @@
-"""Divides the time of a storage group into partitions. Seals and compactions write no file that crosses a border.
+"""Divides the time of a database into partitions. Flushes and compactions write no file that crosses a border.
 
 All time is halved again and again, as long as a half holds too many cells. So a partition lasts minutes for a fast
 machine, and years for a weather station. Borders follow from the files and are not stored: they only decide which

@@ -4,14 +4,14 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import Corruption, MalformedInput
-from iotdb_cluster.timeseries.jobs.flush import Job, StoreFolder, file_name
+from iotdb_cluster.timeseries.jobs.flush import Job, StoreDirectory, file_name
 from iotdb_cluster.timeseries.memory.deletions import concerns
 from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.parquet.manifest import (
     MANIFEST_VERSION,
+    DatabaseContent,
+    DataFile,
     Manifest,
-    SealedFile,
-    StorageGroupContent,
     save_manifest,
 )
 from iotdb_cluster.timeseries.parquet.reader import load_index, verify_footer
@@ -25,13 +25,13 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 
 @dataclass(frozen=True, slots=True)
 class SnapshotFile:
-    """A sealed file of a snapshot. `path` is relative to the node's folder.
+    """A data file of a snapshot. `path` is relative to the node's directory.
 
     `has_deletions` is true if the file may contain deleted points.
     """
 
     path: str
-    file: SealedFile
+    file: DataFile
     index: FileIndex
     has_deletions: bool
 
@@ -46,14 +46,14 @@ class SnapshotFile:
         return tuple([(device, last) for device, _, last in self.index.time_ranges()])
 
     @property
-    def folder_path(self) -> str:
-        """`{storage group}/{name}`. `install` uses it to find the staged file."""
-        return self.file.folder_path
+    def directory_path(self) -> str:
+        """`{database}/{name}`. `install` uses it to find the staged file."""
+        return self.file.directory_path
 
 
 @dataclass(frozen=True, slots=True)
 class StoreSnapshot:
-    """Some or all storage groups of a store, as they were at the log entry `covered`."""
+    """Some or all databases of a store, as they were at the log entry `covered`."""
 
     manifest: Manifest
     files: tuple[SnapshotFile, ...]
@@ -63,17 +63,17 @@ class StoreSnapshot:
         return self.manifest.covered
 
     @property
-    def storage_groups(self) -> tuple[str, ...]:
-        return tuple(group.path for group in self.manifest.storage_groups)
+    def databases(self) -> tuple[str, ...]:
+        return tuple(group.path for group in self.manifest.databases)
 
-    def schemas(self, storage_group: str) -> tuple[TimeseriesSchema, ...]:
-        """The series of one storage group, by path."""
-        groups = [group for group in self.manifest.storage_groups if group.path == storage_group]
+    def schemas(self, database: str) -> tuple[TimeseriesSchema, ...]:
+        """The series of one database, by path."""
+        groups = [group for group in self.manifest.databases if group.path == database]
         return tuple(series.schema for group in groups for series in group.series)
 
-    def files_of(self, storage_group: str) -> tuple[SnapshotFile, ...]:
-        """The files of one storage group, oldest first."""
-        return tuple(file for file in self.files if file.file.storage_group == storage_group)
+    def files_of(self, database: str) -> tuple[SnapshotFile, ...]:
+        """The files of one database, oldest first."""
+        return tuple(file for file in self.files if file.file.database == database)
 
     def encode(self) -> bytes:
         """Encode the snapshot without its files, for `decode_snapshot` on another member."""
@@ -90,18 +90,17 @@ def decode_snapshot(data: bytes) -> Manifest:
     return manifest
 
 
-def snapshot_of(manifest: Manifest, folder: str, indexed: Mapping[str, Indexed]) -> StoreSnapshot:
+def snapshot_of(manifest: Manifest, directory: str, indexed: Mapping[str, Indexed]) -> StoreSnapshot:
     """Make a snapshot of a durable manifest. `indexed` maps the paths of its files to their indexes."""
     files: list[SnapshotFile] = []
     for file in manifest.files:
         files.append(
             SnapshotFile(
-                path=f"{folder}/{file.folder_path}",
+                path=f"{directory}/{file.directory_path}",
                 file=file,
-                index=indexed[file.folder_path][1],
+                index=indexed[file.directory_path][1],
                 has_deletions=any(
-                    deletion.hides_in(file.clean, file.min_time, file.max_time)
-                    and concerns(deletion, file.storage_group)
+                    deletion.hides_in(file.clean, file.min_time, file.max_time) and concerns(deletion, file.database)
                     for deletion in manifest.deletions
                 ),
             )
@@ -109,15 +108,15 @@ def snapshot_of(manifest: Manifest, folder: str, indexed: Mapping[str, Indexed])
     return StoreSnapshot(manifest, tuple(files))
 
 
-def restricted(manifest: Manifest, storage_groups: set[str]) -> Manifest:
-    groups = tuple(group for group in manifest.storage_groups if group.path in storage_groups)
+def restricted(manifest: Manifest, databases: set[str]) -> Manifest:
+    groups = tuple(group for group in manifest.databases if group.path in databases)
     deletions = tuple(d for d in manifest.deletions if any(concerns(d, group.path) for group in groups))
-    return replace(manifest, storage_groups=groups, deletions=deletions)
+    return replace(manifest, databases=groups, deletions=deletions)
 
 
 @dataclass(slots=True)
 class InstallTask:
-    """Input and result of an install. `staged` maps the `folder_path` of each received file to its path here."""
+    """Input and result of an install. `staged` maps the `directory_path` of each received file to its path here."""
 
     received: Manifest
     staged: Mapping[str, str]
@@ -129,7 +128,7 @@ class InstallTask:
 
 
 class InstallJob(Job):
-    """Moves staged files into the group's folder, and makes a manifest durable that names them.
+    """Moves staged files into the group's directory, and makes a manifest durable that names them.
 
     The staged files must be synced and compared with their checksums. Reading all of them again would take minutes, in
     which the group lacks this member. If the end of one is missing or damaged, the job raises `MalformedInput` before
@@ -137,51 +136,51 @@ class InstallJob(Job):
     """
 
     def __init__(
-        self, place: StoreFolder, task: InstallTask, on_finish: Callable[[], None], on_end: Callable[[], None]
+        self, place: StoreDirectory, task: InstallTask, on_finish: Callable[[], None], on_end: Callable[[], None]
     ) -> None:
         super().__init__(on_finish, on_end)
         self._place = place
         self._task = task
 
     def _work(self) -> None:
-        task, disk, folder = self._task, self._place.disk, self._place.folder
+        task, disk, directory = self._task, self._place.disk, self._place.directory
         for file in task.received.files:
-            path = task.staged.get(file.folder_path)
+            path = task.staged.get(file.directory_path)
             if path is None or not disk.exists(path):
-                raise MalformedInput(f"the file {file.folder_path} of the snapshot was not staged")
+                raise MalformedInput(f"the file {file.directory_path} of the snapshot was not staged")
             try:
                 verify_footer(disk, path, file)
             except Corruption as error:
                 raise MalformedInput(f"a file of the snapshot is damaged: {error}") from error
         next_file = task.next_file
-        groups: list[StorageGroupContent] = []
+        groups: list[DatabaseContent] = []
         indexed: dict[str, Indexed] = {}
-        for group in task.received.storage_groups:
-            files: list[SealedFile] = []
+        for group in task.received.databases:
+            files: list[DataFile] = []
             for file in group.files:
                 # The sender's name may belong to another file here.
                 here = replace(file, name=file_name(next_file))
                 next_file += 1
-                disk.rename(task.staged[file.folder_path], f"{folder}/{here.folder_path}")
+                disk.rename(task.staged[file.directory_path], f"{directory}/{here.directory_path}")
                 files.append(here)
-                indexed[here.folder_path] = (here, _index(disk, folder, here))
+                indexed[here.directory_path] = (here, _index(disk, directory, here))
             groups.append(replace(group, files=tuple(files)))
         series = {group.path: group.runs for group in groups}
-        schema = write_schema(disk, folder, next_file, whole_schema(series))
+        schema = write_schema(disk, directory, next_file, whole_schema(series))
         manifest = replace(
             task.received,
-            storage_groups=tuple(replace(group, runs=()) for group in groups),
+            databases=tuple(replace(group, runs=()) for group in groups),
             next_file=next_file + 1,
             ended_moves=task.ended_moves,
             schema=schema,
         )
-        task.schema = load_schema(disk, folder, schema)
-        save_manifest(disk, folder, manifest)
+        task.schema = load_schema(disk, directory, schema)
+        save_manifest(disk, directory, manifest)
         task.indexed, task.manifest = indexed, manifest
 
 
-def _index(disk: Disk, folder: str, file: SealedFile) -> FileIndex:
+def _index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
     try:
-        return load_index(disk, folder, file)
+        return load_index(disk, directory, file)
     except Corruption as error:
-        raise MalformedInput(f"a file of the snapshot is not a sealed file: {error}") from error
+        raise MalformedInput(f"a file of the snapshot is not a data file: {error}") from error

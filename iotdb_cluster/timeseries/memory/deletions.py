@@ -1,4 +1,4 @@
-"""Deletions, which are kept until a seal or compaction has dropped the deleted points."""
+"""Deletions, which are kept until a flush or compaction has dropped the deleted points."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
@@ -124,9 +124,9 @@ def times_within(times: Times, spans: Sequence[Span]) -> Mask | None:
     return found
 
 
-def concerns(deletion: Deletion, storage_group: str) -> bool:
-    """True if a deletion may affect a storage group."""
-    return Pattern.parse(deletion.path).may_match_below(nodes_of(storage_group))
+def concerns(deletion: Deletion, database: str) -> bool:
+    """True if a deletion may affect a database."""
+    return Pattern.parse(deletion.path).may_match_below(nodes_of(database))
 
 
 def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion]) -> DeviceRows:
@@ -163,7 +163,7 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
 
 @lru_cache(64)
 def buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
-    """The bucket of each device. Most files of a storage group have the same devices."""
+    """The bucket of each device. Most files of a database have the same devices."""
     return np.array([bucket_of(device) for device in devices], np.uint8)
 
 

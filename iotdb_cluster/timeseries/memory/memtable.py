@@ -153,7 +153,7 @@ class SeriesMemory:
 
 
 class MemoryTable:
-    """The points that one storage group received since the last seal. Changed by one thread, under the store's lock.
+    """The points that one database received since the last flush. Changed by one thread, under the store's lock.
 
     Invariant: `rows` are newer than all blocks with the same devices.
     """

@@ -1,1 +1,1 @@
-"""Sealed data files, and the manifest that lists them."""
+"""Flushed data files, and the manifest that lists them."""

@@ -1,16 +1,16 @@
-"""What this process knows of the state of the sealed files on its disk."""
+"""What this process knows of the state of the data files on its disk."""
 
 from dataclasses import dataclass, field
 
 from iotdb_cluster.errors import Corruption
 
-ASIDE_FOLDER = "damaged"
+ASIDE_DIRECTORY = "damaged"
 """Damaged files are kept here, under the same path."""
 
 
 @dataclass(frozen=True, slots=True)
 class FileHealth:
-    """The files of one folder, by their paths in it. Any thread may use it."""
+    """The files of one directory, by their paths in it. Any thread may use it."""
 
     unchecked: set[str] = field(default_factory=set)
     """Files from before the start whose checksums were not compared since."""

@@ -1,4 +1,4 @@
-"""Decides which devices share a sealed file. Usually all devices of a storage group do."""
+"""Decides which devices share a data file. Usually all devices of a database do."""
 
 from collections.abc import Iterable, Mapping, Sequence
 

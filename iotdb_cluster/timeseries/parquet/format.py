@@ -1,4 +1,4 @@
-"""The layout of sealed Parquet files: columns, types, encodings, and our data in the footer.
+"""The layout of flushed Parquet files: columns, types, encodings, and our data in the footer.
 
 Columns: `device` (string), `time` (UTC, in the unit of the cluster), then one for each measurement. DuckDB ignores
 upper and lower case in names, so a column gets a number as suffix if its name is not distinct. The footer says which
@@ -31,8 +31,8 @@ from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
-SEALED_FORMAT = "iotdb-cluster sealed"
-SEALED_VERSION, SPARSE_VERSION = 2, 3
+DATA_FILE_FORMAT = "iotdb-cluster sealed"
+DATA_FILE_VERSION, SPARSE_VERSION = 2, 3
 FIXED_COLUMNS = ("device", "time")
 COMPRESSION = "lz4"
 
@@ -112,7 +112,7 @@ class FileIndex:
     statistics_rows: int | None = None
     """Parts with at least so many rows have statistics. None for a file from before format 4."""
     deleted: dict[int, float] = field(default_factory=dict, compare=False)
-    """About how many rows are deleted, by the numbers of the deletions. The last seal has counted them."""
+    """About how many rows are deleted, by the numbers of the deletions. The last flush has counted them."""
 
     @property
     def buckets(self) -> list[int]:
@@ -236,7 +236,7 @@ def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: froz
 def footer_texts(index: FileIndex, parts: Times, origin: Mapping[str, object]) -> dict[str, str]:
     """Our data for the footer: format, columns, the parts of each device, and the origin of the file."""
     return {
-        FORMAT_KEY: f"{SEALED_FORMAT} {SPARSE_VERSION if index.is_sparse else SEALED_VERSION}",
+        FORMAT_KEY: f"{DATA_FILE_FORMAT} {SPARSE_VERSION if index.is_sparse else DATA_FILE_VERSION}",
         COLUMNS_KEY: json.dumps([[name, int(data_type)] for name, (_, data_type) in index.columns.items()]),
         PARTS_KEY: json.dumps({"devices": index.devices, "fills": index.fills, "parts": parts.tolist()}),
         ORIGIN_KEY: json.dumps(dict(origin), sort_keys=True),
@@ -244,12 +244,12 @@ def footer_texts(index: FileIndex, parts: Times, origin: Mapping[str, object]) -
 
 
 def read_index(metadata: Any) -> FileIndex:
-    """Read the index from the footer of a file. Raise `MalformedInput` if it is not a sealed file."""
+    """Read the index from the footer of a file. Raise `MalformedInput` if it is not a data file."""
     texts = metadata.metadata or {}
     try:
         stated = texts[FORMAT_KEY.encode()].decode()
-        version = int(stated.removeprefix(SEALED_FORMAT))
-        if version not in (SEALED_VERSION, SPARSE_VERSION):
+        version = int(stated.removeprefix(DATA_FILE_FORMAT))
+        if version not in (DATA_FILE_VERSION, SPARSE_VERSION):
             refusal = UnknownVersion if version > SPARSE_VERSION else MalformedInput
             raise refusal(f"a data file of the format {stated!r}")
         columns = json.loads(texts[COLUMNS_KEY.encode()])
@@ -268,7 +268,7 @@ def read_index(metadata: Any) -> FileIndex:
         index = replace(index, is_sparse=version == SPARSE_VERSION)
         return index if statistics is None else replace(index, statistics_rows=int(statistics.partition(b" ")[0]))
     except (KeyError, ValueError, TypeError, IndexError) as error:
-        raise MalformedInput(f"the footer is not of a sealed file: {error!r}") from error
+        raise MalformedInput(f"the footer is not of a data file: {error!r}") from error
 
 
 def make_index(

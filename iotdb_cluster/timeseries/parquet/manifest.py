@@ -1,4 +1,4 @@
-"""The manifest lists the content of a group's folder. It is one file, which is always replaced as a whole.
+"""The manifest lists the content of a group's directory. It is one file, which is always replaced as a whole.
 
 Layout: one line of JSON with format, version, CRC-32 and length of the rest, then one JSON object.
 
@@ -24,7 +24,7 @@ from iotdb_cluster.types.format_1 import old_split, respelled
 from iotdb_cluster.types.formats import FORMAT_2, Feature, release_too_old, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
-from iotdb_cluster.types.paths import check_pattern, check_storage_group
+from iotdb_cluster.types.paths import check_database, check_pattern
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
 
 MANIFEST_FILE = "manifest"
@@ -36,16 +36,16 @@ _HEAD_MAX_BYTES = 256
 
 
 @dataclass(frozen=True, slots=True)
-class SealedFile:
-    """A sealed file according to the manifest.
+class DataFile:
+    """A data file according to the manifest.
 
-    `version` orders the files of a storage group: at equal times, the greater one counts. `clean` is the number of the
+    `version` orders the files of a database: at equal times, the greater one counts. `clean` is the number of the
     last deletion that was applied before the file was written. Files with equal content have the same `digest` of 16
     bytes, also on other nodes.
     """
 
     name: str
-    storage_group: str
+    database: str
     version: int
     clean: int
     rows: int
@@ -56,14 +56,14 @@ class SealedFile:
     block_checks: tuple[int, ...]
 
     @property
-    def folder_path(self) -> str:
-        """Path inside the group's folder."""
-        return f"{self.storage_group}/{self.name}"
+    def directory_path(self) -> str:
+        """Path inside the group's directory."""
+        return f"{self.database}/{self.name}"
 
 
 @dataclass(frozen=True, slots=True)
-class StorageGroupContent:
-    """One storage group: files sorted by version and name, and series in the order of creation.
+class DatabaseContent:
+    """One database: files sorted by version and name, and series in the order of creation.
 
     The series are here only if the content is sent to another node; on disk they are in the schema file. Points up to
     `expired` have expired: existing ones are deleted, and new ones are refused.
@@ -71,7 +71,7 @@ class StorageGroupContent:
 
     path: str
     runs: tuple[SeriesRun, ...] = ()
-    files: tuple[SealedFile, ...] = ()
+    files: tuple[DataFile, ...] = ()
     expired: int = NOTHING_DELETED
     marks: Marks = field(default_factory=Marks)
     generation: Generation = OLD_GENERATION
@@ -86,16 +86,16 @@ class StorageGroupContent:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """The state of a data group up to the log entry `covered`. Storage groups are sorted by path, deletions by number.
+    """The state of a data group up to the log entry `covered`. Databases are sorted by path, deletions by number.
 
     `context` holds the owner's bytes (membership, slot states) at the same entry. The `next_` numbers were never used.
-    `schema` is the file with the series; None if `storage_groups` has them. The files pulled for `ended_moves` are no
+    `schema` is the file with the series; None if `databases` has them. The files pulled for `ended_moves` are no
     longer needed, unless they are named here.
     """
 
     covered: EntryId = BEFORE_FIRST
     context: bytes = b""
-    storage_groups: tuple[StorageGroupContent, ...] = ()
+    databases: tuple[DatabaseContent, ...] = ()
     deletions: tuple[Deletion, ...] = ()
     next_file: int = 1
     next_version: int = 1
@@ -108,13 +108,13 @@ class Manifest:
     """A format that the cluster had reached when it was written. It is stored from format 4 on."""
 
     @property
-    def files(self) -> tuple[SealedFile, ...]:
-        return tuple(file for group in self.storage_groups for file in group.files)
+    def files(self) -> tuple[DataFile, ...]:
+        return tuple(file for group in self.databases for file in group.files)
 
     @property
     def paths(self) -> list[str]:
-        """The paths of its files in the group's folder, including the schema file."""
-        return [*(file.folder_path for file in self.files), *([] if self.schema is None else [self.schema.name])]
+        """The paths of its files in the group's directory, including the schema file."""
+        return [*(file.directory_path for file in self.files), *([] if self.schema is None else [self.schema.name])]
 
     def encode(self) -> bytes:
         """Encode the manifest. Equal manifests give equal bytes."""
@@ -152,7 +152,7 @@ class Manifest:
             raise MalformedInput(f"offset {len(line) + 1}: {error}") from error
 
     def _body(self) -> Iterator[str]:
-        """JSON in pieces, one for each storage group, so that no piece blocks other threads for long."""
+        """JSON in pieces, one for each database, so that no piece blocks other threads for long."""
         fixed: dict[str, Any] = {
             "covered": [self.covered.term, self.covered.index],
             "context": base64.b64encode(self.context).decode("ascii"),
@@ -166,14 +166,14 @@ class Manifest:
         if supports(self.format, Feature.MANIFEST_FORMAT):
             fixed["format"] = self.format
         yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
-        for number, group in enumerate(self.storage_groups):
+        for number, group in enumerate(self.databases):
             yield (",\n" if number else "\n") + json.dumps(_group_json(group, self.version))
         yield "]}\n"
 
 
-def load_manifest(disk: Disk, folder: str) -> Manifest | None:
-    """The manifest of a group's folder, or None. Raise `Corruption` or `ReleaseTooOld`."""
-    path = f"{folder}/{MANIFEST_FILE}"
+def load_manifest(disk: Disk, directory: str) -> Manifest | None:
+    """The manifest of a group's directory, or None. Raise `Corruption` or `ReleaseTooOld`."""
+    path = f"{directory}/{MANIFEST_FILE}"
     if not disk.exists(path):
         return None
     try:
@@ -184,12 +184,12 @@ def load_manifest(disk: Disk, folder: str) -> Manifest | None:
         raise Corruption(path, 0, error.message) from error
 
 
-def save_manifest(disk: Disk, folder: str, manifest: Manifest) -> None:
-    """Replace the manifest of a group's folder durably."""
-    disk.write_durably(f"{folder}/{MANIFEST_FILE}", manifest.encode())
+def save_manifest(disk: Disk, directory: str, manifest: Manifest) -> None:
+    """Replace the manifest of a group's directory durably."""
+    disk.write_durably(f"{directory}/{MANIFEST_FILE}", manifest.encode())
 
 
-def _group_json(group: StorageGroupContent, version: int) -> dict[str, Any]:
+def _group_json(group: DatabaseContent, version: int) -> dict[str, Any]:
     files = [
         [f.name, f.version, f.clean, f.rows, f.min_time, f.max_time, f.size, f.digest.hex(), list(f.block_checks)]
         for f in group.files
@@ -213,11 +213,11 @@ def _manifest(found: dict[str, Any], version: int) -> Manifest:
     numbers = [_number(number) for number in found["next"]]
     groups = tuple(_group(group, version) for group in found["storage_groups"])
     if [group.path for group in groups] != sorted({group.path for group in groups}):
-        raise ValueError("storage groups that are not in ascending order")
+        raise ValueError("databases that are not in ascending order")
     return Manifest(
         covered=EntryId(_number(term), _number(index)),
         context=base64.b64decode(found["context"], validate=True),
-        storage_groups=groups,
+        databases=groups,
         deletions=tuple(_deletion(entry, version) for entry in found["deletions"]),
         next_file=numbers[0],
         next_version=numbers[1],
@@ -230,14 +230,14 @@ def _manifest(found: dict[str, Any], version: int) -> Manifest:
     )
 
 
-def _group(found: dict[str, Any], version: int) -> StorageGroupContent:
+def _group(found: dict[str, Any], version: int) -> DatabaseContent:
     path = _text(found["path"])
-    check_storage_group(respelled(path) if version == 1 else path)
+    check_database(respelled(path) if version == 1 else path)
     runs = _runs_of_devices(found["devices"]) if version == 1 else decoded_runs(path, found.get("series", ()))
     files = tuple(_file(path, entry) for entry in found["files"])
     marks = _marks(*found["marks"]) if "marks" in found else Marks()
     expired = _number(found.get("expired", NOTHING_DELETED))
-    return StorageGroupContent(path, runs, files, expired, marks, _number(found.get("generation", OLD_GENERATION)))
+    return DatabaseContent(path, runs, files, expired, marks, _number(found.get("generation", OLD_GENERATION)))
 
 
 def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> Marks:
@@ -285,13 +285,13 @@ def _deletion(entry: list[Any], version: int) -> Deletion:
     return Deletion(_number(number), path, _number(until), _number(since), buckets)
 
 
-def _file(group: str, entry: list[Any]) -> SealedFile:
+def _file(group: str, entry: list[Any]) -> DataFile:
     name, version, clean, rows, min_time, max_time, size, digest, checks = entry
     if "/" in name or name.startswith("."):
-        raise ValueError(f"{name!r} is not the name of a sealed file")
-    return SealedFile(
+        raise ValueError(f"{name!r} is not the name of a data file")
+    return DataFile(
         name=_text(name),
-        storage_group=group,
+        database=group,
         version=_number(version),
         clean=_number(clean),
         rows=_number(rows),

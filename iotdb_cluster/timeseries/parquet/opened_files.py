@@ -1,4 +1,4 @@
-"""Keeps sealed files open for the next reader, because opening one takes time for each of its columns."""
+"""Keeps data files open for the next reader, because opening one takes time for each of its columns."""
 
 from collections import OrderedDict
 from collections.abc import Iterator
@@ -30,20 +30,20 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
 
 
 class OpenedFiles:
-    """The open files of one folder that no thread is reading. Any thread may borrow one.
+    """The open files of one directory that no thread is reading. Any thread may borrow one.
 
     pyarrow's readers crash if threads share them, so each thread gets a file for itself. Above the limit, the least
     recently used files are closed, except for the last one.
     """
 
-    def __init__(self, disk: Disk, folder: str, limit_bytes: int, health: FileHealth) -> None:
+    def __init__(self, disk: Disk, directory: str, limit_bytes: int, health: FileHealth) -> None:
         self.disk = disk
-        self.folder = folder
+        self.directory = directory
         self._health = health
         self._limit = limit_bytes
         self._lock = Lock()
         self._idle: OrderedDict[str, list[OpenedFile]] = OrderedDict()
-        """By path in the folder, least recently used first. A file that several threads read is opened for each."""
+        """By path in the directory, least recently used first. A file that several threads read is opened for each."""
         self._bytes = 0
 
     @contextmanager
@@ -72,7 +72,7 @@ class OpenedFiles:
 
     def _open(self, path: str) -> OpenedFile:
         """Map a file to memory, or only read it if it may have bad sectors, which would kill the process."""
-        full = f"{self.folder}/{path}"
+        full = f"{self.directory}/{path}"
         if path in self._health.unchecked or path in self._health.damaged:
             return OpenedFile(pa.PythonFile(self.disk.reader(full), mode="r"))
         return OpenedFile(pa.BufferReader(pa.py_buffer(self.disk.view(full))))

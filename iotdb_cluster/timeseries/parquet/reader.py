@@ -1,4 +1,4 @@
-"""Reads sealed files: checksums, the index, and the points of a series in one part."""
+"""Reads data files: checksums, the index, and the points of a series in one part."""
 
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator, Sequence
@@ -29,7 +29,7 @@ from iotdb_cluster.timeseries.parquet.format import (
     columns_by_type,
     read_index,
 )
-from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.statistics import read_table, statistics_in
 from iotdb_cluster.types.disk import Disk
@@ -43,13 +43,13 @@ _END_BYTES = 8
 """A Parquet file ends with the length of its footer and 4 bytes that never change."""
 
 
-def verify_file(disk: Disk, path: str, file: SealedFile) -> None:
+def verify_file(disk: Disk, path: str, file: DataFile) -> None:
     """Compare the file at `path` with its checksums. Raise `Corruption` for the first block that differs."""
     for _ in verified_blocks(disk, path, file):
         pass
 
 
-def verify_footer(disk: Disk, path: str, file: SealedFile) -> None:
+def verify_footer(disk: Disk, path: str, file: DataFile) -> None:
     """Like `verify_file`, but compare only the size, and the blocks that hold the footer."""
     end = _bytes(disk, path, max(0, file.size - _END_BYTES), _END_BYTES) if disk.exists(path) else b""
     footer = int.from_bytes(end[:4], "little")
@@ -57,7 +57,7 @@ def verify_footer(disk: Disk, path: str, file: SealedFile) -> None:
         pass
 
 
-def verified_blocks(disk: Disk, path: str, file: SealedFile, first: int = 0) -> Iterator[None]:
+def verified_blocks(disk: Disk, path: str, file: DataFile, first: int = 0) -> Iterator[None]:
     """Compare the blocks of a file with their checksums, one at each step. Raise `Corruption` if one differs.
 
     The file is not memory-mapped, because a bad sector under a mapping would kill the process.
@@ -86,9 +86,9 @@ def _bytes(disk: Disk, path: str, start: int, length: int) -> bytes:
         raise
 
 
-def load_index(disk: Disk, folder: str, file: SealedFile) -> FileIndex:
+def load_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
     """The index of a file with a verified footer. Raise `Corruption` if the file does not match the manifest."""
-    path = f"{folder}/{file.folder_path}"
+    path = f"{directory}/{file.directory_path}"
     try:
         index = read_index(pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))))
         if sum(index.row_groups) != file.rows or int(index.parts.rows[:].sum()) != file.rows:
@@ -148,7 +148,7 @@ class ReadCache:
 
 @dataclass(frozen=True, slots=True)
 class FileAccess:
-    """The open files and caches that all readers of a folder share."""
+    """The open files and caches that all readers of a directory share."""
 
     opened: OpenedFiles
     cache: ReadCache
@@ -156,13 +156,13 @@ class FileAccess:
 
 
 class FileReader:
-    """One sealed file, for one thread at a time."""
+    """One data file, for one thread at a time."""
 
-    def __init__(self, access: FileAccess, file: SealedFile, index: FileIndex) -> None:
+    def __init__(self, access: FileAccess, file: DataFile, index: FileIndex) -> None:
         self.file = file
         self.index = index
         self._access = access
-        self._path = file.folder_path
+        self._path = file.directory_path
 
     def times(self, part: Part, *, keep: bool = False) -> Times:
         """The times of a part. With `keep`, the whole column stays in the cache."""
@@ -269,7 +269,7 @@ class FileReader:
         except (pa.ArrowException, OSError, MalformedInput):
             # Only checksums tell a damaged file from other errors, such as too little memory.
             try:
-                verify_file(opened.disk, f"{opened.folder}/{self._path}", self.file)
+                verify_file(opened.disk, f"{opened.directory}/{self._path}", self.file)
             except Corruption as damage:
                 opened.note_damage(self._path, damage)
                 raise FileDamaged(str(damage)) from damage

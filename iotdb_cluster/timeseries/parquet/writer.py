@@ -1,4 +1,4 @@
-"""Writes sorted rows of devices to a sealed file, which is a durable Parquet file."""
+"""Writes sorted rows of devices to a data file, which is a durable Parquet file."""
 
 import hashlib
 import io
@@ -32,7 +32,7 @@ from iotdb_cluster.timeseries.parquet.format import (
     make_index,
     parquet_writer,
 )
-from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.timeseries.parquet.statistics import StatisticsWriter
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk import Disk
@@ -53,8 +53,8 @@ SPARSE_GROUP_BYTES = 4 * 1024 * 1024
 class FilePlan:
     """The name, version and columns of a file to be written."""
 
-    folder: str
-    storage_group: str
+    directory: str
+    database: str
     name: str
     version: int
     clean: int
@@ -67,7 +67,7 @@ class FilePlan:
 
     @property
     def path(self) -> str:
-        return f"{self.folder}/{self.storage_group}/{self.name}"
+        return f"{self.directory}/{self.database}/{self.name}"
 
 
 SortedRows = Callable[[], Iterable[DeviceRows]]
@@ -124,7 +124,7 @@ def row_groups(ends: Ends, row_target: int) -> Iterator[tuple[int, int]]:
         low = high
 
 
-def write_sealed(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[SealedFile, FileIndex] | None:
+def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataFile, FileIndex] | None:
     """Write a file and make it durable. Without rows, write no file and return None.
 
     Each piece becomes a row group, unless the rows are sparse as a whole. They are counted only if the first ones are.
@@ -197,7 +197,7 @@ class _Writer:
         self._groups: list[int] = []
         self._statistics = StatisticsWriter(plan.signature, _NO_PART_ROWS if self.IS_SPARSE else plan.statistics_rows)
 
-    def run(self, pieces: Iterable[DeviceRows], *, only_if_dense: bool) -> tuple[SealedFile, FileIndex] | None:
+    def run(self, pieces: Iterable[DeviceRows], *, only_if_dense: bool) -> tuple[DataFile, FileIndex] | None:
         points = rows = 0
         try:
             for piece in pieces:
@@ -285,7 +285,7 @@ class _Writer:
         self._checks.add(data)
         self._file.write(data)
 
-    def _finish(self) -> tuple[SealedFile, FileIndex]:
+    def _finish(self) -> tuple[DataFile, FileIndex]:
         plan = self._plan
         parts, fills = np.concatenate(self._parts), tuple(self._fills)
         index = replace(make_index(self._devices, plan.signature, parts, self._groups, fills), is_sparse=self.IS_SPARSE)
@@ -300,11 +300,11 @@ class _Writer:
         self._disk.rename(plan.path + TEMPORARY_SUFFIX, plan.path)
         rows, first, last = sum(self._groups), int(parts[:, 3].min()), int(parts[:, 4].max())
         checks = self._checks
-        # A hash of the whole file would take half as long as the rest of its sealing.
+        # A hash of the whole file would take half as long as the rest of its flushing.
         content = repr((rows, first, last, checks.size, checks.blocks)).encode()
-        sealed = SealedFile(
+        flushed = DataFile(
             name=plan.name,
-            storage_group=plan.storage_group,
+            database=plan.database,
             version=plan.version,
             clean=plan.clean,
             rows=rows,
@@ -314,7 +314,7 @@ class _Writer:
             digest=hashlib.md5(content, usedforsecurity=False).digest(),
             block_checks=checks.blocks,
         )
-        return sealed, index
+        return flushed, index
 
 
 class _SparseWriter(_Writer):

@@ -15,7 +15,7 @@ from iotdb_cluster.columns.runs import Positions, RunStatistics
 from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times, native
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.types.frozen import value
 
@@ -59,9 +59,9 @@ class Source(Protocol):
 
 
 class FileSource:
-    """A sealed file. Its chunks are row groups."""
+    """A data file. Its chunks are row groups."""
 
-    def __init__(self, access: FileAccess, file: SealedFile, index: FileIndex) -> None:
+    def __init__(self, access: FileAccess, file: DataFile, index: FileIndex) -> None:
         self._reader = FileReader(access, file, index)
         self.clean, self.min_time, self.max_time = file.clean, file.min_time, file.max_time
         self.has_statistics = self._reader.has_statistics
@@ -112,7 +112,7 @@ class FileSource:
     def key_of(self, chunk: "Chunk") -> Hashable:
         if len(chunk.parts) < self._reader.index.extent_of(chunk.number)[0] or not chunk.parts[:, WHOLE].all():
             return None
-        return self._reader.file.folder_path, chunk.number
+        return self._reader.file.directory_path, chunk.number
 
     def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
         """The statistics of a column in parts that have some. None if the file does not have the column."""

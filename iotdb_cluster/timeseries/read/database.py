@@ -1,4 +1,4 @@
-"""One storage group: its files and points in memory, and consistent views of them for readers."""
+"""One database: its files and points in memory, and consistent views of them for readers."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -10,19 +10,19 @@ from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable, Row, SeriesMemory
 from iotdb_cluster.timeseries.parquet.format import FileIndex
-from iotdb_cluster.timeseries.parquet.manifest import SealedFile, StorageGroupContent
+from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
-Indexed = tuple[SealedFile, FileIndex]
+Indexed = tuple[DataFile, FileIndex]
 
 
 @dataclass(slots=True)
-class StorageGroup:
-    """The points of one storage group. If it is deleted and created again, it gets a new object.
+class Database:
+    """The points of one database. If it is deleted and created again, it gets a new object.
 
-    Files are sorted by version. From oldest to newest: files, `frozen` (being sealed), `active`.
+    Files are sorted by version. From oldest to newest: files, `frozen` (being flushed), `active`.
     """
 
     path: str
@@ -36,9 +36,9 @@ class StorageGroup:
     _sizes: tuple[tuple[Indexed, ...], list[int]] | None = None
 
     @classmethod
-    def of(cls, content: StorageGroupContent, indexed: Mapping[str, Indexed]) -> "StorageGroup":
-        """A storage group of a manifest or a move. `indexed` has its files by path."""
-        files = tuple(indexed[file.folder_path] for file in content.files)
+    def of(cls, content: DatabaseContent, indexed: Mapping[str, Indexed]) -> "Database":
+        """A database of a manifest or a move. `indexed` has its files by path."""
+        files = tuple(indexed[file.directory_path] for file in content.files)
         return cls(content.path, files, expired=content.expired, marks=content.marks, generation=content.generation)
 
     def replace_files(self, before: Iterable[Indexed], after: Iterable[Indexed]) -> None:
@@ -69,7 +69,7 @@ class SeriesView:
     """A consistent state of one series: files and memory tables, oldest first, and the deletions that affect it."""
 
     path: str
-    storage_group: str
+    database: str
     device: str
     measurement: str
     schema: TimeseriesSchema
@@ -84,22 +84,22 @@ class SeriesView:
     @property
     def pinned(self) -> list[str]:
         """The paths of the files that a reader of this view may open."""
-        return [file.folder_path for file, _ in self.files]
+        return [file.directory_path for file, _ in self.files]
 
 
 @dataclass(frozen=True, slots=True)
 class GroupView:
-    """A consistent state of some devices of a storage group: files and rows in memory, oldest first."""
+    """A consistent state of some devices of a database: files and rows in memory, oldest first."""
 
-    storage_group: str
+    database: str
     devices: tuple[str, ...]
     files: tuple[Indexed, ...]
     memory: tuple[tuple[DeviceRows | tuple[Row, ...], int], ...]
     """Each with the number of the last deletion before it."""
     deletions: tuple[Deletion, ...]
-    """Those that may affect the storage group."""
+    """Those that may affect the database."""
 
     @property
     def pinned(self) -> list[str]:
         """The paths of the files that a reader of this view may open."""
-        return [file.folder_path for file, _ in self.files]
+        return [file.directory_path for file, _ in self.files]

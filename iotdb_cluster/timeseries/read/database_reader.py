@@ -1,4 +1,4 @@
-"""Reads many series of one storage group together: whole row groups and blocks, without a loop over series or points.
+"""Reads many series of one database together: whole row groups and blocks, without a loop over series or points.
 
 Sources are never merged. Each one is read by itself, without the points that are deleted or that a newer one replaces.
 """
@@ -43,10 +43,10 @@ VALUE_BYTES = 8
 
 
 class GroupReader:
-    """Some devices of one storage group as they were when the reader was opened. Choose its parts once."""
+    """Some devices of one database as they were when the reader was opened. Choose its parts once."""
 
     def __init__(self, view: GroupView, access: FileAccess) -> None:
-        self.storage_group = view.storage_group
+        self.database = view.database
         self.devices = tuple(sorted(view.devices))
         self.cache = access.cache
         self._deletions = view.deletions

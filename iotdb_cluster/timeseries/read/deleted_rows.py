@@ -1,4 +1,4 @@
-"""Estimates by the index of a sealed file how many of its rows are deleted. The file itself is not read."""
+"""Estimates by the index of a data file how many of its rows are deleted. The file itself is not read."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -17,14 +17,14 @@ from iotdb_cluster.types.paths import WILDCARD, is_prefix, nodes_of
 from iotdb_cluster.types.patterns import Pattern
 
 _EXPIRED_WEIGHT = 1 / 3
-"""Rows count less if a deletion removes the oldest points of a whole storage group, as a time to live does.
+"""Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.
 
 The next such deletion will remove more of the same file. It is written again only if some of its rows stay for long.
 """
 
 
 def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Indexed | None:
-    """Compare a file with all deletions that concern its storage group. `clean` is the number of the last one.
+    """Compare a file with all deletions that concern its database. `clean` is the number of the last one.
 
     Return None if everything is deleted. If nothing is, the returned file has the new `clean`. Otherwise, the index
     keeps the estimated number of deleted rows.
@@ -33,7 +33,7 @@ def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Index
     late = [each for each in deletions if each.hides_in(file.clean, file.min_time, file.max_time)]
     if not late:
         return source
-    of_all = [each for each in late if is_prefix(each.path, file.storage_group) and index.lies_in(each.buckets)]
+    of_all = [each for each in late if is_prefix(each.path, file.database) and index.lies_in(each.buckets)]
     if not spans_left(of_all, file.clean, file.min_time, file.max_time):
         return None
     known = index.deleted.copy()
@@ -63,7 +63,7 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
 
 @lru_cache(64)
 def matches(devices: tuple[str, ...], pattern: Pattern, buckets: Buckets | None) -> tuple[tuple[Mask, str], ...]:
-    """The devices that match a pattern, for each matching measurement. Most files of a storage group have the same."""
+    """The devices that match a pattern, for each matching measurement. Most files of a database have the same."""
     if buckets is not None:
         is_inside = are_in(devices, buckets)
         return tuple((is_matching & is_inside, name) for is_matching, name in matches(devices, pattern, None))

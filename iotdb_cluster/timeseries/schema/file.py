@@ -1,15 +1,15 @@
-"""The schema of a data group on disk: a file to which each seal appends the changes since the last one.
+"""The schema of a data group on disk: a file to which each flush appends the changes since the last one.
 
 Every line is a JSON array:
-    ["group", path]                                   creates a storage group
-    ["drop", path]                                    deletes a storage group with its series
+    ["group", path]                                   creates a database
+    ["drop", path]                                    deletes a database with its series
     ["series", group, created, measurements, devices] adds the measurements to each device
     ["remove", pattern, bucket...]                    deletes series, of these buckets if there are any
     ["properties", path, pairs]                       replaces the properties of a series
 `created` is the position of the first series in the order of creation. The others follow, device by device. A
 measurement is [name, type, encoding, compression], followed by a list of pairs if it has properties.
 
-The manifest contains the valid length of the file and its CRC-32. The next seal cuts off the rest after a crash.
+The manifest contains the valid length of the file and its CRC-32. The next flush cuts off the rest after a crash.
 """
 
 import json
@@ -23,7 +23,7 @@ from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
 from iotdb_cluster.timeseries.schema.tree import SchemaTree, SeriesRun
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.paths import check_device, check_series, check_storage_group, is_prefix
+from iotdb_cluster.types.paths import check_database, check_device, check_series, is_prefix
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 
@@ -53,12 +53,12 @@ class SchemaMark:
 
 
 class SchemaJournal:
-    """The changes since the last seal."""
+    """The changes since the last flush."""
 
     def __init__(self) -> None:
         self._changes: list[Change] = []
         self._open: tuple[str, tuple[Measurement, ...], int, list[str]] | None = None
-        """Storage group, measurements, next number and devices of the last change, if it may get more devices."""
+        """Database, measurements, next number and devices of the last change, if it may get more devices."""
 
     def group_created(self, path: str) -> None:
         self._add(("group", path))
@@ -120,10 +120,10 @@ def apply_change(tree: SchemaTree, change: Any) -> None:
     """Apply one line. An invalid line raises `ValueError`, `KeyError`, `TypeError` or `RequestError`."""
     match change:
         case ["group", str(path)]:
-            check_storage_group(path)
-            tree.add_storage_group(path)
+            check_database(path)
+            tree.add_database(path)
         case ["drop", str(path)]:
-            tree.remove_storage_group(path)
+            tree.remove_database(path)
         case ["remove", str(pattern), *buckets]:
             tree.remove_series(list(tree.matching(Pattern.parse(pattern), frozenset(buckets) or None)))
         case ["properties", str(path), [*pairs]]:
@@ -171,12 +171,12 @@ def _properties(pairs: Any) -> Properties:
 # -- the file ----------------------------------------------------------------------------------------------------------
 
 
-def append_changes(disk: Disk, folder: str, mark: SchemaMark, changes: Iterable[Change]) -> SchemaMark:
+def append_changes(disk: Disk, directory: str, mark: SchemaMark, changes: Iterable[Change]) -> SchemaMark:
     """Append changes durably. They count once a manifest contains the new mark."""
     data = _encoded(changes)
     if not data:
         return mark
-    file = disk.append(f"{folder}/{mark.name}", truncate_to=mark.size)
+    file = disk.append(f"{directory}/{mark.name}", truncate_to=mark.size)
     try:
         file.write(data)
         file.sync()
@@ -185,20 +185,20 @@ def append_changes(disk: Disk, folder: str, mark: SchemaMark, changes: Iterable[
     return SchemaMark(mark.name, mark.size + len(data), zlib.crc32(data, mark.crc32), mark.compact_bytes)
 
 
-def write_schema(disk: Disk, folder: str, number: int, changes: Iterable[Change]) -> SchemaMark:
+def write_schema(disk: Disk, directory: str, number: int, changes: Iterable[Change]) -> SchemaMark:
     """Write a whole schema to a new file."""
     name = f"{SCHEMA_PREFIX}{number}"
     data = _encoded(changes)
-    disk.write_durably(f"{folder}/{name}", data)
+    disk.write_durably(f"{directory}/{name}", data)
     return SchemaMark(name, len(data), zlib.crc32(data), len(data))
 
 
-def load_schema(disk: Disk, folder: str, mark: SchemaMark | None) -> SchemaTree:
+def load_schema(disk: Disk, directory: str, mark: SchemaMark | None) -> SchemaTree:
     """Load the schema that a manifest names. Raise `Corruption` if it is damaged."""
     tree = SchemaTree()
     if mark is None:
         return tree
-    path = f"{folder}/{mark.name}"
+    path = f"{directory}/{mark.name}"
     try:
         data = disk.read(path, 0, mark.size)
     except FileNotFoundError as error:
@@ -216,7 +216,7 @@ def load_schema(disk: Disk, folder: str, mark: SchemaMark | None) -> SchemaTree:
 
 
 def whole_schema(series: Mapping[str, Iterable[SeriesRun]]) -> Iterator[Change]:
-    """The changes that create storage groups with these series."""
+    """The changes that create databases with these series."""
     for path in sorted(series):
         yield "group", path
         yield from (series_change(path, *run) for run in series[path])
@@ -242,10 +242,10 @@ def decoded_runs(group: str, changes: Any) -> tuple[SeriesRun, ...]:
 
 
 def runs_in(tree: SchemaTree, group: str, buckets: Buckets | None = None) -> tuple[SeriesRun, ...]:
-    """The series of a storage group, or of some buckets. Another thread may change the other ones meanwhile."""
+    """The series of a database, or of some buckets. Another thread may change the other ones meanwhile."""
     return runs_of(
         (created, device.path, measurement)
-        for device in list(tree.storage_groups.get(group, {}).values())
+        for device in list(tree.databases.get(group, {}).values())
         if is_in(device.path, buckets)
         for created, measurement in zip(device.created, device.template.measurements.values(), strict=False)
     )

@@ -1,4 +1,4 @@
-"""The schema of a data group: storage groups, devices and series. It decides what may be created."""
+"""The schema of a data group: databases, devices and series. It decides what may be created."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -18,8 +18,8 @@ from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import (
     WILDCARD,
+    check_database,
     check_series,
-    check_storage_group,
     is_prefix,
     nodes_of,
     series_path,
@@ -128,11 +128,11 @@ NO_MEASUREMENTS = Template({})
 class Device:
     """A device and its series. Changed by one thread, under the store's lock."""
 
-    __slots__ = ("created", "path", "storage_group", "template")
+    __slots__ = ("created", "database", "path", "template")
 
-    def __init__(self, path: str, storage_group: str) -> None:
+    def __init__(self, path: str, database: str) -> None:
         self.path = path
-        self.storage_group = storage_group
+        self.database = database
         self.template = NO_MEASUREMENTS
         self.created: Sequence[int] = ()
         """The position of each series in the order of creation. Sorted like the measurements of the template."""
@@ -261,10 +261,10 @@ class CheckedLayout(NamedTuple):
 
 
 class SchemaTree:
-    """Storage groups, devices, series. Storage groups do not nest, and nothing is created below a series."""
+    """Databases, devices, series. Databases do not nest, and nothing is created below a series."""
 
     def __init__(self) -> None:
-        self.storage_groups: dict[str, dict[str, Device]] = {}
+        self.databases: dict[str, dict[str, Device]] = {}
         self.devices: dict[str, Device] = {}
         self.next_created = 1
         self.version = object()
@@ -297,38 +297,38 @@ class SchemaTree:
         size += sum([250 + len(name) for name, _ in keys])
         return layouts.put((devices, keys), CheckedLayout(shared, missing), size)
 
-    def check_new_storage_group(self, path: str) -> bool:
-        """True if the storage group must be created, False if it exists. Raise an error if it is not allowed."""
-        check_storage_group(path)
-        if path in self.storage_groups:
+    def check_new_database(self, path: str) -> bool:
+        """True if the database must be created, False if it exists. Raise an error if it is not allowed."""
+        check_database(path)
+        if path in self.databases:
             return False
-        for other in sorted(self.storage_groups):
+        for other in sorted(self.databases):
             if is_prefix(other, path):
-                raise MetadataRefused(f"storage group {path}: lies inside the storage group {other}")
+                raise MetadataRefused(f"database {path}: lies inside the database {other}")
             if is_prefix(path, other):
-                raise PathExists(f"storage group {path}: above the storage group {other}")
+                raise PathExists(f"database {path}: above the database {other}")
         return True
 
-    def add_storage_group(self, path: str) -> None:
-        """Add a storage group that `check_new_storage_group` has allowed."""
-        self.storage_groups[path] = {}
+    def add_database(self, path: str) -> None:
+        """Add a database that `check_new_database` has allowed."""
+        self.databases[path] = {}
 
-    def storage_group_of(self, path: str) -> str:
-        """The storage group at or above a path. Raise `StorageGroupUnknown` if there is none."""
+    def database_of(self, path: str) -> str:
+        """The database at or above a path. Raise `StorageGroupUnknown` if there is none."""
         at = path.find(".")
         while at >= 0:
             at = path.find(".", at + 1)
             prefix = path if at < 0 else path[:at]
-            if prefix in self.storage_groups:
+            if prefix in self.databases:
                 return prefix
-        raise StorageGroupUnknown(f"{path}: no storage group holds this path")
+        raise StorageGroupUnknown(f"{path}: no database holds this path")
 
     def check_new_series(self, plan: CreateTimeseriesPlan) -> str:
-        """The storage group of a new series. Raise an error if the series is not allowed."""
+        """The database of a new series. Raise an error if the series is not allowed."""
         path = plan.path
         check_series(path)
         device, measurement = split_series(path)
-        group = self.storage_group_of(path)
+        group = self.database_of(path)
         self._check_place(group, device)
         self._check_measurement(group, device, measurement)
         return group
@@ -346,7 +346,7 @@ class SchemaTree:
         """Raise `PathExists` if the series exists, or if something lies below its path."""
         path = series_path(device, measurement)
         if path == group or self._has_node(path):
-            raise PathExists(f"series {path}: the path has series below it or is a storage group")
+            raise PathExists(f"series {path}: the path has series below it or is a database")
         found = self.devices.get(device)
         if found is not None and measurement in found.template.measurements:
             raise PathExists(f"series {path}: exists")
@@ -354,7 +354,7 @@ class SchemaTree:
     def refusal_of(self, device: str, measurement: str) -> RequestError:
         """The error for a missing series: it was not created, or its path is in use."""
         try:
-            self._check_place(self.storage_group_of(device), device)
+            self._check_place(self.database_of(device), device)
             self._check_measurement("", device, measurement)
         except RequestError as refusal:
             return refusal
@@ -387,7 +387,7 @@ class SchemaTree:
         here = self.devices.get(device)
         is_new = here is None
         if here is None:
-            here = self.devices[device] = self.storage_groups[group][device] = Device(device, group)
+            here = self.devices[device] = self.databases[group][device] = Device(device, group)
         first = self.next_created if first is None else first
         here.add(measurements, range(first, first + len(measurements)))
         child = here.path
@@ -420,7 +420,7 @@ class SchemaTree:
         for device, names in found:
             if len(names) == len(device.created):
                 del self.devices[device.path]
-                del self.storage_groups[device.storage_group][device.path]
+                del self.databases[device.database][device.path]
                 device.template, device.created = NO_MEASUREMENTS, ()
             else:
                 for name in names:
@@ -428,9 +428,9 @@ class SchemaTree:
             self._count_off(device.path, len(names))
         self._end_change()
 
-    def remove_storage_group(self, path: str) -> None:
-        """Remove a storage group with its devices."""
-        for device in self.storage_groups.pop(path).values():
+    def remove_database(self, path: str) -> None:
+        """Remove a database with its devices."""
+        for device in self.databases.pop(path).values():
             del self.devices[device.path]
             self._count_off(device.path, len(device.created))
         self._end_change()
@@ -445,20 +445,20 @@ class SchemaTree:
         return self._has_node(path) and self.find(path) is not None
 
     def matching(self, pattern: Pattern, buckets: Buckets | None = None) -> Iterator[tuple[Device, list[str]]]:
-        """Devices with their matching series, sorted by storage group and device."""
+        """Devices with their matching series, sorted by database and device."""
         for device in self.candidate_devices(pattern):
             if is_in(device.path, buckets) and (found := device.matching(pattern)):
                 yield device, found
 
     def candidate_devices(self, pattern: Pattern) -> list[Device]:
-        """All devices that may have matching series, sorted by storage group and device."""
+        """All devices that may have matching series, sorted by database and device."""
         named = ".".join(takewhile(WILDCARD.__ne__, pattern.nodes))
         paths = [named]
         for path in paths:
             paths += self.branches.get(path, NO_BRANCH).children
         if not pattern.has_wildcard:
             paths.append(split_series(named)[0])  # The pattern may be the path of a series.
-        return sorted(filter(None, map(self.devices.get, paths)), key=attrgetter("storage_group", "path"))
+        return sorted(filter(None, map(self.devices.get, paths)), key=attrgetter("database", "path"))
 
     def _has_node(self, path: str) -> bool:
         """True if a device is at this path or below it."""

@@ -63,28 +63,28 @@ _Query = STRUCTS["SingleSeriesQueryRequest"].make
 
 @dataclass(frozen=True)
 class Space:
-    """What clients write to: storage groups, the measurements of their devices with their types, and times."""
+    """What clients write to: databases, the measurements of their devices with their types, and times."""
 
-    storage_groups: tuple[str, ...]
+    databases: tuple[str, ...]
     measurements: tuple[tuple[str, DataType], ...]
     times: tuple[int, ...]
     device_names: tuple[str, ...] = ("d",)
 
-    def device(self, storage_group: str) -> str:
-        """The first device of a storage group."""
-        return f"{storage_group}.{self.device_names[0]}"
+    def device(self, database: str) -> str:
+        """The first device of a database."""
+        return f"{database}.{self.device_names[0]}"
 
     @cached_property
     def devices(self) -> tuple[str, ...]:
-        return tuple(f"{group}.{name}" for group in self.storage_groups for name in self.device_names)
+        return tuple(f"{group}.{name}" for group in self.databases for name in self.device_names)
 
     @cached_property
     def series(self) -> tuple[tuple[Series, DataType], ...]:
         """Every series and its type."""
         return tuple((f"{device}.{name}", kind) for device in self.devices for name, kind in self.measurements)
 
-    def storage_group_of(self, series: Series) -> str:
-        """The storage group of a series."""
+    def database_of(self, series: Series) -> str:
+        """The database of a series."""
         return series.rsplit(".", 2)[0]
 
 
@@ -120,7 +120,7 @@ class Surroundings:
     hosts: Callable[[], Sequence[str]]
     """Addresses of the nodes, dead or alive."""
     members: Callable[[str, str], tuple[Node, Sequence[Node]] | None]
-    """Header and members of the data group that owns a device of a storage group, once anybody knows."""
+    """Header and members of the data group that owns a device of a database, once anybody knows."""
     call_timeout_ms: int
     cells: int = 0
 
@@ -188,9 +188,9 @@ class Client:
 
     # -- operations --------------------------------------------------------------------------------------------------
 
-    async def insert_row(self, storage_group: str | None = None) -> Attempt | None:
+    async def insert_row(self, database: str | None = None) -> Attempt | None:
         """One row of one device."""
-        device, time = self.around.space.device(storage_group) if storage_group else self._device(), self._time()
+        device, time = self.around.space.device(database) if database else self._device(), self._time()
         chosen = self._measurements()
         writes, texts = {}, []
         for name, data_type in chosen:
@@ -335,7 +335,7 @@ class Client:
         )
 
     async def select(self, *, all_devices: bool = False) -> None:
-        """A strong read by a statement, of one series or of a measurement in all devices of a storage group.
+        """A strong read by a statement, of one series or of a measurement in all devices of a database.
 
         Any node answers it, and asks others for what it lacks.
         """
@@ -345,7 +345,7 @@ class Client:
         around, host, began_us = self.around, self._host, self.around.scheduler.now_us
         path, data_type = self.random.choice(around.space.series)
         if all_devices:
-            path = f"{around.space.storage_group_of(path)}.*.{path.rpartition('.')[2]}"
+            path = f"{around.space.database_of(path)}.*.{path.rpartition('.')[2]}"
         found = await self._selected(session, path, data_type)
         if found is None:
             around.trace.note(self.place, "select failed", host, path)
@@ -415,7 +415,7 @@ class Client:
         """A series, and a member of its group; None as long as nobody knows the table."""
         around = self.around
         path, data_type = self.random.choice([pair for pair in around.space.series if series in (None, pair[0])])
-        found = around.members(around.space.storage_group_of(path), path.rpartition(".")[0])
+        found = around.members(around.space.database_of(path), path.rpartition(".")[0])
         if found is None:
             return None
         header, members = found
@@ -473,12 +473,12 @@ class Client:
                     self.around.fault(f"{query.path} reads {time} behind {max(values)}")
                 values[time] = value
 
-    async def make_storage_group(self, storage_group: str) -> bool:
-        """Make a storage group; True when that was acknowledged."""
+    async def make_database(self, database: str) -> bool:
+        """Make a database; True when that was acknowledged."""
         session = await self._open_session()
         if session is None:
             return False
-        answer = await self._call(session[0], "setStorageGroup", (session[1], storage_group))
+        answer = await self._call(session[0], "setStorageGroup", (session[1], database))
         return not isinstance(answer, Exception) and answer.statusType.code == StatusCode.SUCCESS_STATUS
 
     # -- shared ------------------------------------------------------------------------------------------------------

@@ -139,7 +139,7 @@ class Growing:
         self.world = world
         client = world.connect_client("operator", Random(f"{world.seed}/operator"))
         self.operator = Operator(client, world.healthy_hosts, 4 * world.short_ms)
-        self.founders = len(world.nodes)
+        self.initial_members = len(world.nodes)
         self.moves: MoveSettings | None = None
 
     def add(self, *, later_ms: int = 0) -> SimNode:
@@ -165,7 +165,7 @@ class Growing:
             node
             for node in self.world.healthy
             if node.is_alive
-            and not node.node.cluster.state.is_founded
+            and not node.node.cluster.state.is_bootstrapped
             and members.isdisjoint(seed.ip for seed in node.settings.seeds)
         ]
 
@@ -208,12 +208,12 @@ class Growing:
             if machine and (machine.joins or self.moves) and not machine.may_be_removed
         ]
 
-    def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
+    def members_of(self, database: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
         """Header and present members of the data group of a device."""
         roster = self.roster()
         if roster is None:
             return None
-        header = roster.table.header_of(roster.table.names.slot_of(storage_group, device))
+        header = roster.table.header_of(roster.table.names.slot_of(database, device))
         record = roster.group(header)
         assert record is not None
         members = [roster.node(member) for member in sorted(record.members)]
@@ -330,7 +330,7 @@ class GrowingWorld(World):
         self.nemesis.add_faults(((self._grow, 6), (self._shrink, 5)))
 
     def _grow(self, nemesis: Nemesis) -> Ending:
-        if len(self.nodes) < self.growing.founders + SPARES:
+        if len(self.nodes) < self.growing.initial_members + SPARES:
             node = self.growing.add(later_ms=self._whims.randint(0, self.short_ms))
             self.trace.note("world", node.place, "is to join")
         return _nothing
@@ -344,8 +344,8 @@ class GrowingWorld(World):
             self.growing.remove(machine, known)
         return _nothing
 
-    def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
-        return self.growing.members_of(storage_group, device)
+    def members_of(self, database: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
+        return self.growing.members_of(database, device)
 
     def _objection(self) -> str | None:
         return self.growing.objection()
@@ -359,7 +359,7 @@ class GrowingWorld(World):
 
 
 class MovingWorld(GrowingWorld):
-    """A world in which slots follow the nodes that come and go, so that founders are removed, too."""
+    """A world in which slots follow the nodes that come and go, so that initial members are removed, too."""
 
     crashes_in_moves: Sequence[int] = (0, 0, 1)
     """How often the healthy nodes crash in a move while the minority is faulty. Each seed draws one number."""
@@ -411,7 +411,7 @@ class MovingWorld(GrowingWorld):
         removable = [(machine, node) for machine, node in self.growing.removable() if machine not in self.faulty]
         if roster is not None and len(roster.staying) > roster.table.replica_num and removable:
             self.growing.remove(*random.choice(removable))
-        elif len(self.nodes) <= self.growing.founders + SPARES:
+        elif len(self.nodes) <= self.growing.initial_members + SPARES:
             self.trace.note("world", self.growing.add().place, "is to join")
 
 

@@ -35,7 +35,7 @@ class InstallScene(SpreadScene):
         self.run_ms(4 * self.short_ms)
         source = self.owner(self.database)
         header = self.leader(source)
-        header.now(self.replica(header, source).seal_soon)
+        header.now(self.replica(header, source).flush_soon)
         self.run_ms(300)
         self.fill()
         self.start_alter(self.nodes[0], 2)

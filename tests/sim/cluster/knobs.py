@@ -30,7 +30,7 @@ class Knobs:
     segment_max_bytes: int
     memtable_limit_bytes: int
     """Of each data group."""
-    storage_groups: int
+    databases: int
     series: int
     times: int
     clients: int
@@ -47,7 +47,7 @@ class Knobs:
     weather: Weather
     timestamp_precision: str = "ms"
     devices: int = 1
-    """Of each storage group."""
+    """Of each database."""
 
     @property
     def groups(self) -> int:
@@ -79,7 +79,7 @@ def draw_knobs(random: Random) -> Knobs:
         log_keep_entries=random.choice([6, 15, 40, 100, 1_000]),
         segment_max_bytes=random.choice([4_096, 16_384, 1 << 20]),
         memtable_limit_bytes=random.choice([4_000, 20_000, 1 << 20]),
-        storage_groups=random.choice([1, 2, 4]),
+        databases=random.choice([1, 2, 4]),
         series=random.choice([1, 2, 3]),
         times=random.choice([2, 4, 8]),
         clients=random.choice([2, 3, 5]),

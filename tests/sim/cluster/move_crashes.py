@@ -90,7 +90,7 @@ def flush_at_different_moments(world: "World", nodes: Sequence[SimNode]) -> None
         if node is not None and node.is_alive:
             for member in node.node.groups:
                 if member.applied.index > 0:  # a new replica has nothing to flush, not even a membership
-                    node.now(member.seal_soon)
+                    node.now(member.flush_soon)
             world.run_ms(FLUSH_MS)
 
 

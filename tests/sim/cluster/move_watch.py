@@ -178,39 +178,39 @@ def _fault_of_offer(member: DataGroupMember, step: GroupStep) -> str | None:
 
 
 def orphans(disk: Disk, members: Iterable[DataGroupMember]) -> list[str]:
-    """Files in the folders of data groups that belong to no group here, or to a slot that it does not hold.
+    """Files in the directories of data groups that belong to no group here, or to a slot that it does not hold.
 
-    To be asked when nothing has been under way for a while: what a move leaves is removed behind the next seal.
+    To be asked when nothing has been under way for a while: what a move leaves is removed behind the next flush.
     """
     by_name = {str(member.group): member for member in members}
     found: list[str] = []
-    for name in disk.list_folder("data"):
+    for name in disk.list_directory("data"):
         member = by_name.get(name)
         if member is None:
             found.append(f"data/{name}")
             continue
-        folder = f"data/{name}"
-        manifest = load_manifest(disk, folder) or Manifest()
-        named = {file.folder_path for file in manifest.files}
-        for inside in disk.list_folder(folder):
+        directory = f"data/{name}"
+        manifest = load_manifest(disk, directory) or Manifest()
+        named = {file.directory_path for file in manifest.files}
+        for inside in disk.list_directory(directory):
             if inside == "moves":
-                found += [f"{folder}/moves/{number}" for number in disk.list_folder(f"{folder}/moves")]
+                found += [f"{directory}/moves/{number}" for number in disk.list_directory(f"{directory}/moves")]
             if not inside.startswith("root."):
                 continue
-            is_held = bool(member.slots.states.held(inside)) and member.store.has_storage_group(inside)
-            files = [f"{inside}/{file}" for file in disk.list_folder(f"{folder}/{inside}")]
-            found += [f"{folder}/{file}" for file in files if not is_held or file not in named]
-        found += [f"{folder}/{path}" for path in _of_other_buckets(member)]
+            is_held = bool(member.slots.states.held(inside)) and member.store.has_database(inside)
+            files = [f"{inside}/{file}" for file in disk.list_directory(f"{directory}/{inside}")]
+            found += [f"{directory}/{file}" for file in files if not is_held or file not in named]
+        found += [f"{directory}/{path}" for path in _of_other_buckets(member)]
     return found
 
 
 def _of_other_buckets(member: DataGroupMember) -> Iterator[str]:
     """Series and whole files of buckets that the group does not hold."""
     states = member.slots.states
-    for path in filter(states.names.is_spread, member.store.storage_groups()):
+    for path in filter(states.names.is_spread, member.store.databases()):
         held = states.names.buckets_in(path, states.held(path)) or frozenset()
         yield from (
             each.path for each in member.store.series(path) if bucket_of(each.path.rpartition(".")[0]) not in held
         )
         files = member.store._content.groups[path].files
-        yield from (file.folder_path for file, index in files if held.isdisjoint(index.buckets))
+        yield from (file.directory_path for file, index in files if held.isdisjoint(index.buckets))

@@ -32,7 +32,7 @@ class MovingScene(Scene):
 
     def __init__(self, nodes: int = 3, seed: str = "moves", **knobs: Any) -> None:
         many = nodes + SPARES
-        calm: dict[str, Any] = {"sync_us": (100,) * many, "drift_ppm": (0,) * many, "storage_groups": 24}
+        calm: dict[str, Any] = {"sync_us": (100,) * many, "drift_ppm": (0,) * many, "databases": 24}
         super().__init__(nodes, seed, **{**calm, **knobs})
         self.growing = Growing(self)
         self.growing.moves = MoveSettings()
@@ -72,23 +72,23 @@ class MovingScene(Scene):
         """Wait until every node has its share and no move is left."""
         self.run_until(self._objection, minutes * MINUTE_MS, "the slots do not come to rest")
 
-    def write_via(self, node: SimNode, storage_group: str) -> Attempt | None:
+    def write_via(self, node: SimNode, database: str) -> Attempt | None:
         """Insert a row through one node."""
         client = self.clients[0]
         client.hang_up()
         hosts, client.around.hosts = client.around.hosts, lambda: (node.host,)
-        attempt: Attempt | None = self.do(lambda client: client.insert_row(storage_group))
+        attempt: Attempt | None = self.do(lambda client: client.insert_row(database))
         client.around.hosts = hosts
         client.hang_up()
         return attempt
 
-    def write_until_taken(self, storage_group: str) -> None:
-        """Insert a row into a storage group, as often as it is refused."""
+    def write_until_taken(self, database: str) -> None:
+        """Insert a row into a database, as often as it is refused."""
         for _ in range(20):
-            attempt = self.do(lambda client: client.insert_row(storage_group))
+            attempt = self.do(lambda client: client.insert_row(database))
             if attempt is not None and attempt.fate is Fate.ACKED:
                 return
-        raise AssertionError(f"nothing is taken for {storage_group}")
+        raise AssertionError(f"nothing is taken for {database}")
 
     @property
     def now(self):
@@ -159,8 +159,8 @@ class MovingScene(Scene):
             return "nobody knows the table"
         return self.growing.objection() or self.growing.objection_to_slots()
 
-    def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
-        return self.growing.members_of(storage_group, device)
+    def members_of(self, database: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
+        return self.growing.members_of(database, device)
 
     @property
     def table(self) -> PartitionTable | None:
@@ -168,15 +168,15 @@ class MovingScene(Scene):
         roster = self.growing.roster()
         return None if roster is None else roster.table
 
-    def owner(self, storage_group: str) -> GroupId:
-        """The data group that owns a storage group."""
+    def owner(self, database: str) -> GroupId:
+        """The data group that owns a database."""
         table = self.table
         assert table is not None
-        return GroupId(table.header_of(slot_of(storage_group)))
+        return GroupId(table.header_of(slot_of(database)))
 
     def owners(self) -> dict[str, GroupId]:
-        """The data group of each storage group."""
-        return {path: self.owner(path) for path in self.space.storage_groups}
+        """The data group of each database."""
+        return {path: self.owner(path) for path in self.space.databases}
 
     def is_known(self, node: SimNode) -> bool:
         """True once the node stands on the ring."""
@@ -194,7 +194,7 @@ class MovingScene(Scene):
 
 def fault_of_blocks(seed: int) -> str | None:
     """What is wrong after clients wrote rows of many devices while slots moved to a new node."""
-    scene = MovingScene(seed=f"blocks/{seed}", clients=2, storage_groups=12).boot()
+    scene = MovingScene(seed=f"blocks/{seed}", clients=2, databases=12).boot()
     scene.write_everywhere()
     is_over = False
 

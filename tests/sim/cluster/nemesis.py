@@ -26,7 +26,7 @@ class Victim(Protocol):
         """End the process at once."""
 
     def start(self) -> None:
-        """Start the process from its folder; nothing for one that runs."""
+        """Start the process from its directory; nothing for one that runs."""
 
     def stop_politely(self) -> None:
         """What SIGTERM does."""

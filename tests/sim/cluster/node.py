@@ -188,7 +188,7 @@ class SimNode:
         """Its next start asks to be added to the cluster."""
         self.may_be_removed = False
         self.is_removed = False
-        """It knows that it was removed: its folder is never started again."""
+        """It knows that it was removed: its directory is never started again."""
         self._starts_again = False
         self.damaged: set[str] = set()
         self.may_fail = 0
@@ -367,7 +367,7 @@ class SimNode:
             return
         self.run(process.node.live(), self._live_ended)
         self.run(process.node.look_after_files(), self._work_ended)
-        self.run(process.node.roll_up(), self._work_ended)
+        self.run(process.node.compute_windows(), self._work_ended)
         if self.moves is not None:
             self.run(process.node.move_slots(), self._work_ended)
         self.wake()

@@ -35,7 +35,7 @@ class Scene(World):
                 log_keep_entries=1_000,
                 memtable_limit_bytes=1 << 20,
                 segment_max_bytes=1 << 20,
-                storage_groups=4,
+                databases=4,
                 series=1,
                 times=4,
                 write_deadline_ms=2_000,
@@ -54,7 +54,7 @@ class Scene(World):
         """Start all nodes and wait until they serve."""
         for node in self.nodes:
             node.start()
-        self.run_until(self._objection_to_founding, 60_000, "the cluster is not founded")
+        self.run_until(self._objection_to_bootstrap, 60_000, "the cluster is not bootstrapped")
         self.settle()
         return self
 
@@ -88,8 +88,8 @@ class Scene(World):
         return attempt
 
     def write_everywhere(self) -> None:
-        """Insert a row into every storage group."""
-        for group in self.space.storage_groups:
+        """Insert a row into every database."""
+        for group in self.space.databases:
             for _ in range(20):
                 attempt = self.do(lambda client, group=group: client.insert_row(group))
                 if attempt is not None and attempt.fate is Fate.ACKED:

@@ -18,8 +18,8 @@ class SpreadScene(MovingScene):
     """The database begins in one group, with a point for each device."""
 
     def __init__(self, nodes: int = 3, seed: str = "spread", **knobs: Any) -> None:
-        super().__init__(nodes, seed, **{"storage_groups": 1, "devices": 9, "clients": 2, **knobs})
-        (self.database,) = self.space.storage_groups
+        super().__init__(nodes, seed, **{"databases": 1, "devices": 9, "clients": 2, **knobs})
+        (self.database,) = self.space.databases
 
     def begin(self) -> "SpreadScene":
         self.boot()

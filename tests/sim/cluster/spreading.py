@@ -111,7 +111,7 @@ def _with_devices(seed: str, knobs: Knobs) -> Knobs:
     return replace(
         knobs,
         replica_num=random.choice([knobs.replica_num, min(knobs.replica_num, 2)]),
-        storage_groups=min(knobs.storage_groups, 2),
+        databases=min(knobs.databases, 2),
         series=min(knobs.series, 2),
         devices=random.choice([3, 6]),
     )
@@ -137,7 +137,7 @@ class BucketWorld(MovingWorld):
         if not supports(state.format, Feature.SPREAD_DATABASES) or random.random() < 1 / 8:
             super()._begin_change(random)
             return
-        database = random.choice(self.space.storage_groups)
+        database = random.choice(self.space.databases)
         limit = random.choice([2, ALL_GROUPS]) if state.placement.limits.get(database, 1) == 1 else 1
         self._spread(random.choice([node for node in self.healthy if node.is_alive]), database, limit)
 
@@ -195,15 +195,15 @@ class SpreadWorld(BucketWorld):
 
     def fight(self) -> None:
         self._is_fighting = True
-        founders = list(self.nodes)
-        usual_ms = founders[0].longest_job_ms
-        for node in founders:  # Slow cuts are still running when a move wants its files.
+        initial_members = list(self.nodes)
+        usual_ms = initial_members[0].longest_job_ms
+        for node in initial_members:  # Slow cuts are still running when a move wants its files.
             node.longest_job_ms = self._orders.choice([usual_ms, self.short_ms // 2])
         self._alter_soon()
         self.dropper.client.run(self._drop_and_create(), self._client_done)
         self._busy_clients += 1
         super().fight()
-        for node in founders:
+        for node in initial_members:
             node.longest_job_ms = usual_ms
         self._is_fighting = False
 
@@ -223,7 +223,7 @@ class SpreadWorld(BucketWorld):
         self._alters_left -= 1
         self._alter_soon()
         node, limit = self._orders.choice(self.nodes), self._orders.choice(LIMITS)
-        database = self._orders.choice((*self.space.storage_groups * 2, self.dropper.database))
+        database = self._orders.choice((*self.space.databases * 2, self.dropper.database))
         self._spread(node, database, limit)
 
     def _grow(self, nemesis: Nemesis) -> Ending:
@@ -274,7 +274,7 @@ class SpreadWorld(BucketWorld):
         for node in (node for node in self.nodes if node.is_alive and self._has_generations()):
             state = node.node.cluster.state
             stores = [member.store for member in node.node.groups]
-            held = {(path, store.generation_of(path)) for store in stores for path in store.storage_groups()}
+            held = {(path, store.generation_of(path)) for store in stores for path in store.databases()}
             if dead := [*state.generations.purges, *(one for one in held if state.generation_of(one[0]) != one[1])]:
                 self.violated(f"23: {node.place} still has the dropped databases {sorted(dead)}")
         for group in (group for group, found in contents.items() if len(found) > 1):

@@ -209,9 +209,9 @@ class Watch:
 
     def _group(self, member: RaftMember) -> GroupWatch:
         watch = self.groups[member.group]
-        if member.group != META_GROUP and watch.ledger.founding is None:
+        if member.group != META_GROUP and watch.ledger.bootstrap is None:
             log = member.raft.log
-            watch.ledger = Ledger(base=log.snapshot, founding=log.membership_at(log.snapshot.index))
+            watch.ledger = Ledger(base=log.snapshot, bootstrap=log.membership_at(log.snapshot.index))
         return watch
 
     @staticmethod

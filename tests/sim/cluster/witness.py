@@ -46,7 +46,7 @@ class Witness:
 
     space: Space
     oracle: Oracle
-    founding: PartitionTable
+    bootstrap: PartitionTable
     """Which group held which slots at first; where they went from there, the logs say."""
     generations: Mapping[str, int]
     """The databases of format 5, according to the meta log. Those of `space` are never dropped."""
@@ -63,8 +63,8 @@ class Witness:
         """Take in all logs."""
         logs = {group: iter(groups[group].entries()) for group in sorted(groups) if group != META_GROUP}
         for group in logs:
-            known = group in self.founding.identifiers
-            self.slots[group] = GroupSlots.founded(self.founding.slots_of(NodeId(group)) if known else ())
+            known = group in self.bootstrap.identifiers
+            self.slots[group] = GroupSlots.bootstrapped(self.bootstrap.slots_of(NodeId(group)) if known else ())
         waiting: dict[GroupId, tuple[Entry, int]] = {}
         fenced: set[int] = set()
         while logs:
@@ -109,19 +109,19 @@ class Witness:
 
     def _serves(self, group: GroupId, series: str, named: Sequence[Slot]) -> bool:
         """True if a plan that names these slots has an effect on a series. If it names none, it needs all."""
-        slots, database = self.slots[group], self.space.storage_group_of(series)
+        slots, database = self.slots[group], self.space.database_of(series)
         own = slots.names.slots_of(database)
         needed = named if any(slot in own for slot in named) else (*named, *own)
         return all(slots.state_of(slot).is_serving for slot in needed)
 
     def _is_meant(self, group: GroupId, series: str, named: Sequence[Slot]) -> bool:
-        names, database = self.slots[group].names, self.space.storage_group_of(series)
+        names, database = self.slots[group].names, self.space.database_of(series)
         is_limited = any(slot in names.slots_of(database) for slot in named)
         return not is_limited or names.slot_of(database, series.rpartition(".")[0]) in named
 
     def _names_generations(self, generations: Sequence[int], series: Sequence[str]) -> bool:
         """True if a plan names just the generations of the databases of these series."""
-        databases = set(map(self.space.storage_group_of, series))
+        databases = set(map(self.space.database_of, series))
         return set(generations) == {self.generations[path] for path in databases if path in self.generations}
 
     def _take(self, group: GroupId, entry: Entry) -> None:
@@ -148,9 +148,9 @@ class Witness:
         cells = list(written_cells(plan, self.space))
         if not self._names_generations(generations, [series for (series, _), _ in cells]):
             return  # Its sender had not heard of the creation yet.
-        is_spanning = isinstance(plan, BlockPlan) and plan.storage_group == "root"
+        is_spanning = isinstance(plan, BlockPlan) and plan.database == "root"
         if is_spanning and not all(self._serves(group, key[0], named) for key, _ in cells):
-            return  # A block for several storage groups is written as a whole or not at all.
+            return  # A block for several databases is written as a whole or not at all.
         # Of two rows with the same time the last one counts. In a block they may be of two attempts.
         counting = dict(cells)
         for key, value in cells:

@@ -169,7 +169,7 @@ class World:
 
     def _space(self, random: Random) -> Space:
         return Space(
-            storage_groups=tuple(f"root.sg{number}" for number in random.sample(range(100), self.knobs.storage_groups)),
+            databases=tuple(f"root.sg{number}" for number in random.sample(range(100), self.knobs.databases)),
             measurements=tuple((f"s{number}", random.choice(TYPES)) for number in range(self.knobs.series)),
             times=tuple(sorted(random.sample(range(-5, 100), self.knobs.times))),
             device_names=("d", *(f"d{number}" for number in random.sample(range(100), self.knobs.devices - 1))),
@@ -237,12 +237,12 @@ class World:
         states = [node.node.cluster.state for node in self.nodes if node.is_alive]
         return max(states, key=lambda state: state.applied, default=MetaState())
 
-    def members_of(self, storage_group: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
+    def members_of(self, database: str, device: str = "") -> tuple[Node, Sequence[Node]] | None:
         """Header and members of the data group of a device, as soon as any node knows the table."""
         for node in self.nodes:
             if node.is_alive and node.node.cluster.state.table is not None:
                 table = node.node.cluster.state.table
-                header = table.header_of(table.names.slot_of(storage_group, device))
+                header = table.header_of(table.names.slot_of(database, device))
                 return table.group_of(header)[0], table.group_of(header)
         return None
 
@@ -363,7 +363,7 @@ class World:
             self.scheduler.after(
                 self._pace.randint(0, 3 * self.short_ms) * MS, lambda: self._disturb(victim, self._pace.randint(1, 20))
             )
-        self.run_until(self._objection_to_founding, 400 * self.short_ms, "the cluster is not founded")
+        self.run_until(self._objection_to_bootstrap, 400 * self.short_ms, "the cluster is not bootstrapped")
 
     def _choose_releases(self, random: Random) -> None:
         """In a third of the clusters, nodes begin with an earlier release, and are upgraded at some start."""
@@ -376,21 +376,21 @@ class World:
 
     def _disturb(self, victim: SimNode, steps: int) -> None:
         victim.crash_at_step(steps)
-        self._revive_until_founded(victim)
+        self._revive_until_bootstrapped(victim)
 
-    def _revive_until_founded(self, victim: SimNode) -> None:
+    def _revive_until_bootstrapped(self, victim: SimNode) -> None:
         """The steps of a disk may be far apart, so the crash can come long after `_disturb`."""
 
         def revive() -> None:
             if victim in self.faulty:
                 return
             victim.start()
-            if self._objection_to_founding() is not None:
-                self._revive_until_founded(victim)
+            if self._objection_to_bootstrap() is not None:
+                self._revive_until_bootstrapped(victim)
 
         self.scheduler.after(2 * self.short_ms * MS, revive)
 
-    def _objection_to_founding(self) -> str | None:
+    def _objection_to_bootstrap(self) -> str | None:
         for node in self.nodes:
             if not node.is_alive or node.node.cluster.state.table is None:
                 return f"{node.place} does not know the table"
@@ -616,7 +616,7 @@ class World:
             expected = {
                 time: witness.content[series, time] for time in self.space.times if (series, time) in witness.content
             }
-            found = self.members_of(self.space.storage_group_of(series), series.rpartition(".")[0])
+            found = self.members_of(self.space.database_of(series), series.rpartition(".")[0])
             assert found is not None
             for member in found[1]:
                 reading = await client.read_series(member.ip, series)
@@ -633,13 +633,13 @@ class World:
         return len(node.node.readers)
 
     def _witness(self) -> Witness:
-        founding = next(
-            node.node.cluster.state.founding
+        bootstrap = next(
+            node.node.cluster.state.bootstrap
             for node in self.nodes
-            if node.is_alive and node.node.cluster.state.founding
+            if node.is_alive and node.node.cluster.state.bootstrap
         )
         newest = max((node.node.cluster.state for node in self.nodes if node.is_alive), key=lambda each: each.applied)
-        witness = Witness(self.space, self.oracle, founding.table, newest.generations.living)
+        witness = Witness(self.space, self.oracle, bootstrap.table, newest.generations.living)
         witness.hear(self.watch.groups)
         return witness
 

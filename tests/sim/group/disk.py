@@ -23,7 +23,7 @@ class SimulatedDisk:
         self.membership = membership
         self.entries: list[Entry] = []
         self.mark: LeftMark | None = None
-        self.is_founded = False
+        self.is_bootstrapped = False
         self.unsynced: list[Save] = []
         self.history: History = ()
         self.commit_index: LogIndex = 0

@@ -35,7 +35,7 @@ class Knobs:
     spares: tuple[NodeId, ...]
     """Nodes that may join."""
     settings: RaftSettings
-    is_founding: bool
+    is_bootstrap: bool
     """The group begins with its seed nodes and an empty log, as the meta group does; else as a data group does."""
     knows_meta: bool
     call_timeout_ms: int
@@ -111,7 +111,7 @@ def draw_knobs(random: Random) -> Knobs:
         learners=nodes[1],
         spares=nodes[2],
         settings=settings,
-        is_founding=random.random() < 0.2,
+        is_bootstrap=random.random() < 0.2,
         knows_meta=random.random() < 0.3,
         call_timeout_ms=random.choice([settings.heartbeat_interval_ms, election_ms // 2, election_ms, 2 * election_ms]),
         sync_ms={node: random.choice([0, 0, 0, 1, 3, 20]) for node in ids},

@@ -324,8 +324,8 @@ class SimulatedNode:
             waiting = self._waiting.pop(entry.index, None)
             if waiting is not None and waiting[0] == entry.term:
                 self.world.oracle.acked(waiting[1], entry.index)
-        if not self.disk.is_founded:
-            self.disk.is_founded = True
+        if not self.disk.is_bootstrapped:
+            self.disk.is_bootstrapped = True
 
     def _refused(self, effect: Refused) -> None:
         self.world.oracle.refused += 1
@@ -340,7 +340,7 @@ class SimulatedNode:
         raft = self.raft
         assert raft is not None
         self.world.role_changed(self.node, effect)
-        if effect.role is Role.LEADER and not raft.is_founded and raft.last_id.index == 0:
+        if effect.role is Role.LEADER and not raft.is_bootstrapped and raft.last_id.index == 0:
             membership = raft.membership
             assert membership is not None
             self.deliver(Propose(Batch([]), (Payload(EntryKind.MEMBERSHIP, membership.encode()),)))

@@ -24,7 +24,7 @@ from tests.sim.invariants.view import Speech, Step, Violation
 
 MakeRaft = Callable[..., Raft]
 FIRST = EntryId(0, 1)
-"""Where a data group's founding membership stands."""
+"""Where a data group's bootstrap membership stands."""
 
 WHOLE_LOG_EVERY = 64
 """How often the walk over a whole log is made, in steps."""
@@ -54,13 +54,13 @@ class GroupWorld:
         self.on_leader: Callable[[NodeId], None] = lambda number: None
         knobs = self.knobs
         self.membership = Membership(frozenset(knobs.voters), frozenset(knobs.learners))
-        if knobs.is_founding:
+        if knobs.is_bootstrap:
             self.membership = Membership(frozenset(knobs.voters))
             self.empty_image = Image(BEFORE_FIRST, None, 0)
             self.ledger = Ledger()
         else:
             self.empty_image = Image(FIRST, self.membership, 0)
-            self.ledger = Ledger(base=FIRST, founding=self.membership)
+            self.ledger = Ledger(base=FIRST, bootstrap=self.membership)
         self.network = Network(
             self.clock,
             self.random_for("network"),
@@ -114,13 +114,13 @@ class GroupWorld:
         return max(leaders, key=lambda node: node.raft.term if node.raft is not None else 0, default=None)
 
     def make_replica(self, number: NodeId) -> SimulatedNode:
-        """Give a node a replica: the founding one, or an empty one that the leader will fill."""
+        """Give a node a replica: the bootstrap one, or an empty one that the leader will fill."""
         node = self.nodes.get(number)
         if node is None:
-            is_founder = number in self.membership.members
-            image = self.empty_image if is_founder else Image(BEFORE_FIRST, None, 0)
+            is_initial_member = number in self.membership.members
+            image = self.empty_image if is_initial_member else Image(BEFORE_FIRST, None, 0)
             disk = SimulatedDisk(snapshot=image.last, membership=image.membership)
-            disk.is_founded = not (self.knobs.is_founding and is_founder)
+            disk.is_bootstrapped = not (self.knobs.is_bootstrap and is_initial_member)
             node = self.nodes[number] = SimulatedNode(self, number, disk, Machine(image))
         self.start(number)
         return node
@@ -135,8 +135,8 @@ class GroupWorld:
             # The snapshot was installed, its point in the log was lost with the power.
             disk.snapshot, disk.membership, disk.entries = image.last, image.membership, []
             log = disk.read_log()
-        founders = (
-            self.membership.voters if self.knobs.is_founding and number in self.membership.voters else frozenset()
+        initial_members = (
+            self.membership.voters if self.knobs.is_bootstrap and number in self.membership.voters else frozenset()
         )
         raft = self._make_raft(
             me=number,
@@ -144,8 +144,8 @@ class GroupWorld:
             log=log,
             hard_state=disk.hard_state,
             draw=self._randoms["raft"].randint,
-            founders=founders if disk.mark is None else frozenset(),
-            founded=disk.is_founded,
+            initial_members=initial_members if disk.mark is None else frozenset(),
+            bootstrapped=disk.is_bootstrapped,
             mark=disk.mark,
             now_ms=self.clock.now_ms,
             stored_commit_index=max(disk.commit_index, image.last.index),

@@ -28,7 +28,7 @@ def check(world: World) -> Iterable[Violation]:
 
 
 def _is_enough(membership: Membership | None, holders: set[NodeId], index: LogIndex) -> bool:
-    """A quorum; for the founding entry everybody."""
+    """A quorum; for the bootstrap entry everybody."""
     if membership is None:
         return False
     return membership.all_voters <= holders if index == 1 else membership.has_quorum(holders)

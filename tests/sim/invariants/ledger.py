@@ -15,12 +15,12 @@ class Ledger:
     """Filled by `note_step` and `note_speech`, in the order of events, after the checks have seen the same.
 
     `committed[k]` is the entry at index `first_index + k`; a group that began with a membership of its own has that
-    as `founding`, behind `base`.
+    as `bootstrap`, behind `base`.
     """
 
-    def __init__(self, *, base: EntryId = BEFORE_FIRST, founding: Membership | None = None) -> None:
+    def __init__(self, *, base: EntryId = BEFORE_FIRST, bootstrap: Membership | None = None) -> None:
         self.base = base
-        self.founding = founding
+        self.bootstrap = bootstrap
         self.leaders: dict[Term, tuple[NodeId, int]] = {}
         self.entries: dict[tuple[Term, LogIndex], tuple[Entry, Term | None]] = {}
         """Each entry that was ever saved, with the term of the one before it."""
@@ -28,7 +28,7 @@ class Ledger:
         self.committed_terms: set[Term] = set()
         self.committed_by: dict[Term, LogIndex] = {}
         """How far the leader of each term has committed."""
-        self.memberships: list[tuple[LogIndex, Membership]] = [] if founding is None else [(base.index, founding)]
+        self.memberships: list[tuple[LogIndex, Membership]] = [] if bootstrap is None else [(base.index, bootstrap)]
         """The committed ones, oldest first."""
         self.known_commits: dict[NodeId, LogIndex] = {}
         """How far each member knew the log to be committed behind its last step."""

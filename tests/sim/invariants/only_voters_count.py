@@ -16,5 +16,5 @@ def check(world: World) -> Iterable[Violation]:
         yield Violation(
             17, f"node {step.node} leads term {step.raft.term} with votes of {sorted(granted)} in {membership}"
         )
-    elif not step.raft.is_founded and not membership.all_voters <= granted:
-        yield Violation(17, f"node {step.node} leads an unfounded group with votes of {sorted(granted)} only")
+    elif not step.raft.is_bootstrapped and not membership.all_voters <= granted:
+        yield Violation(17, f"node {step.node} leads a group without a bootstrap with votes of {sorted(granted)} only")

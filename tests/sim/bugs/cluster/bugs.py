@@ -11,7 +11,7 @@ import numpy as np
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
-from iotdb_cluster.datagroup.flushing import Sealer
+from iotdb_cluster.datagroup.flushing import Flusher
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import OutcomeUnknown
@@ -26,7 +26,7 @@ from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, ProposalBatch, WaitingProposals
 from iotdb_cluster.timeseries.jobs.choice import Choice, _Candidates
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob
-from iotdb_cluster.timeseries.jobs.flush import SealJob
+from iotdb_cluster.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, DeletionList
 from iotdb_cluster.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
@@ -166,7 +166,7 @@ def a_block_overtakes_the_rows_that_wait(original: Any) -> Any:
 
 
 @bug(MergedOrder, "_sort", budget=40)
-def the_first_of_equal_times_is_sealed(original: Any) -> Any:
+def the_first_of_equal_times_is_flushed(original: Any) -> Any:
     """Of two values for one time the older one comes into the file."""
 
     def sort(self: MergedOrder, codes: Any, times: Any) -> None:
@@ -214,12 +214,12 @@ def read_before_the_index_is_applied(original: Any) -> Any:
 # ---- files ----
 
 
-@bug(GroupStore, "begin_seal", budget=40)
-def seal_claims_more_than_it_covers(original: Any) -> Any:
+@bug(GroupStore, "begin_flush", budget=40)
+def flush_claims_more_than_it_covers(original: Any) -> Any:
     """The files say that they hold what was applied while they were written."""
 
-    def begin_seal(self: GroupStore, covered: EntryId, context: bytes) -> SealJob:
-        job: SealJob = original(self, covered, context)
+    def begin_flush(self: GroupStore, covered: EntryId, context: bytes) -> FlushJob:
+        job: FlushJob = original(self, covered, context)
         work = job._work
 
         def work_with_a_claim() -> None:
@@ -229,15 +229,15 @@ def seal_claims_more_than_it_covers(original: Any) -> Any:
         job._work = work_with_a_claim  # type: ignore[method-assign]
         return job
 
-    return begin_seal
+    return begin_flush
 
 
 @bug(_Candidates, "_choice", budget=40)
 def merge_skips_a_version(original: Any) -> Any:
     """Old points get a version above that of the file which has replaced them."""
 
-    def choice(self: _Candidates, seals: Sequence[Any]) -> Choice:
-        found: Choice = original(self, [seals[0], seals[-1]] if len(seals) > 2 else seals)
+    def choice(self: _Candidates, flushes: Sequence[Any]) -> Choice:
+        found: Choice = original(self, [flushes[0], flushes[-1]] if len(flushes) > 2 else flushes)
         return found
 
     return choice
@@ -268,11 +268,11 @@ def replay_starts_too_late(original: Any) -> Any:
     return apply_entry
 
 
-@bug(SealJob, "_work", budget=40)
-def seal_forgets_the_deletions(original: Any) -> Any:
-    """Points that were sealed before they were deleted come back with a restart."""
+@bug(FlushJob, "_work", budget=40)
+def flush_forgets_the_deletions(original: Any) -> Any:
+    """Points that were flushed before they were deleted come back with a restart."""
 
-    def work(self: SealJob) -> None:
+    def work(self: FlushJob) -> None:
         self._task.base = replace(self._task.base, deletions=())
         original(self)
 
@@ -290,8 +290,8 @@ def snapshot_forgets_the_deletions(original: Any) -> Any:
 
 
 @bug(GroupStore, "_keep_needed_deletions", budget=40)
-def deletions_during_a_seal_are_lost(original: Any) -> Any:
-    """What was deleted while a seal was under way is there again when it is over."""
+def deletions_during_a_flush_are_lost(original: Any) -> Any:
+    """What was deleted while a flush was under way is there again when it is over."""
 
     def keep(self: GroupStore, manifest: Any) -> None:
         self._content.deletions = DeletionList(manifest.deletions)
@@ -300,7 +300,7 @@ def deletions_during_a_seal_are_lost(original: Any) -> Any:
 
 
 @bug(DeletionList, "add", budget=40)
-def sealed_spans_are_deleted_from_the_beginning(original: Any) -> Any:
+def flushed_spans_are_deleted_from_the_beginning(original: Any) -> Any:
     """Of a span that was deleted, files remember the end only."""
 
     def add(self: DeletionList, deletion: Deletion) -> None:
@@ -309,11 +309,11 @@ def sealed_spans_are_deleted_from_the_beginning(original: Any) -> Any:
     return add
 
 
-@bug(Sealer, "_shorten_log", budget=40)
+@bug(Flusher, "_shorten_log", budget=40)
 def log_forgets_what_no_file_holds(original: Any) -> Any:
-    """The log is shortened up to what is applied, not up to what is sealed."""
+    """The log is shortened up to what is applied, not up to what is flushed."""
 
-    def shorten(self: Sealer) -> None:
+    def shorten(self: Flusher) -> None:
         member = self._member
         if member.applied.index > member.raft.log.snapshot.index:
             member.step(Compact(member.applied.index))

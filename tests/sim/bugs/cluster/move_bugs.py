@@ -84,11 +84,11 @@ def opened_before_the_flip(original: Any) -> Any:
     return _one_step_early(original, Role.TARGET, MoveStep.INSTALL, MoveStep.OPEN)
 
 
-@bug(GroupStore, "release_storage_groups", budget=40)
+@bug(GroupStore, "release_databases", budget=40)
 def released_data_stays(original: Any) -> Any:
     """The old group's store keeps what it has given away."""
 
-    def release(self: GroupStore, entry_id: EntryId, storage_groups: Iterable[str]) -> None:
+    def release(self: GroupStore, entry_id: EntryId, databases: Iterable[str]) -> None:
         self.mark_applied(entry_id)
 
     return release

@@ -11,14 +11,14 @@ from iotdb_cluster.timeseries.store import GroupStore
 from tests.sim.bugs.group.bugs import Bug
 
 
-def released_buckets_stay(self, entry_id, storage_group, buckets):
+def released_buckets_stay(self, entry_id, database, buckets):
     """The old group keeps the series of the buckets that it has given away."""
     self.mark_applied(entry_id)
 
 
 def mixed_files_are_left_behind(files, parts, room=None):
     """A move does not wait for the cut."""
-    return {file for file, index in files if index.lies_in(parts.get(file.storage_group, frozenset()))}
+    return {file for file, index in files if index.lies_in(parts.get(file.database, frozenset()))}
 
 
 def moved_deletions_reach_all_buckets(content, buckets):
@@ -30,23 +30,23 @@ def deletes_reach_all_buckets(self, plan, named):
     """A delete also affects buckets that its sender looks for in another group."""
 
 
-def the_name_stands_for_all_buckets(states, storage_group, named):
+def the_name_stands_for_all_buckets(states, database, named):
     """The group of the name takes any row from a node that does not know that the database is spread."""
-    if storage_group is None or named:
-        check_served(states, storage_group, named)
+    if database is None or named:
+        check_served(states, database, named)
     else:
-        check_served(states, None, [slot_of(storage_group)])
+        check_served(states, None, [slot_of(database)])
 
 
 def _bug(owner, attribute, replacement, budget, also=None):
     return Bug(replacement.__name__, owner, attribute, replacement, budget, also)
 
 
-_BEFORE_THE_SEAL = _bug(store, "own_files", mixed_files_are_left_behind, 0)
+_BEFORE_THE_FLUSH = _bug(store, "own_files", mixed_files_are_left_behind, 0)
 
 BUGS = [
     _bug(GroupStore, "release_buckets", released_buckets_stay, 40),
-    _bug(store_moves, "own_files", mixed_files_are_left_behind, 60, also=_BEFORE_THE_SEAL),
+    _bug(store_moves, "own_files", mixed_files_are_left_behind, 60, also=_BEFORE_THE_FLUSH),
     _bug(store_moves, "of_buckets", moved_deletions_reach_all_buckets, 40),
 ]
 

@@ -189,7 +189,7 @@ def previous_term_is_not_compared(self: RaftLog, entry_id: EntryId) -> bool:
 def old_term_is_committed_by_counting(self: Leadership) -> None:
     group = self._state
     index = min(self._quorum_index(), group.durable_index)
-    if group.is_founded and index > group.commit_index and group.log.term_at(index) != group.term:
+    if group.is_bootstrapped and index > group.commit_index and group.log.term_at(index) != group.term:
         group.commit_to(index)
     _commit(self)
 
@@ -238,7 +238,7 @@ def read_before_an_own_term_commit(self: Leadership, token: object) -> None:
 
 @bug(GroupState, "membership", budget=60)
 def membership_takes_effect_when_committed(self: GroupState) -> Membership | None:
-    return self.committed_membership or self._founding
+    return self.committed_membership or self._bootstrap
 
 
 @bug(GroupState, "has_quorum", budget=60)
