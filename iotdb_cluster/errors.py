@@ -220,7 +220,7 @@ class ReadOnly(NoLeader):
 class SlotMoving(NoLeader):
     """The slot is not served where the request was sent: it moves, has moved, or its replicas are not made yet.
 
-    The call had no effect. `Reach.until_open` routes it again.
+    The call had no effect. `GroupClient.retry_while_moving` routes it again.
     """
 
     kind = ErrorKind.SLOT_MOVED

@@ -60,7 +60,7 @@ class Generation:
         for path, parts in self.databases.items():
             left = Counter(self.state.group_of_bucket(path, bucket) for bucket in sorted(uncovered(parts)))
             for group, count in left.items():
-                where = f" (data group {group})" * self.state.names.is_spread(path)
+                where = f" (data group {group})" * self.state.slot_map.is_spread(path)
                 found.append(f"{count} of the {BUCKETS} buckets of {path}{where}")
         return found
 
@@ -70,7 +70,7 @@ class Generation:
         Without spread databases it has version 1, so that the earlier release can restore it during an upgrade.
         """
         is_spread = any(part.buckets != ALL_BUCKETS for parts in self.databases.values() for part in parts)
-        version, databases = 2 if is_spread or self.state.names.spread else 1, dict[str, object]()
+        version, databases = 2 if is_spread or self.state.slot_map.spread else 1, dict[str, object]()
         for path, parts in self.databases.items():
             entries = [[part.node, part.content.encode().decode(), sorted(part.buckets)] for part in parts]
             databases[path] = entries[0][:2] if version == 1 else entries

@@ -171,10 +171,10 @@ class RunningCluster:
     def _served(self, offer: _Offer, path: str) -> Buckets:
         """The offer decides, because the database may have been spread or moved since `state`."""
         slots = offer.slots.served(path)
-        if (buckets := offer.slots.names.buckets_in(path, slots)) is not None:
+        if (buckets := offer.slots.slot_map.buckets_in(path, slots)) is not None:
             return buckets
         # Other groups may have rows of a new spread database before this one has heard of it.
-        return ALL_BUCKETS if slots and not self.state.names.is_spread(path) else frozenset()
+        return ALL_BUCKETS if slots and not self.state.slot_map.is_spread(path) else frozenset()
 
     def _new_offer(self, path: str, bucket: int) -> _Offer:
         group = self.state.group_of_bucket(path, bucket)

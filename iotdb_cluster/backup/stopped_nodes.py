@@ -96,7 +96,7 @@ class StoppedNodes:
             raise CommandRefused(f"{directories[0]}: this node never belonged to a cluster, so it has no data")
         self._replayed: dict[_Replica, _Group | None] = {}
         self._newest = {group: each for group in sorted(self._replicas) for each in islice(self._readable(group), 1)}
-        self._names = [self.state.names, *(each.slots.states.names for each in self._newest.values())]
+        self._names = [self.state.slot_map, *(each.slots.states.slot_map for each in self._newest.values())]
         held = [each for group in self._newest.values() for each in group.manifest.databases]
         logs = [replica.log for replicas in self._replicas.values() for replica in replicas]
         self.state = with_databases_of_groups(self.state, held, logs, say)
@@ -110,7 +110,7 @@ class StoppedNodes:
                 regions.setdefault(max(holders)[1], set()).add(bucket)
         parts: list[OfferedPart] = []
         for group, region in regions.items():
-            is_known = self.state.names.is_spread(path) or len(region) == BUCKETS
+            is_known = self.state.slot_map.is_spread(path) or len(region) == BUCKETS
             if is_known and any(self.state.group_of_bucket(path, bucket) != group for bucket in region):
                 self._say(f"{path} was moving, or had moved, to other nodes. It lacks what was written there")
             for each in self._readable(group):
@@ -130,8 +130,8 @@ class StoppedNodes:
     def _ranks(self, replica: _Group, path: str) -> dict[int, Rank]:
         """The buckets of a database that a replica holds, and how far their moves have come there."""
         slots, is_spread = replica.slots.states, any(each.is_spread(path) for each in self._names)
-        states = [slots.state_of(slot) for slot in slots.names.slots_of(path)]
-        if slots.names.is_spread(path):
+        states = [slots.state_of(slot) for slot in slots.slot_map.slots_of(path)]
+        if slots.slot_map.is_spread(path):
             return {bucket: state.rank for bucket, state in enumerate(states) if state.is_held}
         # It stopped before the database was spread. So it has the oldest points of all buckets, or nothing at all.
         if not states[0].is_held or (is_spread and not move_content_of(replica.manifest, [path]).databases):

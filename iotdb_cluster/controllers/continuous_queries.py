@@ -24,7 +24,7 @@ from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import CURRENT
@@ -65,12 +65,17 @@ def lag_seconds(continuous_query: ContinuousQuery, precision: Precision, now: in
 
 class ContinuousQueryController:
     def __init__(
-        self, context: Context, cluster: ClusterView, groups: DataGroups, reach: Reach, agreed_clock: AgreedClock
+        self,
+        context: Context,
+        cluster: ClusterView,
+        groups: DataGroups,
+        group_client: GroupClient,
+        agreed_clock: AgreedClock,
     ) -> None:
         self._context = context
         self._cluster = cluster
         self._groups = groups
-        self._reach = reach
+        self._group_client = group_client
         self._agreed_clock = agreed_clock
 
     async def run(self, compute: Compute, end: Pending[None]) -> None:
@@ -113,7 +118,7 @@ class ContinuousQueryController:
             if number and all(span.first >= due_end for span in (*taken, *waiting)):
                 return
             if taken:
-                await self._reach.one(META_GROUP, continuous_query_plan(PointsChanged(path, taken)), deadline())
+                await self._group_client.one(META_GROUP, continuous_query_plan(PointsChanged(path, taken)), deadline())
             take = of_generations(state.named_generation(path), encode_plan(TakeChangesPlan(path, number)))
             if await member.execute([in_slots(member.slots.states.served(path), take)], deadline()) != [None]:
                 return  # The database moves, or was dropped.
@@ -134,7 +139,7 @@ class ContinuousQueryController:
         has_progress = continuous_query.backlog.after_step(until, takes=takes).taken != continuous_query.backlog.taken
         if has_progress or error != continuous_query.error or (takes and continuous_query.backlog.waiting):
             step = ContinuousQueryAdvanced(*continuous_query.step, until, takes, error)
-            await self._reach.one(META_GROUP, continuous_query_plan(step), self._context.write_deadline())
+            await self._group_client.one(META_GROUP, continuous_query_plan(step), self._context.write_deadline())
         return has_progress
 
     async def _compute_oldest(self, continuous_query: ContinuousQuery, compute: Compute) -> tuple[int, bool, str]:

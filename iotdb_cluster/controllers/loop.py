@@ -20,7 +20,7 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.metagroup.placement import Measured, placement_payload
+from iotdb_cluster.metagroup.placement import SizeReport, placement_payload
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.payloads.roster import report_payload
@@ -95,7 +95,7 @@ class ControlLoop:
             return
         for member in self._groups:
             if member.raft.is_leader and member.raft.has_committed_own_term and (sizes := changed_sizes(state, member)):
-                self._reports.report((member.group, "sizes"), placement_payload(Measured(sizes)), now_ms)
+                self._reports.report((member.group, "sizes"), placement_payload(SizeReport(sizes)), now_ms)
 
     def _check_groups(self, now_ms: int) -> None:
         """Replicas first, then for each group that this node leads: members, leadership, moves."""

@@ -101,7 +101,7 @@ class PurgeController:
     def _check_purges(self, state: MetaState, now_ms: int) -> None:
         generations, table = state.generations, self._cluster.ready_table()
         self._applied = {(group, dropped) for group, dropped in self._applied if dropped in generations.purges}
-        due = generations.due_purges(table.names, state.moves)
+        due = generations.due_purges(table.slot_map, state.moves)
         for member in self._led_groups():
             group = member.group
             awaited = [dropped for dropped in due if group in generations.awaited_groups(dropped, table)]

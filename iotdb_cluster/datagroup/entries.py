@@ -73,7 +73,7 @@ def apply_change(store: GroupStore, slots: HeldSlots, entry_id: EntryId, change:
         _apply_step(store, slots, entry_id, change)
     elif isinstance(change, Adoption):
         # A DROP that was cut short may have left devices here, which now belong to other groups.
-        new = [slot for path in slots.adopt(change) for slot in slots.states.names.slots_of(path)]
+        new = [slot for path in slots.adopt(change) for slot in slots.states.slot_map.slots_of(path)]
         _release(store, slots, entry_id, [slot for slot in new if not slots.states.state_of(slot).is_held])
     elif isinstance(change, CloseFile):
         store.close_file(entry_id, change.database)
@@ -92,7 +92,7 @@ def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: Gr
     changed = slots.apply(step)
     if step.kind is MoveStep.INSTALL and changed:
         content = installed_content(step, slots.states, changed)
-        store.install_move(entry_id, step.move, content, slots.states.names.spread)
+        store.install_move(entry_id, step.move, content, slots.states.slot_map.spread)
     if step.kind in DROPPED_AFTER:
         _release(store, slots, entry_id, changed)
     if step.kind in (MoveStep.OPEN, MoveStep.DISCARD):
@@ -102,7 +102,7 @@ def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: Gr
 def installed_content(step: GroupStep, slots: GroupSlots, changed: Collection[Slot]) -> MoveContent:
     """The databases of an install entry in the slots that it has changed."""
     content, wanted = MoveContent.decode(step.content), set(changed)
-    moved = [group for group in content.databases if not wanted.isdisjoint(slots.names.slots_of(group.path))]
+    moved = [group for group in content.databases if not wanted.isdisjoint(slots.slot_map.slots_of(group.path))]
     return replace(content, databases=tuple(moved))
 
 

@@ -15,7 +15,7 @@ from iotdb_cluster.raft.events import Compact, Event
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.jobs.flush import FlushJob, Job
-from iotdb_cluster.types.buckets import Cut
+from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
 
 AWAITED_FACTOR = 10
@@ -63,14 +63,14 @@ class Flusher:
         sender: snapshots.SnapshotSender,
         is_fence_up: Callable[[], bool],
         cluster_format: Callable[[], int],
-        cuts: Callable[[GroupId], Mapping[str, Cut]],
+        splits: Callable[[GroupId], Mapping[str, BucketSplit]],
     ) -> None:
         """`is_fence_up` returns True while writers wait behind a fence. Then the flush that they need comes first."""
         self._member = member
         self._sender = sender
         self._is_fence_up = is_fence_up
         self._cluster_format = cluster_format
-        self._cuts = cuts
+        self._splits = splits
         self._job: Job | None = None
         self._is_requested = False
         self._is_in_step = True
@@ -103,9 +103,9 @@ class Flusher:
         member = self._member
         settings, store = member.context.settings, member.store
         self._may_fold |= store.use_format(self._cluster_format())
-        self._may_compact |= store.use_cuts(self._cuts(member.group))
-        # A file that was too large to be cut may fit now.
-        self._may_compact |= store.needs_cut and member.room.spare_bytes() > self._checked_room
+        self._may_compact |= store.use_splits(self._splits(member.group))
+        # A file that was too large to be split may fit now.
+        self._may_compact |= store.needs_split and member.room.spare_bytes() > self._checked_room
         log_bytes = member.raft.log.bytes_behind(store.covered.index)
         too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
         # The log also holds the points in memory. They alone must not cause a flush before memory is full.
@@ -129,21 +129,21 @@ class Flusher:
             # A follower may still pull the files that an install in the log names, so they must not be merged.
             if not member.installs:
                 self._compact()
-        elif self._may_compact and store.has_cuts and member.moves.has_fence:
+        elif self._may_compact and store.has_splits and member.moves.has_fence:
             # The move waits for these files, so they cannot wait for its end.
-            cut = store.begin_compaction(self._check_room(), only_cuts=True)
-            self._may_compact = cut is not None
-            if cut is not None:
-                self.run(cut, lambda: self._finish(cut))
+            split = store.begin_compaction(self._check_room(), only_splits=True)
+            self._may_compact = split is not None
+            if split is not None:
+                self.run(split, lambda: self._finish(split))
 
     def _has_time_to_flush(self) -> bool:
-        """False while writers wait behind a fence, unless that fence is here and its move waits for a cut.
+        """False while writers wait behind a fence, unless that fence is here and its move waits for a split.
 
-        The cut may need a flush that was put off. A move takes the files of the manifest, but compaction skips a
+        The split may need a flush that was put off. A move takes the files of the manifest, but compaction skips a
         database that was dropped, or got files by an install, since the last flush.
         """
         member = self._member
-        return not self._is_fence_up() or (member.store.needs_cut and member.moves.has_fence)
+        return not self._is_fence_up() or (member.store.needs_split and member.moves.has_fence)
 
     def _check_room(self) -> int:
         """Return the bytes that a compaction may use, and remember them."""

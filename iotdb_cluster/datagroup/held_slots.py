@@ -50,7 +50,7 @@ class HeldSlots:
         """Take the slots from a manifest."""
         self.states = slots_in(context)
         has_moved = any(state.step for state in self.states.known.values())
-        self.is_untouched = not has_moved and not self.states.names.spread
+        self.is_untouched = not has_moved and not self.states.slot_map.spread
 
     def apply(self, step: GroupStep) -> tuple[Slot, ...]:
         """Apply a step of a move and return the slots that it changed."""
@@ -60,15 +60,15 @@ class HeldSlots:
 
     def adopt(self, adoption: Adoption) -> tuple[str, ...]:
         """Apply an adoption, and return the databases that are spread here from now on."""
-        known, self.states = len(self.states.names.spread), self.states.after_adoption(adoption)
-        self.is_untouched = self.is_untouched and not self.states.names.spread
-        return self.states.names.spread[known:]
+        known, self.states = len(self.states.slot_map.spread), self.states.after_adoption(adoption)
+        self.is_untouched = self.is_untouched and not self.states.slot_map.spread
+        return self.states.slot_map.spread[known:]
 
     def in_slots(self, slots: Iterable[Slot]) -> dict[str, Buckets | None]:
         """The databases here that have some of these slots. Spread ones come with those buckets."""
-        wanted, names = set(slots), self.states.names
-        found = (path for path in self._databases() if not wanted.isdisjoint(names.slots_of(path)))
-        return {path: names.buckets_in(path, wanted) for path in found}
+        wanted, slot_map = set(slots), self.states.slot_map
+        found = (path for path in self._databases() if not wanted.isdisjoint(slot_map.slots_of(path)))
+        return {path: slot_map.buckets_in(path, wanted) for path in found}
 
     def check(self, plan: Plan, named: Sequence[Slot] = ()) -> None:
         """Raise `SlotMoving` if a plan needs a slot that is not served. The plan then has no effect."""
@@ -108,7 +108,7 @@ class HeldSlots:
         path = self.owner(plan.path) if named and isinstance(plan, DeletePlan | DeleteTimeseriesPlan) else None
         if path is None or set(named).issuperset(self.states.held(path)):
             return None
-        return self.states.names.buckets_in(path, named)
+        return self.states.slot_map.buckets_in(path, named)
 
     def check_database(self, path: str, named: Sequence[Slot] = ()) -> None:
         check_served(self.states, path, named)
@@ -133,7 +133,7 @@ def check_served(states: GroupSlots, database: str | None, named: Sequence[Slot]
 
     A plan that names no slot of a spread database needs all of them, because its sender knows of no buckets.
     """
-    slots = named if database is None else states.names.slots_of(database)
+    slots = named if database is None else states.slot_map.slots_of(database)
     if database is not None and named:
         at = bisect_left(named, slots[0])
         slots = () if at < len(named) and named[at] in slots else slots

@@ -45,7 +45,7 @@ from iotdb_cluster.timeseries.jobs.flush import Job
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.types.buckets import Cut
+from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.generations import Generation
@@ -71,7 +71,7 @@ class NodeHooks:
     generation_of: Callable[[str], Generation | None]
     """Returns the generation of a database there, or None if it does not exist."""
     slot_map: Callable[[], SlotMap]
-    cuts: Callable[[GroupId], Mapping[str, Cut]]
+    splits: Callable[[GroupId], Mapping[str, BucketSplit]]
     """How a group must divide its files for the planned moves."""
     meta_catch_up: Callable[[Deadline], Awaitable[None]]
     install_wanted: Callable[[GroupId, GroupStep], None]
@@ -118,7 +118,7 @@ class DataGroupMember(RaftMember):
         self._offering = Lock()
         self.installs = LoggedInstalls(raft.log)
         self.room = DiskRoom(context, self.group)
-        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, self._format, hooks.cuts)
+        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, self._format, hooks.splits)
         self.moves = GroupMoveState(
             self,
             self.slots,
@@ -207,7 +207,7 @@ class DataGroupMember(RaftMember):
 
     def _propose_creation(self, databases: Mapping[str, Generation], term: Term, proposal: Proposal) -> None:
         gone = sorted(path for path, created in databases.items() if self._hooks.generation_of(path) != created)
-        spread, adopted = self._hooks.slot_map().is_spread, self.slots.states.names.is_spread
+        spread, adopted = self._hooks.slot_map().is_spread, self.slots.states.slot_map.is_spread
         if any(spread(path) and not adopted(path) for path in databases):
             # The plan may come from a node that took the slot of the name for the place of all devices.
             proposal.pending.fail(NotLeader("a new database is being spread; the call had no effect", self.raft.leader))
@@ -260,7 +260,7 @@ class DataGroupMember(RaftMember):
 
     def _format(self) -> int:
         """The format of the cluster. An adoption or a generation proves a format, even if the meta log lags here."""
-        proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.names.spread else 0
+        proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.slot_map.spread else 0
         if self.store.has_generations:
             proven = Feature.DATABASE_GENERATIONS.first_format
         return max(self._hooks.cluster_format(), proven)
@@ -391,7 +391,7 @@ class DataGroupMember(RaftMember):
             raise UnknownGroup(f"the buckets of move {number} are not here yet")
         if fenced and not self.slots.in_slots(slots):
             return MoveContent(self.applied), ()
-        self.store.check_cut(self.slots.in_slots(slots))
+        self.store.check_split(self.slots.in_slots(slots))
         if fenced:
             await self.flushing.flush_up_to(self.moves.fence_index(number), deadline)
         elif self.store.memory_bytes >= MOVE_FLUSH_BYTES:

@@ -20,8 +20,8 @@ RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b
 class ContinuousQuery(NamedTuple):
     """A continuous query. `reads` and `writes` are patterns that match at least its sources and its targets.
 
-    A changed point also affects the windows that begin up to `reach` earlier. The backlog always has a span without an
-    end: the windows that were never computed.
+    A changed point also affects the windows that begin up to `group_client` earlier. The backlog always has a span
+    without an end: the windows that were never computed.
     """
 
     name: str
@@ -30,7 +30,7 @@ class ContinuousQuery(NamedTuple):
     identity: bytes
     time_zone: str
     created: int
-    reach: int
+    group_client: int
     reads: tuple[str, ...]
     writes: tuple[str, ...]
     backlog: Backlog = Backlog(taken=(ALL_TIMES,))
@@ -51,17 +51,19 @@ class ContinuousQuery(NamedTuple):
 
     def encode(self) -> bytes:
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
-        patterns = i64(self.created) + i64(self.reach) + each(self.reads, text) + each(self.writes, text)
+        patterns = i64(self.created) + i64(self.group_client) + each(self.reads, text) + each(self.writes, text)
         number, taken, waiting = self.backlog
         return head + patterns + i64(number) + _spans(taken) + _spans(waiting) + text(self.error)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "ContinuousQuery":
         name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
-        time_zone, created, reach = reader.text(), reader.i64(), reader.i64()
+        time_zone, created, group_client = reader.text(), reader.i64(), reader.i64()
         reads, writes = reader.each(reader.text, 4), reader.each(reader.text, 4)
         backlog = Backlog(reader.i64(), _read_spans(reader), _read_spans(reader))
-        return cls(name, statement, user, identity, time_zone, created, reach, reads, writes, backlog, reader.text())
+        return cls(
+            name, statement, user, identity, time_zone, created, group_client, reads, writes, backlog, reader.text()
+        )
 
 
 class RulesAdded(NamedTuple):
@@ -146,7 +148,9 @@ class ContinuousQueries(NamedTuple):
                     raise NoSuchRollup(f"CQ {name} doesn't exist: SHOW CONTINUOUS QUERIES lists the names")
             case PointsChanged(database, spans):
                 for query in (query for query in self.queries if query.watches(database)):
-                    wider = [span._replace(first=max(ALL_TIMES.first, span.first - query.reach)) for span in spans]
+                    wider = [
+                        span._replace(first=max(ALL_TIMES.first, span.first - query.group_client)) for span in spans
+                    ]
                     queries[query.name] = query._replace(backlog=query.backlog.with_changes(wider))
             case ContinuousQueryAdvanced(name, created, number, until, takes, error):
                 known = queries.get(name)

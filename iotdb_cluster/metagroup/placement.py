@@ -28,18 +28,18 @@ class Spread(NamedTuple):
     is_for_new: bool
 
 
-class Measured(NamedTuple):
+class SizeReport(NamedTuple):
     """The sizes of the slots that one group serves."""
 
     sizes: Sizes
 
 
-class Planned(NamedTuple):
+class PlacementPlan(NamedTuple):
     round: int
     wanted: Mapping[Slot, NodeId]
 
 
-PlacementStep = Spread | Measured | Planned
+PlacementStep = Spread | SizeReport | PlacementPlan
 
 
 def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -> tuple[PartitionTable, Placement]:
@@ -66,9 +66,9 @@ def placement_payload(step: PlacementStep) -> Payload:
     match step:
         case Spread(database, limit, is_for_new):
             body = b"\1" + text(database) + i32(limit) + bytes((is_for_new,))
-        case Measured(sizes):
+        case SizeReport(sizes):
             body = b"\2" + _sizes(sizes)
-        case Planned(number, wanted):
+        case PlacementPlan(number, wanted):
             body = b"\3" + i64(number) + pairs(sorted(wanted.items()))
     return Payload(EntryKind.SPREAD, body)
 
@@ -78,9 +78,9 @@ def read_placement_step(reader: PayloadReader) -> PlacementStep:
         case 1:
             return Spread(reader.text(), reader.i32(), reader.boolean())
         case 2:
-            return Measured(_read_sizes(reader))
+            return SizeReport(_read_sizes(reader))
         case 3:
-            return Planned(reader.i64(), _read_owners(reader))
+            return PlacementPlan(reader.i64(), _read_owners(reader))
         case number:
             raise MalformedInput(f"{number} is not a step of a SPREAD entry")
 
@@ -99,7 +99,7 @@ def read_placement(reader: PayloadReader, table: PartitionTable) -> tuple[Partit
     fits = names.slot_count == max(SLOT_COUNT, len(slots)) and all(slot in slots for slot in wanted)
     if not fits or due - {ROOT, *limits} or min(limits.values(), default=0) < 0:
         raise MalformedInput("the placement of slots does not fit the partition table")
-    return replace(table, names=names), Placement(limits, sizes, wanted, due, reader.i64())
+    return replace(table, slot_map=names), Placement(limits, sizes, wanted, due, reader.i64())
 
 
 def _sizes(sizes: Sizes) -> bytes:

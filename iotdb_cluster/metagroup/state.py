@@ -49,8 +49,8 @@ from iotdb_cluster.metagroup.entries import (
 from iotdb_cluster.metagroup.generations import Dropped, Generations, Purged
 from iotdb_cluster.metagroup.moves import after_intent, after_progress
 from iotdb_cluster.metagroup.placement import (
-    Measured,
-    Planned,
+    PlacementPlan,
+    SizeReport,
     Spread,
     after_spread,
     encode_placement,
@@ -66,7 +66,7 @@ from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, encode_book
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
-from iotdb_cluster.types.buckets import Cut
+from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import (
     FIRST_RELEASES,
@@ -147,13 +147,13 @@ class MetaState:
         return None if self.roster is None else self.roster.table
 
     @property
-    def names(self) -> SlotMap:
-        return SlotMap() if self.roster is None else self.roster.table.names
+    def slot_map(self) -> SlotMap:
+        return SlotMap() if self.roster is None else self.roster.table.slot_map
 
     @cached_property
-    def cuts(self) -> dict[GroupId, dict[str, Cut]]:
+    def splits(self) -> dict[GroupId, dict[str, BucketSplit]]:
         """How each data group must divide its files for the planned moves."""
-        return self.placement.cuts(self.table, self.moves) if self.table and self.placement.limits else {}
+        return self.placement.splits(self.table, self.moves) if self.table and self.placement.limits else {}
 
     @property
     def tombstones(self) -> frozenset[NodeId]:
@@ -220,7 +220,7 @@ class MetaState:
     def group_of_bucket(self, database: str, bucket: int) -> GroupId:
         """The group of some devices of a database, whether it is spread or not."""
         assert self.table is not None, "only a bootstrapped cluster has databases"
-        slots = self.names.slots_of(database)
+        slots = self.slot_map.slots_of(database)
         return GroupId(self.table.header_of(slots[bucket % len(slots)]))
 
     # -- applying ----------------------------------------------------------------------------------------------------
@@ -288,10 +288,10 @@ class MetaState:
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case Spread():
                 return self._after_spread(change, roster, index)
-            case Measured(sizes):
+            case SizeReport(sizes):
                 known = {path: each for path, each in sizes.items() if self.database_of(path) == path}
                 return replace(self, placement=self.placement.after_sizes(roster.table, known))
-            case Planned(number, wanted):
+            case PlacementPlan(number, wanted):
                 if not all(0 <= slot < len(roster.table.owners) and wanted[slot] in roster.staying for slot in wanted):
                     raise MetadataRefused("the plan names a slot that does not exist, or a node that does not stay")
                 return replace(self, placement=self.placement.after_plan(number, wanted))
@@ -303,7 +303,7 @@ class MetaState:
     def _check_progress(self, progress: Progress) -> None:
         """Raise `ChangeRunning` if a move must wait for a purge. Its target repeats the report."""
         record = self.moves.record(progress.move)
-        if progress.step is MetaStep.COPIED and record and self.generations.holds_up(record.move, self.names):
+        if progress.step is MetaStep.COPIED and record and self.generations.holds_up(record.move, self.slot_map):
             raise ChangeRunning(f"move {progress.move} waits until a dropped database is deleted")
 
     def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
@@ -512,7 +512,7 @@ class MetaState:
             TTLS_SECTION: bool(self.ttls) and encode_path_times(self.ttls),
             CONTINUOUS_QUERIES_SECTION: self.continuous_queries != ContinuousQueries()
             and RulesAdded(*self.continuous_queries).encode(),
-            PLACEMENT_SECTION: self.placement != Placement() and encode_placement(self.names, self.placement),
+            PLACEMENT_SECTION: self.placement != Placement() and encode_placement(self.slot_map, self.placement),
             GENERATIONS_SECTION: self.generations != Generations() and self.generations.encode(),
             TAG_KEYS_SECTION: bool(self.tag_keys.entries) and self.tag_keys.encode(),
             PRECISION_SECTION: self.precision is not Precision.MS and text(self.precision),

@@ -48,7 +48,7 @@ class ClusterView:
     def is_spread(self, path: str) -> bool:
         """True if a path lies in a spread database."""
         state = self.state
-        return state.names.is_spread(state.database_of(path) or "")
+        return state.slot_map.is_spread(state.database_of(path) or "")
 
     def group_of_database(self, database: str) -> GroupId:
         """The data group that owns the slot of a name. A spread database is not there."""

@@ -49,7 +49,7 @@ from iotdb_cluster.pending import ChangeSignal, Pending, pause
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.raft.events import ContextChanged
 from iotdb_cluster.replication.context import Context, Submit
-from iotdb_cluster.replication.group_client import LocalMember, Reach
+from iotdb_cluster.replication.group_client import GroupClient, LocalMember
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import Proposal
 from iotdb_cluster.requests.old_drop import CreationIndexes
@@ -113,7 +113,9 @@ class ClusterNode:
         self.cluster = ClusterView()
         self._creations = CreationIndexes()
         self.groups = DataGroups(runtime, store_settings.memtable_limit_bytes)
-        self.reach = Reach(self.context, self.cluster.members_of, self._local_member, self.cluster.is_leaving)
+        self.group_client = GroupClient(
+            self.context, self.cluster.members_of, self._local_member, self.cluster.is_leaving
+        )
         self.offered_files = OfferedFiles(disk, clock, settings.snapshot_timeout_ms, self.groups.note_damage)
         self.readers = Readers(clock, max_count=settings.read_open_max_count, idle_ms=lambda: settings.reader_idle_ms)
         seeds = [(seed.ip, seed.meta_port, seed.data_port) for seed in settings.seeds]
@@ -147,8 +149,8 @@ class ClusterNode:
         hooks = NodeHooks(
             database_of=lambda path: self.cluster.state.claimed_group_of(path),
             generation_of=lambda database: self.cluster.state.generation_of(database),
-            slot_map=lambda: self.cluster.state.names,
-            cuts=lambda group: self.cluster.state.cuts.get(group, {}),
+            slot_map=lambda: self.cluster.state.slot_map,
+            splits=lambda group: self.cluster.state.splits.get(group, {}),
             meta_catch_up=self.cluster.catch_up,
             install_wanted=self.copies.want_install,
             is_fence_up=lambda: self.cluster.state.moves.is_fence_up,
@@ -162,8 +164,8 @@ class ClusterNode:
 
     def parts(self) -> ClusterPorts:
         remote = RemoteFragments(self.peers)
-        node = NodeParts(self.context, self.cluster, self.groups, self.reach, self.readers, remote)
-        writes = Writes(self.context, self.cluster, self.reach)
+        node = NodeParts(self.context, self.cluster, self.groups, self.group_client, self.readers, remote)
+        writes = Writes(self.context, self.cluster, self.group_client)
         reachability = self._control.reachability
         return ClusterPorts(
             node, self, self.introductions, self.offered_files, writes, self.peers, reachability, self._creations
@@ -321,7 +323,9 @@ class ClusterNode:
     async def compute_windows(self) -> None:
         """Run continuous queries; runs beside `live`, and returns soon after `end`."""
         parts = self.parts()
-        controller = ContinuousQueryController(self.context, self.cluster, self.groups, self.reach, self._agreed_clock)
+        controller = ContinuousQueryController(
+            self.context, self.cluster, self.groups, self.group_client, self._agreed_clock
+        )
         await controller.run(
             lambda continuous_query, windows: ContinuousQueryRun(parts.node, continuous_query).compute(windows),
             self._end,
@@ -343,7 +347,7 @@ class ClusterNode:
         Writes that are in a log or on their way to a leader go on. From any thread.
         """
         self.context.is_closing = True
-        self.reach.refuse_unsent()
+        self.group_client.refuse_unsent()
 
     async def flush_before_stop(self) -> None:
         """Flush the groups for which that takes only a moment. The log has the points of the others."""
@@ -541,7 +545,7 @@ class ClusterNode:
         timeout_ms = min(self._settings.connection_time_out_ms, 4 * self._settings.election_timeout_max_ms)
         try:
             deadline = Deadline.after(self.context.clock, timeout_ms)
-            (outcome,) = await self.reach.leader(META_GROUP, (plan,), deadline)
+            (outcome,) = await self.group_client.leader(META_GROUP, (plan,), deadline)
         except RequestError as error:
             log.info("start_not_announced_yet", reason=str(error))
         else:

@@ -41,7 +41,7 @@ from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings, new_secret
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
 
@@ -140,7 +140,8 @@ class NodeProcess:
         client = client_service(ClientService(clients, node), BackupService(parts))
         current = current_codec(codec.limits)
         dialects = {
-            dialect: (current_client_service(clients, dialect), current) for dialect in (Dialect.V0_13, Dialect.V1)
+            dialect: (current_client_service(clients, dialect), current)
+            for dialect in (ClientProtocol.V0_13, ClientProtocol.V1)
         }
 
         def server(port: int, service: Service) -> ThriftServer:

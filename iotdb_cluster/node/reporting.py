@@ -109,8 +109,8 @@ def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
         left = sum(size for slot, size in placement.sizes.get(path, {}).items() if slot in moving)
         databases[path] = DatabaseReport(placement.limits.get(path, 1) or BUCKETS, sizes, left)
         group_bytes.update(sizes)
-        if table.names.is_spread(path):
-            buckets[path] = tuple(map(table.header_of, table.names.slots_of(path)))
+        if table.slot_map.is_spread(path):
+            buckets[path] = tuple(map(table.header_of, table.slot_map.slots_of(path)))
     return replace(
         report,
         blind=False,

@@ -246,7 +246,7 @@ class GroupSlots:
     """The slots of one data group according to its own log. `known` includes slots it has given away."""
 
     known: dict[Slot, SlotState] = field(default_factory=dict)
-    names: SlotMap = field(default_factory=SlotMap)
+    slot_map: SlotMap = field(default_factory=SlotMap)
     _lowest: dict[int, Rank] = field(default_factory=dict, init=False, compare=False, repr=False)
     """Cache of `lowest_rank`, by the move's number."""
 
@@ -259,18 +259,18 @@ class GroupSlots:
         return self.known.get(slot, NEVER_HELD)
 
     def held(self, database: str) -> list[Slot]:
-        return [slot for slot in self.names.slots_of(database) if self.state_of(slot).is_held]
+        return [slot for slot in self.slot_map.slots_of(database) if self.state_of(slot).is_held]
 
     def served(self, database: str) -> list[Slot]:
-        return [slot for slot in self.names.slots_of(database) if self.state_of(slot).is_serving]
+        return [slot for slot in self.slot_map.slots_of(database) if self.state_of(slot).is_serving]
 
     def after_adoption(self, adoption: Adoption) -> "GroupSlots":
         """Only databases that are new here count, so a late or repeated entry has no effect."""
-        skipped = len(self.names.spread) - adoption.first
+        skipped = len(self.slot_map.spread) - adoption.first
         if not 0 <= skipped < len(adoption.databases):
             return self
-        new = dict.fromkeys([slot for slot in adoption.slots if slot >= self.names.slot_count], HELD_SINCE_BOOTSTRAP)
-        return GroupSlots({**self.known, **new}, SlotMap(self.names.spread + adoption.databases[skipped:]))
+        new = dict.fromkeys([slot for slot in adoption.slots if slot >= self.slot_map.slot_count], HELD_SINCE_BOOTSTRAP)
+        return GroupSlots({**self.known, **new}, SlotMap(self.slot_map.spread + adoption.databases[skipped:]))
 
     @cached_property
     def runs(self) -> tuple[tuple[Slot, int, SlotState], ...]:
@@ -313,7 +313,7 @@ class GroupSlots:
                 last, state = before, before.after(step, move)
             if state is not before:
                 changed[slot] = state
-        return GroupSlots({**self.known, **changed}, self.names) if changed else self, tuple(changed)
+        return GroupSlots({**self.known, **changed}, self.slot_map) if changed else self, tuple(changed)
 
 
 def due_steps(slots: GroupSlots, book: MoveBook, group: GroupId) -> tuple[tuple[MoveStep, Move], ...]:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.partition.table import PartitionTable, balanced
-from iotdb_cluster.types.buckets import BUCKETS, Cut
+from iotdb_cluster.types.buckets import BUCKETS, BucketSplit
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 from iotdb_cluster.types.paths import ROOT
 
@@ -60,7 +60,7 @@ class Placement:
         """The first report of the buckets of a database replaces the size that it had as a whole."""
         found = dict(self.sizes)
         for database, reported in sizes.items():
-            own = table.names.slots_of(database)
+            own = table.slot_map.slots_of(database)
             if reported and all(slot in own for slot in reported):
                 found[database] = {slot: size for slot, size in found.get(database, {}).items() if slot in own}
                 found[database] = {**found[database], **reported}
@@ -88,7 +88,7 @@ class Placement:
             wanted = evened({slot: size for slot, size in whole.items() if size >= WEIGHED_BYTES}, owners, staying)
         homes = balanced(owners[: table.slot_count], staying, wanted)
         for database in sorted(self.limits if ROOT in self.due else self.due):
-            slots, sizes, home = table.names.slots_of(database), self.sizes.get(database, {}), slot_of(database)
+            slots, sizes, home = table.slot_map.slots_of(database), self.sizes.get(database, {}), slot_of(database)
             # Empty buckets are shared out, too, because new devices go there.
             least = _EMPTY_BYTES + sum(sizes.values()) // (10 * BUCKETS)
             weights = {slot: least + sizes.get(slot, 0) for slot in slots}
@@ -105,7 +105,7 @@ class Placement:
             if slot < SLOT_COUNT or not header == owners[slot] == table.header_of(slot)
         }
 
-    def cuts(self, table: PartitionTable, book: MoveBook) -> dict[GroupId, dict[str, Cut]]:
+    def splits(self, table: PartitionTable, book: MoveBook) -> dict[GroupId, dict[str, BucketSplit]]:
         """How each group must divide its files, so that every planned move can take whole ones."""
         # Headers have 32 bits and a sign, so these numbers differ from 0 and from those of moves.
         ways = {slot: header - 2**32 for slot, header in self.wanted.items() if header != table.header_of(slot)}
@@ -113,9 +113,11 @@ class Placement:
         found: dict[GroupId, dict[str, list[int]]] = {}
         for slot in (slot for slot in ways if slot >= SLOT_COUNT):
             number, bucket = divmod(slot - SLOT_COUNT, BUCKETS)
-            cuts = found.setdefault(GroupId(table.header_of(slot)), {})
-            cuts.setdefault(table.names.spread[number], [0] * BUCKETS)[bucket] = ways[slot]
-        return {group: {database: tuple(cut) for database, cut in cuts.items()} for group, cuts in found.items()}
+            splits = found.setdefault(GroupId(table.header_of(slot)), {})
+            splits.setdefault(table.slot_map.spread[number], [0] * BUCKETS)[bucket] = ways[slot]
+        return {
+            group: {database: tuple(split) for database, split in splits.items()} for group, splits in found.items()
+        }
 
 
 def spaced(ring: Sequence[NodeId], first: NodeId, limit: int) -> list[NodeId]:

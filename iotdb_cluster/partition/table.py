@@ -41,7 +41,7 @@ class PartitionTable:
     replica_num: int
     meta_index: LogIndex = 0
     previous: PreviousHolders = ()
-    names: SlotMap = field(default_factory=SlotMap)
+    slot_map: SlotMap = field(default_factory=SlotMap)
 
     def __post_init__(self) -> None:
         if self.replica_num < 1:
@@ -111,10 +111,10 @@ class PartitionTable:
 
     def regions_of(self, database: str) -> tuple[Region, ...]:
         """The parts of a database, sorted by group."""
-        if not self.names.is_spread(database):
+        if not self.slot_map.is_spread(database):
             return (self.region_of(database, database),)
         if database not in self._regions:
-            slots = sorted(self.names.slots_of(database), key=self.header_of)
+            slots = sorted(self.slot_map.slots_of(database), key=self.header_of)
             runs = groupby(slots, self.header_of)
             self._regions[database] = tuple(Region(GroupId(header), tuple(own)) for header, own in runs)
         return self._regions[database]
@@ -125,13 +125,13 @@ class PartitionTable:
 
     def region_of(self, database: str, device: str) -> Region:
         """The group of a device, with the one slot that it needs."""
-        slot = self.names.slot_of(database, device)
+        slot = self.slot_map.slot_of(database, device)
         return Region(GroupId(self.owners[slot]), (slot,))
 
     def with_spread(self, database: str, headers: Sequence[NodeId]) -> "PartitionTable":
         """Give a database slots of its own, in equal runs for these headers."""
         owners = tuple(headers[bucket * len(headers) // BUCKETS] for bucket in range(BUCKETS))
-        return replace(self, owners=self.owners + owners, names=SlotMap((*self.names.spread, database)))
+        return replace(self, owners=self.owners + owners, slot_map=SlotMap((*self.slot_map.spread, database)))
 
     def group_of(self, header: NodeId) -> tuple[Node, ...]:
         """The replicas of a header, itself first. Raise `KeyError` for an unknown header."""

@@ -192,7 +192,7 @@ def encode_group_slots(slots: GroupSlots) -> bytes:
         step = _STEPS[state.step] if state.step else 0
         return i32(first) + i32(count) + state.is_held.to_bytes() + i64(state.move) + step.to_bytes()
 
-    runs, spread = each(slots.runs, encode_run), slots.names.spread
+    runs, spread = each(slots.runs, encode_run), slots.slot_map.spread
     return b"\1" + runs + each(spread, text) if spread else b"\0" + runs
 
 

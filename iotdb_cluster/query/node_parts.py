@@ -11,7 +11,7 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.precision import Precision
@@ -27,7 +27,7 @@ class NodeParts:
     context: Context
     cluster: ClusterView
     groups: DataGroups
-    reach: Reach
+    group_client: GroupClient
     readers: Readers
     """The readers that other nodes have open on this one."""
     calls: FragmentCalls
@@ -60,7 +60,7 @@ class NodeParts:
             return member, await call(member, replace(request, timeout_ms=timeout_ms))
 
         try:
-            found = await self.reach.any_member(request.group, ask, context.deadline)
+            found = await self.group_client.any_member(request.group, ask, context.deadline)
         except SlotMoving:
             # This node may be the last to learn of a move or of new members. The next attempt must know them, whatever
             # the consistency level of the query is.

@@ -61,7 +61,7 @@ class LocalMember(Protocol):
         """Propose plans. Raise `NotLeader` if this member does not lead."""
 
 
-class Reach:
+class GroupClient:
     """Thread-safe. `local` returns this node's member of a group, if any."""
 
     def __init__(
@@ -81,7 +81,7 @@ class Reach:
         self._forwarder = PlanForwarder(context.peers, context.clock)
         self._guard: Callable[[], Awaitable[None]] | None = None
 
-    def guarded(self, guard: Callable[[], Awaitable[None]]) -> "Reach":
+    def guarded(self, guard: Callable[[], Awaitable[None]]) -> "GroupClient":
         """A view that awaits `guard` before each attempt to send plans. It raises if they are out of date by then."""
         view = copy(self)
         view._guard = guard
@@ -169,7 +169,7 @@ class Reach:
         if outcome is not None:
             raise outcome
 
-    async def until_open(self, attempt: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
+    async def retry_while_moving(self, attempt: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
         """Repeat an attempt while it raises `SlotMoving`, which means that it had no effect.
 
         Each attempt must look up the group again, because the slot may have moved.

@@ -17,7 +17,7 @@ from iotdb_cluster.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.types.block import database_runs
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.gateway_proof import forwarded_address
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.time_zones import normalised
@@ -52,7 +52,7 @@ class Clients:
         username: str | None,
         password: str | None,
         configuration: Mapping[str, str],
-        dialect: Dialect,
+        dialect: ClientProtocol,
     ) -> Session:
         """Open a session; raises `WrongLogin`."""
         cluster = self.node.cluster
@@ -80,7 +80,7 @@ class Clients:
         for each in rows.blocks:
             ends, devices = np.frombuffer(each.block.row_ends, ENDS), each.block.devices
             for database, begin, end in database_runs(devices, state.database_of):
-                step = 1 if table.names.is_spread(database or "") else end - begin
+                step = 1 if table.slot_map.is_spread(database or "") else end - begin
                 for low in range(begin, end, step) if database else ():
                     if leader := other_leader(table.region_of(database or "", devices[low]).group):
                         for part in set(each.rows[ends[low - 1] if low else 0 : ends[low + step - 1]].tolist()):
@@ -89,7 +89,7 @@ class Clients:
 
     def _other_leader(self, group: GroupId) -> Address | None:
         """The client address of the node that took the last write to a data group. None if it was this node."""
-        leader, context = self.node.reach.last_leader(group), self.node.context
+        leader, context = self.node.group_client.last_leader(group), self.node.context
         if leader is None or leader == context.me.identifier:
             return None
         node, port = context.address_book.find(leader), context.address_book.client_port_of(leader)

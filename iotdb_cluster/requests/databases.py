@@ -20,9 +20,9 @@ from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.requests import old_drop
-from iotdb_cluster.requests.regions import Errand, to_regions
+from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
@@ -35,15 +35,17 @@ from iotdb_cluster.types.plans import CreateSeriesPlan, SetStorageGroupPlan, Set
 class Databases:
     """Thread-safe. Without `spreads`, a new database is spread only if its creator asks for that."""
 
-    def __init__(self, context: Context, cluster: ClusterView, reach: Reach, *, spreads: bool = True) -> None:
+    def __init__(
+        self, context: Context, cluster: ClusterView, group_client: GroupClient, *, spreads: bool = True
+    ) -> None:
         self._context = context
         self._cluster = cluster
-        self._reach = reach
+        self._group_client = group_client
         self._spreads = spreads
-        self._to_regions = partial(to_regions, cluster, reach)
+        self._to_regions = partial(to_regions, cluster, group_client)
 
     async def _to_meta_group(self, plans: Sequence[bytes], deadline: Deadline) -> None:
-        for outcome in await self._reach.leader(META_GROUP, plans, deadline) if plans else ():
+        for outcome in await self._group_client.leader(META_GROUP, plans, deadline) if plans else ():
             if outcome is not None:
                 raise outcome
 
@@ -61,7 +63,7 @@ class Databases:
             if spread:
                 await self._cluster.catch_up(deadline)
 
-        await self._reach.until_open(attempt, deadline)
+        await self._group_client.retry_while_moving(attempt, deadline)
 
     async def begin_restore(self, step: RestoreBegun, limit: int | None, deadline: Deadline) -> None:
         """Claim the path of a database that is to be restored. With a `limit`, it is spread even in one group."""
@@ -70,10 +72,10 @@ class Databases:
             self._state_without_purge(step.path)
             # Only buckets keep a series and a device of the same path apart.
             for plan in await self._spread_of_new(step.path, limit, deadline, needs_buckets=limit is not None):
-                await self._reach.one(META_GROUP, plan, deadline)
-            await self._reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
+                await self._group_client.one(META_GROUP, plan, deadline)
+            await self._group_client.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
 
-        await self._reach.until_open(attempt, deadline)
+        await self._group_client.retry_while_moving(attempt, deadline)
 
     def _state_without_purge(self, path: str) -> MetaState:
         """Raise `SlotMoving` while a new database must wait. The meta log would say so, too, but with an entry."""
@@ -87,16 +89,16 @@ class Databases:
     ) -> list[bytes]:
         """The plans, if any, that must come before a database is created. `needs_buckets`: even in one group."""
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
-        is_known = table.names.is_spread(path)
+        is_known = table.slot_map.is_spread(path)
         if limit is None:
             may_spread = self._spreads and supports(state.format, Feature.SPREAD_DATABASES)
-            has_room = is_known or len(table.names.spread) < SPREAD_MAX_COUNT
+            has_room = is_known or len(table.slot_map.spread) < SPREAD_MAX_COUNT
             limit = ALL_GROUPS if may_spread and has_room and len(table.nodes) > table.replica_num else 1
         if not (needs_buckets or is_known or limit != 1):
             return []
         plans = [self._spread_plan(Spread(path, limit, is_for_new=True))]
         may_meet_leftover = not (is_known or supports(state.format, Feature.DATABASE_GENERATIONS))
-        if may_meet_leftover and await old_drop.has_leftover(self._cluster, self._reach, path, deadline):
+        if may_meet_leftover and await old_drop.has_leftover(self._cluster, self._group_client, path, deadline):
             # That group takes rows of any device until it adopts the path, and then deletes those of other groups.
             # So all buckets begin there.
             plans.insert(0, self._spread_plan(Spread(path, 1, is_for_new=True)))
@@ -104,7 +106,7 @@ class Databases:
 
     async def spread(self, path: str, limit: int, deadline: Deadline) -> None:
         """Spread an existing database over at most `limit` data groups. Its points move in the background."""
-        await self._reach.one(META_GROUP, self._spread_plan(Spread(path, limit, is_for_new=False)), deadline)
+        await self._group_client.one(META_GROUP, self._spread_plan(Spread(path, limit, is_for_new=False)), deadline)
         await self._cluster.catch_up(deadline)
 
     def _spread_plan(self, step: Spread) -> bytes:
@@ -127,7 +129,7 @@ class Databases:
             await self._to_meta_group([each.plan() for each in dropped], deadline)
         else:
             for path in databases:
-                await old_drop.drop_in_steps(self._cluster, self._reach, path, deadline)
+                await old_drop.drop_in_steps(self._cluster, self._group_client, path, deadline)
         # The format may have risen during the steps. Then the meta log has recorded purges for them, too.
         await self._wait_for_purges(dropped, deadline)
 
@@ -161,26 +163,28 @@ class Databases:
             raise MetadataRefused(f"{path} has no TTL of its own: SHOW ALL TTL lists the rules, and INF overrides one")
         time_ns = await agreed_time_ns(self._context, self._cluster) if after.ttls else 0
         await self._record_expiry(deadline)
-        await self._reach.one(META_GROUP, _ttl_plan(before, SetTtlPlan(path, ttl_ms)), deadline)
+        await self._group_client.one(META_GROUP, _ttl_plan(before, SetTtlPlan(path, ttl_ms)), deadline)
         for database in filter(None, (after.database_of(above), *after.databases_below(above))):
-            errand = partial(Errand, database, after.generation_of(database))
-            expire = [errand(encode_plan(expire_plan(database, expiry_of(after, time_ns))))]
+            region_plan = partial(RegionPlan, database, after.generation_of(database))
+            expire = [region_plan(encode_plan(expire_plan(database, expiry_of(after, time_ns))))]
             if any(await self._to_regions(expire, deadline, StorageGroupUnknown)) and ttl_ms is not None:
                 # Nothing was written to it yet. Its first rows must not be older than its time to live, either.
-                await self._to_regions([errand(encode_plan(CreateSeriesPlan(database, (database,), ())))], deadline)
+                await self._to_regions(
+                    [region_plan(encode_plan(CreateSeriesPlan(database, (database,), ())))], deadline
+                )
                 await self._to_regions(expire, deadline)
 
     async def log_ttl(self, plan: SetTtlPlan, deadline: Deadline) -> None:
         """Like `set_ttl`, for a plan that a peer has made. The points expire with the next regular check."""
         await self._cluster.catch_up(deadline)
-        await self._reach.one(META_GROUP, _ttl_plan(self._cluster.ready_state(), plan), deadline)
+        await self._group_client.one(META_GROUP, _ttl_plan(self._cluster.ready_state(), plan), deadline)
 
     async def _record_expiry(self, deadline: Deadline) -> None:
         """Before a time to live ends. Continuous queries must not compute windows from what it has left of them."""
         state = self._cluster.ready_state()
         if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):
             expired = expiry_of(state, await agreed_time_ns(self._context, self._cluster))
-            await self._reach.one(
+            await self._group_client.one(
                 META_GROUP, continuous_query_plan(RulesAdded(expired=tuple(expired.items()))), deadline
             )
 

@@ -14,7 +14,7 @@ from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.roster import add_node_payload, remove_node_payload, replicas_payload
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.replication.peers import (
     AGREE,
     ASK_AGAIN,
@@ -37,10 +37,12 @@ class NodeChanges:
     `address` is that of the caller, for the audit log.
     """
 
-    def __init__(self, context: Context, cluster: ClusterView, reach: Reach, introductions: Introductions) -> None:
+    def __init__(
+        self, context: Context, cluster: ClusterView, group_client: GroupClient, introductions: Introductions
+    ) -> None:
         self._context = context
         self._cluster = cluster
-        self._reach = reach
+        self._group_client = group_client
         self._introductions = introductions
 
     async def add(self, new: Node, address: str) -> tuple[int, PartitionTable | None]:
@@ -118,7 +120,7 @@ class NodeChanges:
 
     async def _enter(self, action: str, details: object, payload: Payload, address: str, deadline: Deadline) -> None:
         with audited(action, details, None, address):
-            await self._reach.one(META_GROUP, plan_of(payload), deadline)
+            await self._group_client.one(META_GROUP, plan_of(payload), deadline)
 
     async def _check(self, new: Node, deadline: Deadline) -> None:
         """Raise an error if a node can't join: it must answer at its address, and fit this cluster."""

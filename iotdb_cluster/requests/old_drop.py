@@ -14,15 +14,15 @@ from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.replication.group_client import Reach
-from iotdb_cluster.requests.regions import Errand, in_part, to_regions
+from iotdb_cluster.replication.group_client import GroupClient
+from iotdb_cluster.requests.regions import RegionPlan, in_part, to_regions
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, LogIndex
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, TakeChangesPlan
 
 
-async def drop_in_steps(cluster: ClusterView, reach: Reach, path: str, deadline: Deadline) -> None:
+async def drop_in_steps(cluster: ClusterView, group_client: GroupClient, path: str, deadline: Deadline) -> None:
     """Delete series and data first, then the database in the meta log, then what was written meanwhile.
 
     A new database of the same name ends the last step, which would delete its data, too.
@@ -39,31 +39,31 @@ async def drop_in_steps(cluster: ClusterView, reach: Reach, path: str, deadline:
         if restore is not None and not restore.is_done:
             # A restore that still runs must not finish without the points that are deleted next.
             stop = Payload(EntryKind.BACKUP, encode_step(RestoreBegun(path, restore.origin)))
-            await reach.one(META_GROUP, plan_of(stop), deadline)
+            await group_client.one(META_GROUP, plan_of(stop), deadline)
         if cluster.ready_state().claimed_group_of(path) == path:
-            await _delete_content(cluster, reach, path, deadline)
+            await _delete_content(cluster, group_client, path, deadline)
             has_begun = True
-        await reach.one(META_GROUP, encode_plan(DeleteStorageGroupPlan(path)), deadline)
+        await group_client.one(META_GROUP, encode_plan(DeleteStorageGroupPlan(path)), deadline)
         has_begun = True
         with suppress(MetadataRefused):
-            await _delete_content(cluster, reach.guarded(check_gone), path, deadline)
+            await _delete_content(cluster, group_client.guarded(check_gone), path, deadline)
     except NoLeader as refusal:
         if has_begun:
             raise in_part(refusal) from refusal
         raise
 
 
-async def _delete_content(cluster: ClusterView, reach: Reach, path: str, deadline: Deadline) -> None:
+async def _delete_content(cluster: ClusterView, group_client: GroupClient, path: str, deadline: Deadline) -> None:
     # A data group hears of a database with its first series only, so it may refuse.
-    delete = Errand(path, None, encode_plan(DeleteStorageGroupPlan(path)))
-    await to_regions(cluster, reach, [delete], deadline, MetadataRefused)
+    delete = RegionPlan(path, None, encode_plan(DeleteStorageGroupPlan(path)))
+    await to_regions(cluster, group_client, [delete], deadline, MetadataRefused)
 
 
-async def has_leftover(cluster: ClusterView, reach: Reach, path: str, deadline: Deadline) -> bool:
+async def has_leftover(cluster: ClusterView, group_client: GroupClient, path: str, deadline: Deadline) -> bool:
     """True if the group of a name has data that an unfinished DROP has missed."""
     # Round -1 has no effect. The plan only tests whether the group still has the database.
-    question = Errand(path, None, encode_plan(TakeChangesPlan(path, -1)))
-    return None in await to_regions(cluster, reach, [question], deadline, StorageGroupUnknown)
+    question = RegionPlan(path, None, encode_plan(TakeChangesPlan(path, -1)))
+    return None in await to_regions(cluster, group_client, [question], deadline, StorageGroupUnknown)
 
 
 class CreationIndexes:

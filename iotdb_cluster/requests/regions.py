@@ -10,14 +10,14 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.types.generations import Generation, named
 from iotdb_cluster.types.identity import GroupId, Slot
 
 _PLANS_AT_ONCE = 1_000
 
 
-class Errand(NamedTuple):
+class RegionPlan(NamedTuple):
     """A plan for a database. If that is spread, it is only for the bucket of `device` or for `slots`, if given.
 
     `generation` is None for a path that the meta log does not know as a database.
@@ -35,9 +35,9 @@ class Errand(NamedTuple):
     def is_for_dropped(self, state: MetaState) -> bool:
         return self.generation not in (None, state.generation_of(self.database))
 
-    def by_group(self, table: PartitionTable) -> list[tuple[GroupId, "Errand"]]:
+    def by_group(self, table: PartitionTable) -> list[tuple[GroupId, "RegionPlan"]]:
         regions = table.regions_of(self.database)
-        if not table.names.is_spread(self.database):
+        if not table.slot_map.is_spread(self.database):
             return [(regions[0].group, self)]
         if self.device is not None:
             regions = (table.region_of(self.database, self.device),)
@@ -47,18 +47,18 @@ class Errand(NamedTuple):
 
 async def to_regions(
     cluster: ClusterView,
-    reach: Reach,
-    errands: Sequence[Errand],
+    group_client: GroupClient,
+    region_plans: Sequence[RegionPlan],
     deadline: Deadline,
     no_match: type[RequestError] | tuple[()] = (),
     *,
-    if_dropped: Callable[[Errand, MetaState], Iterable[Errand]] = lambda errand, state: (),
+    if_dropped: Callable[[RegionPlan, MetaState], Iterable[RegionPlan]] = lambda region_plan, state: (),
 ) -> list[RequestError | None]:
     """Carry out each plan once for each slot, group by group. Returns None or a `no_match` error for each part.
 
     If a database turns out to be dropped, the result of `if_dropped` takes the place of what is left of its errand.
     """
-    left, done = list(errands), list[RequestError | None]()
+    left, done = list(region_plans), list[RequestError | None]()
 
     async def attempt() -> None:
         """Send what is left. Raises `SlotMoving` if nothing of a group was taken."""
@@ -73,7 +73,7 @@ async def to_regions(
             table = cluster.ready_table()
             parts = sorted([part for each in left for part in each.by_group(table)], key=lambda part: part[0])
             asked = [each for group, each in parts[:_PLANS_AT_ONCE] if group == parts[0][0]]
-            outcomes = await reach.leader(parts[0][0], [each.encode() for each in asked], deadline)
+            outcomes = await group_client.leader(parts[0][0], [each.encode() for each in asked], deadline)
             moving = [each for each, outcome in zip(asked, outcomes, strict=True) if isinstance(outcome, SlotMoving)]
             left = moving + [each for _, each in parts[len(asked) :]]
             for outcome in outcomes:
@@ -83,7 +83,7 @@ async def to_regions(
                     raise outcome
 
     try:
-        await reach.until_open(attempt, deadline)
+        await group_client.retry_while_moving(attempt, deadline)
     except NoLeader as refusal:
         if None in done:
             raise in_part(refusal) from refusal

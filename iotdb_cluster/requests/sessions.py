@@ -10,7 +10,7 @@ from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.metagroup.accounts import Accounts
 from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020, V2020, Rules
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 
 SESSIONS_MAX_COUNT = 100_000
 """Maximum number on a node. It limits the memory that clients can use by many logins without a logout."""
@@ -56,9 +56,9 @@ class Session:
     id: int
     login: Login
     time_zone: str
-    dialect: Dialect = Dialect.V2020
+    dialect: ClientProtocol = ClientProtocol.V2020
     """Sessions of 2020 end after a long idle time. Those of later clients live as long as their connection."""
-    sql: Dialect = Dialect.V2020
+    sql: ClientProtocol = ClientProtocol.V2020
     """The dialect of its statements and their answers."""
     last_used_ms: int = 0
     follows_redirects: bool = True
@@ -77,12 +77,12 @@ class Session:
     @property
     def rules(self) -> Rules:
         """The meaning of its statements."""
-        return PLAIN_2020 if self.is_strict else V2020 if self.sql is Dialect.V2020 else CURRENT
+        return PLAIN_2020 if self.is_strict else V2020 if self.sql is ClientProtocol.V2020 else CURRENT
 
     @property
     def is_strict(self) -> bool:
         """True for a plain client of 2020. It gets the refusals of 2020 for all later clauses."""
-        return self.sql is Dialect.V2020 and not self.has_chosen_sql
+        return self.sql is ClientProtocol.V2020 and not self.has_chosen_sql
 
 
 class Sessions:
@@ -102,7 +102,7 @@ class Sessions:
     def __len__(self) -> int:
         return len(self._sessions)
 
-    def open(self, caller: Caller, login: Login, dialect: Dialect = Dialect.V2020) -> Session:
+    def open(self, caller: Caller, login: Login, dialect: ClientProtocol = ClientProtocol.V2020) -> Session:
         """Raises `Busy` when there are too many sessions."""
         now_ms = self._clock.now_ms()
         self._expire(now_ms)
@@ -120,7 +120,11 @@ class Sessions:
         now_ms = self._clock.now_ms()
         session = self._sessions.get(session_id)
         # Any connection may use a session of 2020 by its id. Other sessions belong to their connection.
-        if session is not None and session.dialect is Dialect.V2020 and now_ms - session.last_used_ms <= self._idle_ms:
+        if (
+            session is not None
+            and session.dialect is ClientProtocol.V2020
+            and now_ms - session.last_used_ms <= self._idle_ms
+        ):
             session.last_used_ms = now_ms
             return session
         self._expire(now_ms)
@@ -157,7 +161,7 @@ class Sessions:
 
     def _expire(self, now_ms: int) -> None:
         for each in self._sessions.copy().values():
-            if each.dialect is Dialect.V2020 and now_ms - each.last_used_ms > self._idle_ms:
+            if each.dialect is ClientProtocol.V2020 and now_ms - each.last_used_ms > self._idle_ms:
                 self._end(each.id)
 
     def _end(self, session_id: int) -> bool:

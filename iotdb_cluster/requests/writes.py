@@ -17,11 +17,11 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.requests.databases import Databases
 from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.ingest.router import Router
-from iotdb_cluster.requests.regions import Errand, to_regions
+from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.patterns import Pattern
@@ -50,18 +50,20 @@ _PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.D
 class Writes:
     """Takes any plan on any node and brings it to the group that owns its target. Thread-safe."""
 
-    def __init__(self, context: Context, cluster: ClusterView, reach: Reach, *, spreads: bool = True) -> None:
+    def __init__(
+        self, context: Context, cluster: ClusterView, group_client: GroupClient, *, spreads: bool = True
+    ) -> None:
         self._context = context
         self._cluster = cluster
-        self._reach = reach
-        self.databases = Databases(context, cluster, reach, spreads=spreads)
-        self._router = Router(context, cluster, reach, self.databases.create)
-        self._to_regions = partial(to_regions, cluster, reach)
+        self._group_client = group_client
+        self.databases = Databases(context, cluster, group_client, spreads=spreads)
+        self._router = Router(context, cluster, group_client, self.databases.create)
+        self._to_regions = partial(to_regions, cluster, group_client)
 
     @cached_property
     def plain(self) -> "Writes":
         """For plain clients of 2020. They may look for a database in the slot of its name, so theirs are not spread."""
-        return Writes(self._context, self._cluster, self._reach, spreads=False)
+        return Writes(self._context, self._cluster, self._group_client, spreads=False)
 
     def of(self, session: Session) -> "Writes":
         return self.plain if session.is_strict else self
@@ -84,7 +86,7 @@ class Writes:
         else:
             made_for = None if kind == PlanKind.EXPIRE else plan
             database = await self._router.database_of(path, deadline, made_for=made_for)
-            if self._cluster.ready_state().names.is_spread(database):
+            if self._cluster.ready_state().slot_map.is_spread(database):
                 raise Unsupported(f"{database} is spread, so it takes no plan {PlanKind(kind).name}: use INSERT")
             await self._router.to_device(path, plan, deadline, may_create=False)
 
@@ -124,20 +126,22 @@ class Writes:
             # It can meet several databases, and this node may not have heard yet of one that was written to.
             await self._cluster.catch_up(deadline)
         state = self._cluster.ready_state()
-        errands = [each for plan in plans for each in _narrowed(plan, state, series)]
-        if not errands:
+        region_plans = [each for plan in plans for each in _narrowed(plan, state, series)]
+        if not region_plans:
             raise PathNotFound(f"{plans[0].path} matches no database")
         # A continuous query may have results of a database that records no changes yet.
-        met = sorted({each.database for each in errands})
+        met = sorted({each.database for each in region_plans})
         watched = [path for path in met if any(query.watches(path) for query in state.continuous_queries.queries)]
-        starts = [Errand(path, state.generation_of(path), encode_plan(TakeChangesPlan(path, 0))) for path in watched]
+        starts = [
+            RegionPlan(path, state.generation_of(path), encode_plan(TakeChangesPlan(path, 0))) for path in watched
+        ]
         await self._to_regions(starts, deadline, StorageGroupUnknown)
 
-        def narrow_again(errand: Errand, newer: MetaState) -> Iterator[Errand]:
+        def narrow_again(region_plan: RegionPlan, newer: MetaState) -> Iterator[RegionPlan]:
             """The databases of this node may have been out of date before the request came."""
-            return _narrowed(cast(_Delete, decode_plan(errand.plan)), newer, series)
+            return _narrowed(cast(_Delete, decode_plan(region_plan.plan)), newer, series)
 
-        outcomes = await self._to_regions(errands, deadline, PathNotFound, if_dropped=narrow_again)
+        outcomes = await self._to_regions(region_plans, deadline, PathNotFound, if_dropped=narrow_again)
         # A part without a match is no error as long as another one had a match.
         if None not in outcomes:
             raise next(filter(None, outcomes), PathNotFound(f"{plans[0].path} matches no database"))
@@ -161,11 +165,11 @@ def _checked(patterns: Sequence[str]) -> Sequence[str]:
     return patterns
 
 
-def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[Errand]:
+def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[RegionPlan]:
     """A delete for each database that can hold a match, so that each data group can repeat its own part."""
     pattern, nodes = Pattern.parse(plan.path), paths.nodes_of(plan.path)
     device = paths.split_series(plan.path)[0] if plan.path in series else None
     for each in state.databases:
         if pattern.may_match_below(own := paths.nodes_of(each)):
             narrow = replace(plan, path=".".join((each, *nodes[len(own) :])))
-            yield Errand(each, state.generation_of(each), encode_plan(narrow), device)
+            yield RegionPlan(each, state.generation_of(each), encode_plan(narrow), device)

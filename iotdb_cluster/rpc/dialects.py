@@ -6,7 +6,7 @@ from typing import Any
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.rpc.dispatch import Answer, Dispatcher
 from iotdb_cluster.rpc.frames import HEAD_BYTES
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import Codec
 
@@ -19,11 +19,11 @@ _V0_13 = frozenset({"V_0_12", "V_0_13"})
 """The versions that clients up to 0.13 send in their configuration. Some later clients send none."""
 
 
-def dialect_of(opening: structs.Opening) -> Dialect:
+def dialect_of(opening: structs.Opening) -> ClientProtocol:
     """The dialect of a client, by its `openSession`."""
     if not opening.client_protocol:
-        return Dialect.V2020
-    return Dialect.V0_13 if (opening.configuration or {}).get("version") in _V0_13 else Dialect.V1
+        return ClientProtocol.V2020
+    return ClientProtocol.V0_13 if (opening.configuration or {}).get("version") in _V0_13 else ClientProtocol.V1
 
 
 class DialectDispatcher:
@@ -32,10 +32,10 @@ class DialectDispatcher:
     Calls before that are read as those of 2020.
     """
 
-    def __init__(self, codec: Codec, dispatchers: Mapping[Dialect, Dispatcher]) -> None:
+    def __init__(self, codec: Codec, dispatchers: Mapping[ClientProtocol, Dispatcher]) -> None:
         self._codec = codec
         self._dispatchers = dispatchers
-        self._first = dispatchers[Dialect.V2020]
+        self._first = dispatchers[ClientProtocol.V2020]
         # Refusals are the same in all dialects.
         self.refuse, self.refuse_connection = self._first.refuse, self._first.refuse_connection
 

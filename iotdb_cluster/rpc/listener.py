@@ -20,7 +20,7 @@ from iotdb_cluster.rpc.dispatch import Dispatcher, Service
 from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.stream import Stream
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.wire.codec import Codec
 
@@ -65,7 +65,7 @@ class ThriftServer:
         clock: Clock,
         on_fault: Callable[[Fault], None],
         takes_plain: bool = False,
-        dialects: Mapping[Dialect, tuple[Service, Codec]] | None = None,
+        dialects: Mapping[ClientProtocol, tuple[Service, Codec]] | None = None,
         metrics: Metrics | None = None,
         tls: Tls | None = None,
     ) -> None:
@@ -73,12 +73,12 @@ class ThriftServer:
         self._plain = codec.limits if takes_plain else None
         self._limits = limits
         self._tls = tls
-        served = {Dialect.V2020: (service, codec), **(dialects or {})}
+        served = {ClientProtocol.V2020: (service, codec), **(dialects or {})}
         dispatchers = {
             dialect: Dispatcher(*each, clock, limits.frame_max_bytes, on_fault, metrics or Metrics())
             for dialect, each in served.items()
         }
-        self._dispatcher = DialectDispatcher(codec, dispatchers) if dialects else dispatchers[Dialect.V2020]
+        self._dispatcher = DialectDispatcher(codec, dispatchers) if dialects else dispatchers[ClientProtocol.V2020]
         self._listener = _listen(address, service.name)
         host, port = self._listener.getsockname()[:2]
         self.address: tuple[str, int] = (host, port)

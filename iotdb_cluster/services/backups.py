@@ -102,7 +102,7 @@ class BackupService:
                 raise NoLeader(f"{node} does not lead the data group of header {group}")
             return index
 
-        return await self._node.reach.any_member(group, ask, deadline)
+        return await self._node.group_client.any_member(group, ask, deadline)
 
     async def _offer(self, node: Node, group: GroupId, index: LogIndex, deadline: Deadline) -> bytes:
         if node.identifier != self._context.me.identifier:
@@ -144,7 +144,7 @@ class BackupService:
         if isinstance(step, RulesAdded):
             if step.queries or step.ttls or supports(state.format, Feature.CONTINUOUS_QUERIES):
                 state.require(Feature.CONTINUOUS_QUERIES if step.queries else Feature.DEVICE_TTLS)
-                await self._node.reach.one(META_GROUP, continuous_query_plan(step), deadline)
+                await self._node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
             return
         if isinstance(step, BackupMade):
             # The age is measured by the clocks of the nodes.
@@ -153,7 +153,7 @@ class BackupService:
             paths.check_database(step.path)
             await self._parts.writes.databases.begin_restore(step, limit, deadline)
             return
-        await self._node.reach.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
+        await self._node.group_client.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
 
     async def restore(self, session_id: int, source: str, plans: Sequence[bytes], session: Session) -> None:
         """Write series and points to a database that is being restored from `source`. It may be repeated."""
@@ -171,21 +171,23 @@ class BackupService:
                     f"{database} was dropped while it was restored, or another restore has taken over"
                 )
             parts = _by_region(self._node.cluster.ready_table(), database, state.named_generation(database), plans)
-            outcomes = await gather([self._node.reach.leader(group, own, deadline) for group, own in parts.items()])
+            outcomes = await gather(
+                [self._node.group_client.leader(group, own, deadline) for group, own in parts.items()]
+            )
             for outcome in chain.from_iterable(outcomes):
                 error = outcome.refusals[0][0] if isinstance(outcome, RowsNotWritten) else outcome
                 # An earlier attempt may have created the series.
                 if error is not None and (isinstance(outcome, RowsNotWritten) or error.code != PathExists.code):
                     raise error
 
-        await self._node.reach.until_open(attempt, deadline)
+        await self._node.group_client.retry_while_moving(attempt, deadline)
 
 
 def _by_region(
     table: PartitionTable, database: str, generation: Named, plans: Sequence[bytes]
 ) -> dict[GroupId, list[bytes]]:
     """Divide series and blocks among the groups of their devices."""
-    found, is_spread = dict[GroupId, list[bytes]](), table.names.is_spread(database)
+    found, is_spread = dict[GroupId, list[bytes]](), table.slot_map.is_spread(database)
     for plan in (cast(BlockPlan | CreateSeriesPlan, decode_plan(data)) for data in plans):
         devices = plan.block.devices if isinstance(plan, BlockPlan) else plan.devices
         groups = [table.region_of(database, device).group for device in devices]

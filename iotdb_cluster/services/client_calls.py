@@ -5,7 +5,7 @@ from typing import Any, Generic, TypeVar
 
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.sessions import Caller, Session
-from iotdb_cluster.requests.statements.updates import Change
+from iotdb_cluster.requests.statements.updates import UpdateExecutor
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types.paths import stored_path
 
@@ -47,5 +47,5 @@ class ClientCalls(Generic[Status]):
         await change.carry_out(statement)
         return self._status_after(change)
 
-    def _status_after(self, change: Change) -> Status:
+    def _status_after(self, change: UpdateExecutor) -> Status:
         return self._saying(message=change.warning) if change.warning else self._done

@@ -20,7 +20,7 @@ from iotdb_cluster.services.peers.fragments import FragmentService
 from iotdb_cluster.services.peers.meta import MetaService
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.services.v2020.client import PROTOCOL_V1, ClientService
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.wire import structs, structs_v3
 from iotdb_cluster.wire.codec import Call
 
@@ -142,7 +142,7 @@ def client_service(service: ClientService, backups: BackupService) -> Service:
     return Service("ClientExtension", methods, partial(_admit_client, service.sessions, by_id=True))
 
 
-def current_client_service(clients: Clients, dialect: Dialect) -> Service:
+def current_client_service(clients: Clients, dialect: ClientProtocol) -> Service:
     """The client port for current clients: `IClientRPCService`."""
     service, in_blocks = (CurrentClientService(clients, dialect, as_blocks=each) for each in (False, True))
     writes = CurrentWriteService(clients, dialect)

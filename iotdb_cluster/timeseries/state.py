@@ -33,7 +33,7 @@ from iotdb_cluster.timeseries.memory.deletions import (
 )
 from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.timeseries.read.database import Database, GroupView, Indexed, SeriesView
+from iotdb_cluster.timeseries.read.database import Database, DatabaseView, Indexed, SeriesView
 from iotdb_cluster.timeseries.schema.file import SchemaJournal
 from iotdb_cluster.timeseries.schema.shapes import (
     Refusal,
@@ -68,7 +68,7 @@ from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.ttl_rules import expired_for
 
 
-class Content:
+class StoreState:
     """The state of a data group in memory.
 
     One thread applies plans. It holds `lock` while it changes data that readers use. Readers hold it only while they
@@ -226,14 +226,14 @@ class Content:
             self.pins.update(view.pinned)
             return view
 
-    def group_views(self, devices: Collection[str], series: int) -> list[GroupView]:
+    def database_views(self, devices: Collection[str], series: int) -> list[DatabaseView]:
         """The current state of some devices, one view for each database. Unknown devices are left out.
 
         `series` is the number of series that will be read. The caller must call `unpin` for each view afterwards.
         """
         self._join_blocks(devices, series)
         found: dict[str, list[str]] = {}
-        views: list[GroupView] = []
+        views: list[DatabaseView] = []
         with self.lock:
             known = self.schema.devices
             for path in devices:
@@ -245,7 +245,7 @@ class Content:
                 group = self.groups[path]
                 memory = (*group.frozen.open_parts(), *group.active.open_parts())
                 concerned = tuple([deletion for deletion in deletions if concerns(deletion, path)])
-                views.append(GroupView(path, tuple(members), group.files, memory, concerned))
+                views.append(DatabaseView(path, tuple(members), group.files, memory, concerned))
                 self.pins.update(views[-1].pinned)
         return views
 

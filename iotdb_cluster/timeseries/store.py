@@ -7,7 +7,7 @@ from math import inf
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
-from iotdb_cluster.timeseries.jobs.choice import Chooser, next_cut, undamaged
+from iotdb_cluster.timeseries.jobs.choice import Chooser, next_split, undamaged
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.timeseries.jobs.flush import FlushJob, FlushTask, GroupToFlush, Job, StoreDirectory
 from iotdb_cluster.timeseries.jobs.format_1 import migrate
@@ -33,7 +33,7 @@ from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves, own_files
 from iotdb_cluster.timeseries.store_reads import StoreReads
-from iotdb_cluster.types.buckets import Buckets, Cut
+from iotdb_cluster.types.buckets import Buckets, BucketSplit
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
@@ -73,7 +73,7 @@ class GroupStore(StoreReads):
         self._is_flush_requested = False
         self._chooser = Chooser(settings)
         self._compaction_room = inf
-        self._needs_cut = False
+        self._needs_split = False
         self._unneeded: set[str] = set()
         self._moves = StoreMoves(self._place)
 
@@ -195,26 +195,29 @@ class GroupStore(StoreReads):
             self._place = replace(self._place, settings=replace(self._place.settings, format=number))
         return is_new
 
-    def use_cuts(self, cuts: Mapping[str, Cut]) -> bool:
+    def use_splits(self, splits: Mapping[str, BucketSplit]) -> bool:
         """Divide all files like this from now on. True if that is new."""
-        if is_new := cuts != self._place.cuts:
-            self._place = replace(self._place, cuts=cuts)
+        if is_new := splits != self._place.splits:
+            self._place = replace(self._place, splits=splits)
             self._look_for_mixed_files()
         return is_new
 
     @property
-    def has_cuts(self) -> bool:
-        return bool(self._place.cuts)
+    def has_splits(self) -> bool:
+        return bool(self._place.splits)
 
     @property
-    def needs_cut(self) -> bool:
-        """True if the manifest names a file with buckets that are about to part. `check_cut` makes moves wait then."""
-        return self._needs_cut
+    def needs_split(self) -> bool:
+        """True if the manifest names a file with buckets that are about to part.
+
+        `check_split` makes moves wait then.
+        """
+        return self._needs_split
 
     def _look_for_mixed_files(self) -> None:
-        cuts = self._place.cuts
-        groups = {path: [each for each in self._indexed.values() if each[0].database == path] for path in cuts}
-        self._needs_cut = next_cut(groups, cuts, inf) is not None
+        splits = self._place.splits
+        groups = {path: [each for each in self._indexed.values() if each[0].database == path] for path in splits}
+        self._needs_split = next_split(groups, splits, inf) is not None
 
     def begin_flush(self, covered: EntryId, context: bytes) -> FlushJob:
         """Begin to write everything applied so far to files. New points go to new memory tables.
@@ -275,13 +278,13 @@ class GroupStore(StoreReads):
         should_stop: Callable[[], bool] = lambda: False,
         *,
         may_fold: bool = False,
-        only_cuts: bool = False,
+        only_splits: bool = False,
     ) -> CompactionJob | None:
         """Begin to merge files or to drop deleted points. None if it is not worth the work; see `Chooser`.
 
         Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
-        job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit; for a cut, four
-        times. Raise `Busy` if another job runs.
+        job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit; for a split,
+        four times. Raise `Busy` if another job runs.
         """
         self._check_idle()
         content, self._compaction_room = self._content, most_bytes
@@ -289,15 +292,17 @@ class GroupStore(StoreReads):
         named = {path: group.files for path, group in content.groups.items() if self._moves.are_named(group.files)}
         groups = {path: undamaged(files, self._place.health.damaged) for path, files in named.items()}
         settings, deletions = self._place.settings, self._manifest.deletions
-        if only_cuts:
-            choice = next_cut(groups, self._place.cuts, most_bytes)
+        if only_splits:
+            choice = next_split(groups, self._place.splits, most_bytes)
         else:
-            choice = self._chooser.choose(groups, settings, deletions, most_bytes, self._place.cuts, may_fold=may_fold)
+            choice = self._chooser.choose(
+                groups, settings, deletions, most_bytes, self._place.splits, may_fold=may_fold
+            )
         if choice is None:
             return None
         owner = content.groups[choice.database]
         task = CompactionTask(self._manifest, choice)
-        most_bytes, before = (4 if choice.is_cut else 2) * self.memtable_limit_bytes, owner.files
+        most_bytes, before = (4 if choice.is_split else 2) * self.memtable_limit_bytes, owner.files
         job = CompactionJob(
             self._place,
             task,
@@ -431,7 +436,7 @@ class GroupStore(StoreReads):
 
     # -- moves
 
-    def check_cut(self, parts: Mapping[str, Buckets | None]) -> None:
+    def check_split(self, parts: Mapping[str, Buckets | None]) -> None:
         """Raise like `own_files` while these buckets of databases share files with others. For any thread."""
         if any(parts.values()):
             own_files(self._indexed.values(), parts, self._compaction_room)

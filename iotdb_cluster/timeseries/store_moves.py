@@ -29,7 +29,7 @@ from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.schema.file import runs_in
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import MIB
-from iotdb_cluster.timeseries.state import Content
+from iotdb_cluster.timeseries.state import StoreState
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.paths import is_prefix
@@ -57,7 +57,7 @@ class MoveOffer:
 def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None], room: float = inf) -> set[DataFile]:
     """The files of some buckets of databases. Raise `Busy` if one of them has other buckets, too.
 
-    Raise `DiskNearlyFull` if it is larger than `room`. It will not be cut, so the move should take another source.
+    Raise `DiskNearlyFull` if it is larger than `room`. It will not be split, so the move should take another source.
     """
     found = set()
     for file, index in files:
@@ -72,7 +72,7 @@ def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None], roo
     return found
 
 
-def _without_leftovers(moved: Iterable[DatabaseContent], here: Content) -> list[DatabaseContent]:
+def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> list[DatabaseContent]:
     """The moved databases that are to be installed. Drop those of the store that they replace.
 
     Of two generations with overlapping paths, the older one is a leftover of a DROP of format 4. If the two were mixed,
@@ -130,7 +130,7 @@ class StoreMoves:
                 self._converted[content] = converted_move(self._place, move, content)
             return self._converted[content]
 
-    def install(self, move: int, content: MoveContent, here: Content, spread: Collection[str], at: LogIndex) -> None:
+    def install(self, move: int, content: MoveContent, here: StoreState, spread: Collection[str], at: LogIndex) -> None:
         """Apply the install entry `at`. Of the databases that are here, only `spread` ones get more.
 
         Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry.

@@ -11,12 +11,12 @@ from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.database import Database, SeriesView
-from iotdb_cluster.timeseries.read.database_reader import GroupReader
+from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader
 from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
-from iotdb_cluster.timeseries.state import Content
+from iotdb_cluster.timeseries.state import StoreState
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.generations import Generation
@@ -28,7 +28,7 @@ _MATCHED_MAX = 64
 _MATCHED_SERIES_MAX = 10_000
 """Clients repeat the same statements. Results with more series are not kept."""
 
-Reader = TypeVar("Reader", SeriesReader, GroupReader)
+Reader = TypeVar("Reader", SeriesReader, DatabaseReader)
 Found = TypeVar("Found")
 
 
@@ -37,7 +37,7 @@ class StoreReads:
 
     def __init__(self, access: FileAccess) -> None:
         self._access = access
-        self._content = Content()
+        self._content = StoreState()
         self._matched = BoundedCache[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]](_MATCHED_MAX)
         """The last results of `series`, each with the version of the schema."""
         self._forgotten: deque[list[str]] = deque()
@@ -132,13 +132,13 @@ class StoreReads:
             raise
         return self._pinned(reader, view.pinned)
 
-    def open_devices(self, devices: Collection[str], series: int) -> list[GroupReader]:
+    def open_devices(self, devices: Collection[str], series: int) -> list[DatabaseReader]:
         """A reader for each database of some devices. Unknown devices are left out.
 
         `series` is the number of series that will be read.
         """
-        views = self._content.group_views(devices, series)
-        return [self._pinned(GroupReader(view, self._access), view.pinned) for view in views]
+        views = self._content.database_views(devices, series)
+        return [self._pinned(DatabaseReader(view, self._access), view.pinned) for view in views]
 
     def _pinned(self, reader: Reader, paths: list[str]) -> Reader:
         """The reader, which releases these files when it is closed."""

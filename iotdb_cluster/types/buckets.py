@@ -7,7 +7,7 @@ BUCKETS = 120
 
 Buckets = frozenset[int]
 
-Cut = tuple[int, ...]
+BucketSplit = tuple[int, ...]
 """A number for each bucket. Buckets with different numbers are about to part, so they must not share a file."""
 
 

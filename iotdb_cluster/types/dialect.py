@@ -18,7 +18,7 @@ class SqlDialect(StrEnum):
         return "today" if self is SqlDialect.CURRENT else self.value
 
 
-class Dialect(Enum):
+class ClientProtocol(Enum):
     """The interfaces of Apache IoTDB's clients. They differ in structs, status codes and SQL."""
 
     V2020 = "2020"

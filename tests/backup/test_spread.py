@@ -86,7 +86,7 @@ def test_all_regions_are_saved_once_and_fit_one_node(trio, other, dest):
 
     assert rows(trio, "root.wide") == rows(other, "root.wide")
     assert trio.content("root.plant") == other.content("root.plant")
-    assert state(other).names.is_spread("root.wide")
+    assert state(other).slot_map.is_spread("root.wide")
 
 
 @pytest.mark.long
@@ -235,7 +235,7 @@ def test_no_new_name_puts_a_series_and_a_device_of_the_same_path_into_one_bucket
     bad, good = new_name(is_one_bucket=True), new_name(is_one_bucket=False)
     refusal = trio.refusal("restore", dest, "--as", bad)
     assert all(each in refusal for each in (f"series {bad}.{above}.v ", f"device {bad}.{device} ", "another name"))
-    assert (None, False) == (state(trio).backups.restore_of(bad), state(trio).names.is_spread(bad))
+    assert (None, False) == (state(trio).backups.restore_of(bad), state(trio).slot_map.is_spread(bad))
 
     trio.run("restore", dest, "--as", good)
     assert rows(trio, "root.twins") == rows(trio, good)

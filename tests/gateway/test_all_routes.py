@@ -13,7 +13,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables import mixed_rows
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import OutcomeUnknown, RequestError, RowsRefused
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.types.paths import name_of, node_of, nodes_of, stored_path
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.current_client import IDL, current_session, packed, packed_value
@@ -282,6 +282,6 @@ def test_a_write_that_times_out_is_counted(http, session, current, database, doo
     write([("d", 1, {"number": 1.0})])
     before = refusals(http, 'iotdb_calls_refused_total{code="701"')
     with monkeypatch.context() as patched, pytest.raises((AssertionError, RequestError)):
-        patched.setattr(Reach, "leader", no_answer)
+        patched.setattr(GroupClient, "leader", no_answer)
         write([("d", 2, {"number": 1.0})])
     assert before + 1 == refusals(http, 'iotdb_calls_refused_total{code="701"')

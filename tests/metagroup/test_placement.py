@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, UnreadableEntry
 from iotdb_cluster.metagroup.bootstrap import Bootstrap
-from iotdb_cluster.metagroup.placement import Measured, Planned, Spread, placement_payload, read_placement_step
+from iotdb_cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, placement_payload, read_placement_step
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.placement import ALL_GROUPS, WEIGHED_BYTES
 from iotdb_cluster.partition.rebalancing import missing_transfers, next_moves, slots_to_move
@@ -45,10 +45,10 @@ class Cluster(Story):
         self.measure(database, devices)
 
     def measure(self, database, devices):
-        sizes = dict.fromkeys(self.state.names.slots_of(database), 0)
+        sizes = dict.fromkeys(self.state.slot_map.slots_of(database), 0)
         for number, size in enumerate(devices):
-            sizes[self.state.names.slot_of(database, f"{database}.d{number}")] += size
-        assert 200 == self.step(Measured({database: sizes}))
+            sizes[self.state.slot_map.slot_of(database, f"{database}.d{number}")] += size
+        assert 200 == self.step(SizeReport({database: sizes}))
 
     def join(self, header):
         assert 200 == self.enter(add_node_payload(node(header)))
@@ -68,7 +68,7 @@ class Cluster(Story):
         """Plan, start moves, and decide the oldest. Return its slots; None if nothing is left to do."""
         if (state := self.state).placement.due:
             plan = state.placement.plan(state.table, state.roster.staying, state.moves)
-            assert 200 == self.step(Planned(state.placement.round, plan))
+            assert 200 == self.step(PlacementPlan(state.placement.round, plan))
         state = self.state
         inputs = state.table, state.roster.staying, state.moves, state.placement.wanted
         missing = missing_transfers(*inputs)
@@ -185,7 +185,7 @@ def test_changes_amid_moves_end_with_drained_nodes_and_kept_limits(seed):
     cluster.settle()
     state = cluster.state
     assert set(state.roster.staying) == set(state.table.owners)
-    assert {} == state.cuts
+    assert {} == state.splits
     for database, limit in state.placement.limits.items():
         assert min(limit or BUCKETS, len(state.roster.staying)) == len(state.table.regions_of(database))
         assert limit != 1 or state.table.header_of(slot_of(database)) == state.table.regions_of(database)[0].group
@@ -195,10 +195,10 @@ def test_each_way_of_a_bucket_has_its_own_number_in_a_cut():
     cluster = Cluster([-1, 0, 1])
     cluster.create(PLANT)
     first = cluster.state.table.regions_of(PLANT)[2].slots[0]
-    assert 200 == cluster.step(Planned(cluster.state.placement.round, {first: -1, first + 1: -1, first + 2: 0}))
+    assert 200 == cluster.step(PlacementPlan(cluster.state.placement.round, {first: -1, first + 1: -1, first + 2: 0}))
     assert 200 == cluster.enter(intend_payload(1, -1, [first]))
-    cut = cluster.state.cuts[1][PLANT][first - SLOT_COUNT :]
-    assert 4 == len(set(cut[:4]))
+    split = cluster.state.splits[1][PLANT][first - SLOT_COUNT :]
+    assert 4 == len(set(split[:4]))
 
 
 def test_a_plan_for_an_earlier_state_has_no_effect():
@@ -207,7 +207,7 @@ def test_a_plan_for_an_earlier_state_has_no_effect():
     earlier = cluster.state.placement.round
     cluster.join(3)
     before = cluster.state.placement
-    assert 200 == cluster.step(Planned(earlier, {SLOT_COUNT: 3}))
+    assert 200 == cluster.step(PlacementPlan(earlier, {SLOT_COUNT: 3}))
     assert before == cluster.state.placement
 
 
@@ -217,9 +217,9 @@ def test_a_plan_for_an_earlier_state_has_no_effect():
         Spread(PLANT, -1, is_for_new=False),
         Spread(PLANT, BUCKETS + 1, is_for_new=False),
         Spread("root.none", 2, is_for_new=False),
-        Planned(0, {SLOT_COUNT + BUCKETS: 1}),
-        Planned(0, {-1: 1}),
-        Planned(0, {0: 9}),
+        PlacementPlan(0, {SLOT_COUNT + BUCKETS: 1}),
+        PlacementPlan(0, {-1: 1}),
+        PlacementPlan(0, {0: 9}),
     ],
 )
 def test_a_step_that_does_not_fit_is_refused(step):
@@ -236,14 +236,14 @@ def test_a_database_is_not_spread_while_its_name_moves():
     source = cluster.state.table.header_of(slot_of(PLANT))
     cluster.enter(intend_payload(source, 3 - source, [slot_of(PLANT)]))
     assert 200 != cluster.step(Spread(PLANT, ALL_GROUPS, is_for_new=False))
-    assert () == cluster.state.names.spread
+    assert () == cluster.state.slot_map.spread
 
 
 def test_sizes_of_other_slots_and_unknown_databases_are_ignored():
     cluster = Cluster([1, 2])
     cluster.create(PLANT)
     before = cluster.state.placement
-    assert 200 == cluster.step(Measured({PLANT: {slot_of(PLANT): 5}, "root.none": {slot_of("root.none"): 5}}))
+    assert 200 == cluster.step(SizeReport({PLANT: {slot_of(PLANT): 5}, "root.none": {slot_of("root.none"): 5}}))
     assert before == cluster.state.placement
 
 
@@ -261,8 +261,8 @@ def test_the_table_on_the_wire_knows_no_buckets():
     ("step", "body"),
     [
         (Spread("root.a", 3, is_for_new=True), "01 00000006726f6f742e61 00000003 01"),
-        (Measured({"root.a": {10_001: 258}}), "02 00000001 00000006726f6f742e61 00000001 00002711 0000000000000102"),
-        (Planned(5, {10_001: -2, 7: 1}), "03 0000000000000005 00000002 00000007 00000001 00002711 fffffffe"),
+        (SizeReport({"root.a": {10_001: 258}}), "02 00000001 00000006726f6f742e61 00000001 00002711 0000000000000102"),
+        (PlacementPlan(5, {10_001: -2, 7: 1}), "03 0000000000000005 00000002 00000007 00000001 00002711 fffffffe"),
     ],
 )
 def test_the_bytes_of_a_step_never_change_and_no_others_are_read(step, body):

@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.requests.statements import executor
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.schema import LogicalType
 from iotdb_cluster.wire.structs_v3 import INTERFACE
 from tests.nodes.current_client import (
@@ -98,7 +98,7 @@ def test_who_goes_on_after_a_refused_login_is_refused_everything(node, configura
     service = next(
         dispatcher._service
         for dialect, dispatcher in node._process._servers[-1]._dispatcher._dispatchers.items()
-        if dialect is (Dialect.V0_13 if configuration is V0_13 else Dialect.V1)
+        if dialect is (ClientProtocol.V0_13 if configuration is V0_13 else ClientProtocol.V1)
     )
     methods = INTERFACE.services["IClientRPCService"].methods
     assert set(methods) == set(service.methods)
@@ -122,7 +122,7 @@ def test_a_session_belongs_to_its_connection_whatever_numbers_are_sent(node, cur
 
 def test_a_session_ends_with_its_connection(tmp_path):
     with one_node(tmp_path) as node:
-        sessions = node._process._servers[-1]._dispatcher._dispatchers[Dialect.V1]._service.admit.args[0]
+        sessions = node._process._servers[-1]._dispatcher._dispatchers[ClientProtocol.V1]._service.admit.args[0]
         with current_session(node) as session:
             open_session(session.client)
             assert 1 == len(sessions), "a second login takes the place of the first"

@@ -169,7 +169,7 @@ def test_a_group_refuses_a_reader_that_does_not_know_its_buckets(nodes, db):
     header = nodes[0].header_of(db)
     home = next(node for node in nodes if node.node == header)
     own = next(region.slots for region in table(nodes).regions_of(db) if region.group == header.identifier)
-    known = table(nodes).names.slot_count
+    known = table(nodes).slot_map.slot_count
     listing = catalog.encode_listing(catalog.Listing(db, True, catalog.Kind.SERIES))
 
     def is_refused(slots, slot_count, listing=None):
@@ -188,8 +188,8 @@ def test_a_group_refuses_a_reader_that_does_not_know_its_buckets(nodes, db):
 def test_a_node_that_is_behind_never_answers_with_a_part(nodes, sessions, db, question, monkeypatch):
     expected = answers(sessions[0], db, [question])
     state = parts(nodes[0]).cluster.state
-    names = replace(state.names, spread=state.names.spread[: state.names.spread.index(db)])
-    before = replace(state.table, names=names, owners=state.table.owners[: names.slot_count])
+    slot_map = replace(state.slot_map, spread=state.slot_map.spread[: state.slot_map.spread.index(db)])
+    before = replace(state.table, slot_map=slot_map, owners=state.table.owners[: slot_map.slot_count])
     behind, routes, uses = replace(state, roster=replace(state.roster, table=before)), catalog._Routes, []
 
     def routes_at_first_old(state, *arguments):

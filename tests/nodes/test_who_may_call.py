@@ -6,7 +6,7 @@ from iotdb_cluster.errors import NotAuthenticated, RemoteError
 from iotdb_cluster.requests.sessions import NotLoggedIn
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.dispatch import Access
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.wire.idl import SERVICES, Kind
 from tests.nodes.rig import IDL, code, logged_in, one_node, prove, refused, stock
 
@@ -45,7 +45,7 @@ def services(node):
     """The tables for callers of 2020 that the node serves, with the address of each."""
     *cluster, clients = node._process._servers
     found = [(server._dispatcher._service, server.address) for server in cluster]
-    return [*found, (clients._dispatcher._dispatchers[Dialect.V2020]._service, clients.address)]
+    return [*found, (clients._dispatcher._dispatchers[ClientProtocol.V2020]._service, clients.address)]
 
 
 def test_every_method_of_the_idl_has_a_row_and_every_row_a_method(guarded):

@@ -118,8 +118,8 @@ def test_a_group_adopts_each_database_once_and_in_order() -> None:
     both = released.after_adoption(Adoption(0, ("root.a", "root.b"), (10_000, 10_001, 10_002, 10_120)))
     assert ([10_000], [10_120]) == (both.served("root.a"), both.served("root.b"))
     assert both == read_group_slots(PayloadReader(encode_group_slots(both), "test"))
-    assert {0, 119} == both.names.buckets_in("root.b", [5, 10_119, 10_120, 10_239, 10_240])
-    assert None is both.names.buckets_in("root.c", [5])
+    assert {0, 119} == both.slot_map.buckets_in("root.b", [5, 10_119, 10_120, 10_239, 10_240])
+    assert None is both.slot_map.buckets_in("root.c", [5])
 
 
 def test_a_plan_names_only_slots_of_buckets() -> None:

@@ -10,7 +10,7 @@ from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.errors import NoLeader, NoReplica, PathNotFound, RequestError, SlotMoving, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.query.context import QueryTooLong
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 ME, *OTHERS = (Node(f"10.0.0.{number}", 9003, NodeId(number), 40010) for number in range(1, 5))
@@ -25,7 +25,7 @@ class Group:
         clock = MonotonicClock()
         context: Any = SimpleNamespace(me=ME, clock=clock, peers=None)
         self._clock = clock
-        self._reach = Reach(context, lambda group: (ME, *OTHERS), lambda group: None, lambda node: False)
+        self._group_client = GroupClient(context, lambda group: (ME, *OTHERS), lambda group: None, lambda node: False)
 
     async def _answer(self, member: Node, timeout_ms: int) -> str:
         self.asked.append(int(member.identifier))
@@ -37,7 +37,9 @@ class Group:
     def ask(self) -> str:
         """The answer of any member."""
         self.asked.clear()
-        return drive(self._reach.any_member(GroupId(5), self._answer, Deadline.after(self._clock, 1_000)), self._clock)
+        return drive(
+            self._group_client.any_member(GroupId(5), self._answer, Deadline.after(self._clock, 1_000)), self._clock
+        )
 
 
 def test_a_silent_member_is_asked_last() -> None:
@@ -100,12 +102,12 @@ def test_the_last_moment_of_a_deadline_makes_no_healthy_member_silent():
         address_book=SimpleNamespace(find={node.identifier: node for node in OTHERS}.get),
         is_closing=False,
     )
-    reach = Reach(context, lambda group: OTHERS, lambda group: None, lambda node: False)
+    group_client = GroupClient(context, lambda group: OTHERS, lambda group: None, lambda node: False)
 
     def write():
-        return drive(reach.leader(GroupId(5), [b"plan"], Deadline.after(clock, 1_000)), clock)
+        return drive(group_client.leader(GroupId(5), [b"plan"], Deadline.after(clock, 1_000)), clock)
 
     with pytest.raises(NoLeader):
         write()
     assert [None] == write()
-    assert healthy[0].identifier == reach.last_leader(GroupId(5))
+    assert healthy[0].identifier == group_client.last_leader(GroupId(5))

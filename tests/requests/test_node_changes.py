@@ -59,7 +59,7 @@ class Asked:
         self._left_ms = 1
         clock: Any = SimpleNamespace(now_ms=lambda: 10**9 if not self._left_ms else 0)
         self.context: Any = SimpleNamespace(clock=clock, settings=Settings())
-        self.reach: Any = SimpleNamespace(one=self._execute)
+        self.group_client: Any = SimpleNamespace(one=self._execute)
         self.news: Any = SimpleNamespace(upcoming=self._upcoming)
 
     @property
@@ -68,7 +68,7 @@ class Asked:
 
     def add(self, node: Node = NEW) -> int:
         """The answer to `addNode`."""
-        changes = NodeChanges(self.context, self, self.reach, None)  # type: ignore[arg-type]
+        changes = NodeChanges(self.context, self, self.group_client, None)  # type: ignore[arg-type]
         changes._check = self._believe  # type: ignore[method-assign]
         answer, table = drive(changes.add(node, "here"), MonotonicClock())
         assert (answer == AGREE) == (table is not None)
@@ -76,7 +76,7 @@ class Asked:
 
     def remove(self, node: Node) -> int:
         """The answer to `removeNode`."""
-        changes = NodeChanges(self.context, self, self.reach, None)  # type: ignore[arg-type]
+        changes = NodeChanges(self.context, self, self.group_client, None)  # type: ignore[arg-type]
         return drive(changes.remove(node.ip, node.meta_port, node.identifier, "here"), MonotonicClock())
 
     async def catch_up(self, deadline: Deadline) -> None:

@@ -27,7 +27,7 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.pending import Pending, drive
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.replication.waiting import NotLeader, Outcome
 from iotdb_cluster.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.requests.writes import Writes, row_plan
@@ -75,8 +75,10 @@ class OneNode:
         )
         self.cluster = ClusterView()
         self.cluster.member = self  # type: ignore[assignment]
-        self.reach = Reach(self.context, self.cluster.members_of, lambda group: self, self.cluster.is_leaving)
-        self.writes = Writes(self.context, self.cluster, self.reach)
+        self.group_client = GroupClient(
+            self.context, self.cluster.members_of, lambda group: self, self.cluster.is_leaving
+        )
+        self.writes = Writes(self.context, self.cluster, self.group_client)
 
     def apply(self, path: str) -> None:
         plan = encode_plan(SetStorageGroupPlan(path))

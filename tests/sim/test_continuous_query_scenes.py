@@ -10,7 +10,7 @@ from iotdb_cluster.controllers.continuous_queries import ContinuousQueryControll
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries, ContinuousQuery, PointsChanged
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.timeseries.parquet import manifest
@@ -142,7 +142,7 @@ def points_change_during_a_run():
 def a_former_leader_writes_an_outdated_result():
     plant = Plant().begin()
     # It stalls after its last look at the meta log.
-    with patch.object(Reach, "guarded", lambda reach, guard: reach), plant.held_write():
+    with patch.object(GroupClient, "guarded", lambda group_client, guard: group_client), plant.held_write():
         former = plant.leader()
         former.pause()
         plant.run_ms(8_000)

@@ -12,7 +12,7 @@ from iotdb_cluster.errors import OutcomeUnknown, Unreachable
 from iotdb_cluster.metagroup.generations import Generations
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.requests import old_drop
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.identity import META_GROUP
@@ -62,14 +62,14 @@ class OldDrop(DropScene):
     @contextmanager
     def without_data_groups(self):
         """The DROP reaches only the meta group meanwhile, and the database is gone there."""
-        propose = Reach._propose
+        propose = GroupClient._propose
 
-        async def unreachable(reach, target, group, plans, *arguments, **options):
+        async def unreachable(group_client, target, group, plans, *arguments, **options):
             if group != META_GROUP and self.is_drop(plans[0]):
                 raise Unreachable("no route")
-            return await propose(reach, target, group, plans, *arguments, **options)
+            return await propose(group_client, target, group, plans, *arguments, **options)
 
-        with patch.object(Reach, "_propose", unreachable):
+        with patch.object(GroupClient, "_propose", unreachable):
             self.until(lambda: self.database not in self.dropping.node.cluster.state.databases)
             self.run_ms(100)
             yield

@@ -16,7 +16,7 @@ from iotdb_cluster.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.requests.sessions import Login, Session
 from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.services.current.writes import CurrentWriteService
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs_v3
@@ -31,8 +31,10 @@ def first_writes(node):
     """One call of each kind that writes a point, by the name of its device."""
     parts = node.node.parts()
     clients = Clients(parts.node, parts.writes, Mock())
-    service = CurrentWriteService(clients, Dialect.V1)
-    current, old = (Session(1, Login("root", b"", ""), "Z", sql=sql) for sql in (Dialect.V1, Dialect.V2020))
+    service = CurrentWriteService(clients, ClientProtocol.V1)
+    current, old = (
+        Session(1, Login("root", b"", ""), "Z", sql=sql) for sql in (ClientProtocol.V1, ClientProtocol.V2020)
+    )
     prefix, time, value = f"{DATABASE}.{node.place}", struct.pack(">q", 1), struct.pack(">d", 1.5)
 
     async def insert(device, session):

@@ -46,10 +46,10 @@ def in_meta_log(holds):
 
 
 MOMENTS = {
-    "spread": in_meta_log(lambda state: state.names.spread),
-    "adopted": lambda scene: any(member.slots.states.names.spread for member in replicas(scene)),
+    "spread": in_meta_log(lambda state: state.slot_map.spread),
+    "adopted": lambda scene: any(member.slots.states.slot_map.spread for member in replicas(scene)),
     "planned": in_meta_log(lambda state: state.placement.wanted),
-    "in a cut": lambda scene: any(member.store.has_cuts and member.flushing.is_busy for member in replicas(scene)),
+    "in a split": lambda scene: any(member.store.has_splits and member.flushing.is_busy for member in replicas(scene)),
     "pulled": lambda scene: any(map(scene.is_pulling, scene.nodes)),
     "fenced": has_step(MoveStep.FENCE),
     "installed": has_step(MoveStep.INSTALL),
@@ -194,7 +194,7 @@ def test_growing_to_six_nodes_and_removing_one_keeps_the_groups_even_with_few_mo
 
         scene.run_until(is_over, 300_000, "the buckets do not come to rest")
         found = [pair for pair in zip(before, scene.bucket_owners(), strict=True) if pair[0] != pair[1]]
-        own = scene.table.names.slots_of(scene.database)
+        own = scene.table.slot_map.slots_of(scene.database)
         assert len(found) >= sum(slot in own for move in moves.values() for slot in move.slots)
         owners = scene.bucket_owners()
         loads = Counter(owners[bucket_of(device)] for device in scene.space.devices)

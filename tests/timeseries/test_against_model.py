@@ -82,7 +82,7 @@ WEIGHTS = {
     "delete_series": 1,
     "expire": 1,
     "delete_database": 1,
-    "set_storage_group": 1,
+    "create_database": 1,
     "crash": 2,
     "install_elsewhere": 1,
 }
@@ -130,7 +130,7 @@ class World:
     def pattern(self) -> str:
         return self.random.choice([*PATTERNS, *(sorted(self.model.types) * 2)])
 
-    def set_storage_group(self) -> None:
+    def create_database(self) -> None:
         self.write(SetStorageGroupPlan(self.random.choice(GROUPS)))
 
     def create(self) -> None:

@@ -50,7 +50,7 @@ class Replica:
     """A store that applies the log of its group at once, and runs its jobs when it is told to."""
 
     def __init__(self, log):
-        self.log, self.disk, self.cuts = log, MemoryDisk(), {}
+        self.log, self.disk, self.splits = log, MemoryDisk(), {}
         self.restart()
 
     def restart(self):
@@ -61,7 +61,7 @@ class Replica:
 
     def begin(self, *, flushes, **how):
         if self.job is None:
-            self.store.use_cuts(self.cuts)
+            self.store.use_splits(self.splits)
             last = EntryId(1, len(self.log))
             self.job = self.store.begin_flush(last, b"") if flushes else self.store.begin_compaction(**how)
         return self.job is not None
@@ -135,7 +135,7 @@ class Move:
     buckets: frozenset
     is_installed: bool = False
 
-    def cut(self):
+    def split(self):
         return tuple(self.number * (bucket in self.buckets) for bucket in range(BUCKETS))
 
 
@@ -275,11 +275,11 @@ class World:
             buckets = frozenset(self.random.sample(free, self.random.randint(1, min(3, len(free)))))
             self.moves.append(Move(self.next_number(), source, target, buckets))
             # The other replica has not heard of the move, and keeps mixed files.
-            self.use_cuts(source, self.random.choice(source.replicas))
+            self.use_splits(source, self.random.choice(source.replicas))
 
-    def use_cuts(self, group, replica):
-        cuts = [move.cut() for move in self.moves if move.source is group]
-        replica.cuts = {DATABASE: tuple(map(sum, zip(*cuts, strict=True)))} if cuts else {}
+    def use_splits(self, group, replica):
+        splits = [move.split() for move in self.moves if move.source is group]
+        replica.splits = {DATABASE: tuple(map(sum, zip(*splits, strict=True)))} if splits else {}
 
     def go_on_moving(self):
         if not self.moves:
@@ -294,8 +294,8 @@ class World:
         move.target.enter(lambda store, entry_id: store.end_move(entry_id, move.number))
         self.moves.remove(move)
         for replica in move.source.replicas:
-            if replica.cuts:
-                self.use_cuts(move.source, replica)
+            if replica.splits:
+                self.use_splits(move.source, replica)
 
     def pulled(self, move):
         """The content of a move, whose files all replicas of the target now have."""
@@ -304,9 +304,9 @@ class World:
         try:
             offer = giver.store.offer_move(parts)
         except Busy:
-            self.use_cuts(move.source, giver)
-            giver.compact(only_cuts=True)
-            self.happened["cut"] += 1
+            self.use_splits(move.source, giver)
+            giver.compact(only_splits=True)
+            self.happened["split"] += 1
             offer = giver.store.offer_move(parts)
         content = MoveContent.decode(offer.content.encode())
         self.happened["sparse"] += any(
@@ -353,7 +353,7 @@ class World:
 
     def check_cleaned(self, group, replica):
         """When all work is done, the disk has nothing of other buckets, and no release is remembered."""
-        replica.cuts = {}
+        replica.splits = {}
         for _ in range(2):
             replica.flush()
             replica.compact(may_fold=True)
@@ -385,7 +385,7 @@ def test_the_random_moves_reach_every_corner():
         world.run(steps=150)
         happened += world.happened
     during = {f"{step} during {job}" for step in ("install", "release") for job in ("FlushJob", "CompactionJob")}
-    assert during | {"cut", "sparse", "snapshot"} <= set(happened), happened
+    assert during | {"split", "sparse", "snapshot"} <= set(happened), happened
 
 
 def moved(world, source, target, buckets):
@@ -439,11 +439,11 @@ def test_a_file_without_room_or_with_damage_is_not_cut_and_the_move_waits():
     world.send(group, [(device, 1, [f"s{bucket_of(device)}"]) for device in DEVICES if bucket_of(device) in group.held])
     move, replica = Move(1, group, world.groups[1], frozenset(USED[:1])), group.replicas[0]
     replica.flush()
-    replica.cuts = {DATABASE: move.cut()}
-    assert not replica.begin(flushes=False, most_bytes=100, only_cuts=True)
+    replica.splits = {DATABASE: move.split()}
+    assert not replica.begin(flushes=False, most_bytes=100, only_splits=True)
     (path,) = [name for name in replica.disk.files if name.endswith(".parquet")]
     replica.disk.files[path][10] ^= 1
-    replica.compact(only_cuts=True)
+    replica.compact(only_splits=True)
     assert replica.store.damage is not None
     with pytest.raises(Busy, match="still being divided"):
         replica.store.offer_move({DATABASE: move.buckets})

@@ -11,7 +11,7 @@ from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.metagroup.placement import Planned, placement_payload
+from iotdb_cluster.metagroup.placement import PlacementPlan, placement_payload
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.moves import (
     Adoption,
@@ -102,7 +102,7 @@ class MoveController:
             return
         may_plan = placement.due and not any(map(placement.awaits_sizes, placement.due))
         if may_plan and self._repeats.allows(("plan", placement.round), now_ms):
-            plan = Planned(placement.round, placement.plan(roster.table, roster.staying, book))
+            plan = PlacementPlan(placement.round, placement.plan(roster.table, roster.staying, book))
             self._context.runtime.propose(META_GROUP, Proposal((placement_payload(plan),), (None,)))
         for transfer in self._current_plan(roster, meta.state)[0]:
             payload = intend_payload(GroupId(transfer.source), GroupId(transfer.target), transfer.slots)
@@ -122,8 +122,8 @@ class MoveController:
         group, book, table = member.group, meta.state.moves, meta.state.table
         if table is None or not member.raft.is_leader or not member.raft.has_committed_own_term:
             return
-        known = member.slots.states.names
-        if new := table.names.spread[len(known.spread) :]:
+        known = member.slots.states.slot_map
+        if new := table.slot_map.spread[len(known.spread) :]:
             # This comes before any step. Otherwise the slot of a name would take a spread database along.
             own = tuple(
                 slot for slot, owner in enumerate(table.owners) if slot >= known.slot_count and GroupId(owner) == group

@@ -202,7 +202,8 @@ class CopyController:
         elif record.move.slots[-1] < SLOT_COUNT:
             source = await self._find_source(group, nodes, record, fenced=False)
         else:
-            # Moves take turns at the sources, so that one which cannot cut does not stop the move after an abort, too.
+            # Moves take turns at the sources, so that one which cannot split does not stop the move after an abort,
+            # too.
             first, waits = record.move.number % max(1, len(nodes)), partial(self._is_worth_waiting, progress)
             source = await self._find_source(group, [*nodes[first:], *nodes[:first]], record, fenced=False, waits=waits)
         pace = Pace.AT_ONCE if fenced else Pace.BULK

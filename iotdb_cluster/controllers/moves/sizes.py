@@ -15,8 +15,8 @@ def changed_sizes(state: MetaState, member: DataGroupMember) -> Sizes:
     slots, placement = member.slots.states, state.placement
     found: dict[str, dict[int, int]] = {}
     for database in sorted({*member.store.databases(), *placement.sizes}):
-        own, served = slots.names.slots_of(database), slots.served(database)
-        if not served or state.database_of(database) != database or own != state.names.slots_of(database):
+        own, served = slots.slot_map.slots_of(database), slots.served(database)
+        if not served or state.database_of(database) != database or own != state.slot_map.slots_of(database):
             continue
         by_bucket, points = member.store.size_of(database)
         in_files = by_bucket if len(own) > 1 else [sum(by_bucket)]

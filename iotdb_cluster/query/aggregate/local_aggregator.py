@@ -17,7 +17,7 @@ from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, Chunk
-from iotdb_cluster.timeseries.read.database_reader import VALUE_BYTES, GroupReader
+from iotdb_cluster.timeseries.read.database_reader import VALUE_BYTES, DatabaseReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
 
@@ -29,7 +29,7 @@ def local_aggregator(
     series: LocalSeries,
     condition: Filter | None,
     windows: Windows | None,
-    begin: Callable[[], Sequence[GroupReader]],
+    begin: Callable[[], Sequence[DatabaseReader]],
     one_by_one: Callable[[int], Aggregator],
     guard: Guard,
 ) -> Aggregator:
@@ -51,7 +51,7 @@ class LocalAggregator:
     last rows of their device lack, and for those whose device no longer exists.
     """
 
-    _begin: Callable[[], Sequence[GroupReader]]
+    _begin: Callable[[], Sequence[DatabaseReader]]
     _series: LocalSeries
     _bounds: tuple[int, int]
     _one_by_one: Callable[[int], Aggregator]
@@ -90,7 +90,9 @@ class LocalAggregator:
 class _Group:
     """The series of one database."""
 
-    def __init__(self, reader: GroupReader, series: LocalSeries, bounds: tuple[int, int], *, only_last: bool) -> None:
+    def __init__(
+        self, reader: DatabaseReader, series: LocalSeries, bounds: tuple[int, int], *, only_last: bool
+    ) -> None:
         self.reader = reader
         self._only_last = only_last
         self._parts = reader.last_parts(*bounds) if only_last else reader.parts(*bounds)

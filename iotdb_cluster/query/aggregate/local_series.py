@@ -1,4 +1,4 @@
-"""Local series to aggregate, arranged by column, as a `GroupReader` reads them."""
+"""Local series to aggregate, arranged by column, as a `DatabaseReader` reads them."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

@@ -91,7 +91,7 @@ class MirroredReads:
             await found.pages.read_ahead_to_end()
             return found
 
-        return await self._node.reach.until_open(attempt, context.deadline)
+        return await self._node.group_client.retry_while_moving(attempt, context.deadline)
 
     def _context(self) -> QueryContext:
         return QueryContext(next(self._query_ids), self._node.context.clock, self._node.context.settings, None)

@@ -138,7 +138,7 @@ class CatalogReader:
         if not self._node.cluster.is_spread(path):
             return
         await self.members.catch_up_again()  # The same request may have created series.
-        await self.level_with_meta()
+        await self.sync_meta()
         nodes = nodes_of(path)
         above = frozenset(".".join(nodes[:length]) for length in range(3, len(nodes)))
         found = await self.find([*sorted(above), path], above)
@@ -154,7 +154,7 @@ class CatalogReader:
             rows = await self._rows(listing)
             first = list(islice(rows, 1))
             if not first and self._context.is_strong and not self._meta_is_level:
-                await self.level_with_meta()
+                await self.sync_meta()
                 rows = await self._rows(listing)
             return take(chain(first, rows))
 
@@ -187,7 +187,7 @@ class CatalogReader:
             attempts += 1
             return await read()
 
-        return await self._node.reach.until_open(attempt, self._context.deadline)
+        return await self._node.group_client.retry_while_moving(attempt, self._context.deadline)
 
     async def matching(self, patterns: Sequence[str], rules: Rules) -> Catalog:
         """The series that match patterns with any wildcards, in the order of the rules.
@@ -198,9 +198,9 @@ class CatalogReader:
         wide = {pattern: _node_pattern(pattern).wide for pattern in exact}
         series: Catalog = {}
         narrow = frozenset[str]()
-        if self._node.cluster.state.names.spread and rules.matches_below:
+        if self._node.cluster.state.slot_map.spread and rules.matches_below:
             series = await self.spread_series([each for each in patterns if each not in wide])
-        elif self._node.cluster.state.names.spread:
+        elif self._node.cluster.state.slot_map.spread:
             narrow = frozenset(wide.values()) - {wide[each] for each in exact if not _names_device(each)}
         others = [wide.get(each, each) for each in patterns if each not in series]
         catalog = await self.find(others, narrow) if others else {}
@@ -226,7 +226,7 @@ class CatalogReader:
             routes = self._routes(patterns, narrow)
         return {path: _ordered(routes, path, found[path]) if path in found else () for path in patterns}
 
-    async def level_with_meta(self) -> MetaState:
+    async def sync_meta(self) -> MetaState:
         """The meta group's state, as fresh as the query's consistency level demands."""
         await self._catch_up((), with_meta=True)
         return self._node.cluster.ready_state()
@@ -281,7 +281,7 @@ class CatalogReader:
                 context.check()
                 add(pattern, group, member.store.series(pattern, in_creation_order=True, by_alias=True))
             check_held(member, slots)
-            check_known(member, slots, routes.state.names.slot_count)
+            check_known(member, slots, routes.state.slot_map.slot_count)
         asked = [self._ask_remote_member(routes, each, routes.patterns[each], routes.slots[each]) for each in remote]
         for group, answer in zip(remote, await gather(asked), strict=True):
             for pattern, schemas in answer.items():
@@ -302,7 +302,7 @@ class CatalogReader:
             if (member := self.members.find(group)) is not None:
                 await check_readable(self._node, member, slots, context.deadline, is_strong=context.is_strong)
                 found = [await held_rows(member, each, listing, slots, context) for each in databases]
-                check_known(member, slots, state.names.slot_count)
+                check_known(member, slots, state.slot_map.slot_count)
                 return dict(zip(databases, found, strict=True))
             if supports(state.format, Feature.REMOTE_LISTINGS):
                 answers = await self._ask_remote_member(routes, group, databases, slots, encode_listing(listing))
@@ -315,7 +315,7 @@ class CatalogReader:
                 rows.setdefault(database, []).append(region)
         paths = sorted(rows)
         order = paths if listing.in_creation_order else [paths[at] for at in tree_order(paths)]
-        is_spread = state.names.is_spread
+        is_spread = state.slot_map.is_spread
         return chain.from_iterable(
             [joined(rows[each], listing) if is_spread(each) else rows[each][0] for each in order]
         )
@@ -323,7 +323,7 @@ class CatalogReader:
     async def _ask_remote_member(
         self, routes: _Routes, group: GroupId, patterns: list[str], slots: Iterable[Slot], listing: bytes | None = None
     ) -> dict[str, bytes]:
-        context, known = self._context, routes.state.names.slot_count
+        context, known = self._context, routes.state.slot_map.slot_count
         request = SeriesRequest(group, context.consistency, context.left_ms, patterns, sorted(slots), listing, known)
         _, found = await self._node.ask_remote_member(self._node.calls.find_series, request, context)
         return dict(zip(patterns, found, strict=True))
@@ -359,7 +359,7 @@ def _ordered(routes: _Routes, pattern: str, groups: Mapping[GroupId, Sequence[Kn
     def place(series: KnownSeries) -> tuple[str, tuple[str, ...]]:
         if (device := split_series(series.path)[0]) not in devices:
             database = routes.state.database_of(device) or ""
-            devices[device] = database, nodes_of(device) if routes.state.names.is_spread(database) else ()
+            devices[device] = database, nodes_of(device) if routes.state.slot_map.is_spread(database) else ()
         return devices[device]
 
     return sorted([each for group in sorted(groups) for each in groups[group]], key=place)

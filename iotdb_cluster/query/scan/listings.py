@@ -25,7 +25,7 @@ async def held_rows(
 
     def checked() -> GroupSlots:
         states = member.slots.states
-        if states.held(database) != [slot for slot in states.names.slots_of(database) if slot in slots]:
+        if states.held(database) != [slot for slot in states.slot_map.slots_of(database) if slot in slots]:
             raise SlotMoving(f"a part of {database} moves from or to the data group of header {member.group}")
         return states
 
@@ -38,7 +38,7 @@ async def held_rows(
         checked()
 
     states, limit = checked(), listing.limit
-    if states.names.is_spread(database):
+    if states.slot_map.is_spread(database):
         listing, limit = replace(listing, by_path=True), limit and max(limit, HASH_ORDER_MAX + 1)
         # A step of a move changes the slots before the store.
         await member.wait_applied(member.store.applied.index, context.deadline)

@@ -52,7 +52,7 @@ def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int
 
     It would get only a part of the series. Call this after the read: the group may adopt the database meanwhile.
     """
-    for database in member.slots.states.names.spread[(slot_count - SLOT_COUNT) // BUCKETS :]:
+    for database in member.slots.states.slot_map.spread[(slot_count - SLOT_COUNT) // BUCKETS :]:
         if slot_of(database) in slots:
             raise SlotMoving(f"{database} was spread, and the node that reads it does not know that yet")
 
@@ -74,7 +74,7 @@ def owner_of(state: MetaState, device: str) -> GroupId | None:
 def slots_here(node: NodeParts, member: DataGroupMember, series: str) -> Sequence[Slot]:
     """The slot of a series, if it has a database. Its data group may know more than this node's meta log."""
     database = node.cluster.state.database_of(series) or member.slots.owner(series)
-    return () if database is None else (member.slots.states.names.slot_of(database, split_series(series)[0]),)
+    return () if database is None else (member.slots.states.slot_map.slot_of(database, split_series(series)[0]),)
 
 
 def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchema]) -> Sequence[TimeseriesSchema]:
@@ -83,7 +83,7 @@ def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchem
     During a move, two groups store the same series. Only the owner may return them, or they would appear twice. A
     database that is being restored has no owner yet, and one that is being purged has none any more.
     """
-    if not (state.moves.newest or state.backups.restores or state.names.spread or state.generations.purges):
+    if not (state.moves.newest or state.backups.restores or state.slot_map.spread or state.generations.purges):
         return found
     devices = [split_series(schema.path)[0] for schema in found]
     owned = {device for device in set(devices) if owner_of(state, device) == group}

@@ -15,7 +15,7 @@ from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.query.selection import KnownSeries
-from iotdb_cluster.timeseries.read.database_reader import GroupReader
+from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, Node
@@ -129,18 +129,18 @@ class Sources:
         reader.close()
         return SeriesReader(None, [], None)
 
-    def open_devices(self, by_group: Mapping[GroupId, Mapping[str, KnownSeries]], count: int) -> list[GroupReader]:
+    def open_devices(self, by_group: Mapping[GroupId, Mapping[str, KnownSeries]], count: int) -> list[DatabaseReader]:
         """Open devices of local data groups, each given with one of its series, to read `count` series.
 
         Devices whose series were deleted have no reader.
         """
-        found: list[GroupReader] = []
+        found: list[DatabaseReader] = []
         try:
             for group, members in by_group.items():
                 member = self._member(group)
                 readers = member.store.open_devices(members, count)
                 found += readers
-                names = member.slots.states.names
+                names = member.slots.states.slot_map
                 for reader in readers:
                     devices = reader.devices if names.is_spread(reader.database) else reader.devices[:1]
                     check_held(member, {names.slot_of(reader.database, device) for device in devices})

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.schema import DataType
 
 TEXT, INT32, INT64 = DataType.TEXT, DataType.INT32, DataType.INT64
@@ -21,7 +21,7 @@ class Heading(NamedTuple):
     data_type: DataType = TEXT
 
 
-Columns = dict[Dialect, list[Heading]]
+Columns = dict[ClientProtocol, list[Heading]]
 
 
 def _texts(**labels: str) -> list[Heading]:
@@ -29,9 +29,9 @@ def _texts(**labels: str) -> list[Heading]:
 
 
 DATABASES: Columns = {
-    Dialect.V2020: _texts(database="storage group"),
-    Dialect.V0_13: _texts(database="storage group"),
-    Dialect.V1: [
+    ClientProtocol.V2020: _texts(database="storage group"),
+    ClientProtocol.V0_13: _texts(database="storage group"),
+    ClientProtocol.V1: [
         Heading("Database", "database"),
         Heading("SchemaReplicationFactor", "replicas", INT32),
         Heading("DataReplicationFactor", "replicas", INT32),
@@ -46,34 +46,34 @@ DATABASE_DETAILS = [
 ]
 _STORAGE = _texts(database="storage group", stored_type="dataType", encoding="encoding", compression="compression")
 TIMESERIES: Columns = {
-    Dialect.V2020: [*_texts(path="timeseries"), *_STORAGE],
-    Dialect.V0_13: [
+    ClientProtocol.V2020: [*_texts(path="timeseries"), *_STORAGE],
+    ClientProtocol.V0_13: [
         *_texts(path="timeseries", alias="alias"), *_STORAGE, *_texts(tags="tags", attributes="attributes"),
     ],
-    Dialect.V1: _texts(
+    ClientProtocol.V1: _texts(
         path="Timeseries", alias="Alias", database="Database", type="DataType", encoding="Encoding",
         compression="Compression", tags="Tags", attributes="Attributes", deadband="Deadband",
         deadband_parameters="DeadbandParameters", view_type="ViewType",
     ),
 }  # fmt: skip
 DEVICES: Columns = {
-    Dialect.V2020: _texts(path="devices"),
-    Dialect.V0_13: _texts(path="devices", aligned="isAligned"),
-    Dialect.V1: _texts(path="Device", aligned="IsAligned", template="Template", ttl="TTL(ms)"),
+    ClientProtocol.V2020: _texts(path="devices"),
+    ClientProtocol.V0_13: _texts(path="devices", aligned="isAligned"),
+    ClientProtocol.V1: _texts(path="Device", aligned="IsAligned", template="Template", ttl="TTL(ms)"),
 }
 CHILD_PATHS: Columns = {
-    **dict.fromkeys(Dialect, _texts(path="ChildPaths", kind="NodeTypes")),
-    Dialect.V2020: _texts(path="child paths"),
+    **dict.fromkeys(ClientProtocol, _texts(path="ChildPaths", kind="NodeTypes")),
+    ClientProtocol.V2020: _texts(path="child paths"),
 }
-CHILD_NODES: Columns = dict.fromkeys(Dialect, _texts(name="ChildNodes"))
+CHILD_NODES: Columns = dict.fromkeys(ClientProtocol, _texts(name="ChildNodes"))
 TTLS: Columns = {
-    **dict.fromkeys(Dialect, _texts(database="Device", ttl="TTL(ms)")),
-    Dialect.V2020: [Heading("storage group", "database"), Heading("ttl", "ttl", INT64)],
+    **dict.fromkeys(ClientProtocol, _texts(database="Device", ttl="TTL(ms)")),
+    ClientProtocol.V2020: [Heading("storage group", "database"), Heading("ttl", "ttl", INT64)],
 }
 VERSIONS: Columns = {
-    Dialect.V2020: _texts(version_2020=" " * 8 + "version"),  # Clients of 2020 print the padding unchanged.
-    Dialect.V0_13: _texts(version="version"),
-    Dialect.V1: _texts(version="Version", build="BuildInfo"),
+    ClientProtocol.V2020: _texts(version_2020=" " * 8 + "version"),  # Clients of 2020 print the padding unchanged.
+    ClientProtocol.V0_13: _texts(version="version"),
+    ClientProtocol.V1: _texts(version="Version", build="BuildInfo"),
 }
 
 
@@ -81,9 +81,9 @@ def count_columns(counted: str, *, by_level: bool) -> Columns:
     """The columns of COUNT."""
     data_type = INT32 if counted == "databases" else INT64
     columns: Columns = {
-        Dialect.V2020: [Heading("column", "path"), Heading("count", "count", TEXT if by_level else INT32)],
-        Dialect.V0_13: [Heading("Column", "path"), Heading("count", "count", data_type)],
-        Dialect.V1: [
+        ClientProtocol.V2020: [Heading("column", "path"), Heading("count", "count", TEXT if by_level else INT32)],
+        ClientProtocol.V0_13: [Heading("Column", "path"), Heading("count", "count", data_type)],
+        ClientProtocol.V1: [
             Heading("Column", "path"),
             Heading("count" if counted == "databases" else f"count({counted})", "count", data_type),
         ],

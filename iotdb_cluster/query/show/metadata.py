@@ -48,7 +48,7 @@ class MetadataQueries:
 
     async def as_json(self) -> str:
         """The tree of all series and databases."""
-        state = await self._catalog.level_with_meta()
+        state = await self._catalog.sync_meta()
         tree: dict[str, Any] = {ROOT: {}}
         for group in filter(self._sees, state.databases):
             _place(tree, group)

@@ -25,7 +25,7 @@ from iotdb_cluster.sql.times import LEAST_TIME
 from iotdb_cluster.sql.tree import Item, Query
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
 from iotdb_cluster.types.buckets import BUCKETS
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, NodePattern
@@ -55,7 +55,7 @@ class SchemaListing:
         node: NodeParts,
         context: QueryContext,
         rules: Rules,
-        dialect: Dialect,
+        dialect: ClientProtocol,
         sees: Callable[[str], bool] | None,
     ) -> None:
         """`sees` tells whether the user sees a path. None: all."""
@@ -135,7 +135,7 @@ class SchemaListing:
 
     async def _databases(self) -> list[str]:
         matchers = [self._rules.matcher(pattern) for pattern in self._statement.patterns]
-        seen = filter(self._sees, (await self._catalog.level_with_meta()).databases)
+        seen = filter(self._sees, (await self._catalog.sync_meta()).databases)
         return [path for path in seen if any(matches(path) for matches in matchers)]
 
     def _database_row(self, path: str) -> Row:
@@ -148,8 +148,8 @@ class SchemaListing:
 
     async def _ttls(self) -> Answer:
         """In 2020 the statement names whole databases, and those without a time to live have a row, too."""
-        state, named = await self._catalog.level_with_meta(), self._statement.patterns
-        is_2020, ttls = self._dialect is Dialect.V2020, dict(state.ttls)
+        state, named = await self._catalog.sync_meta(), self._statement.patterns
+        is_2020, ttls = self._dialect is ClientProtocol.V2020, dict(state.ttls)
         wanted = [NodePattern.parse(each) for each in named if not is_2020 or ANY_NODES in each]
         named += tuple(path for path in state.databases if path + BELOW in named)
         known = sorted({*ttls, *(state.databases if is_2020 else ())})
@@ -190,7 +190,9 @@ class SchemaListing:
         if wanted.subject.startswith(TAG):
             value = dict(self._with_tags(schema).props).get(wanted.subject)
         elif wanted.subject == "datatype":
-            return wanted.text.upper() == (schema.type_name if self._dialect is Dialect.V1 else schema.data_type.name)
+            return wanted.text.upper() == (
+                schema.type_name if self._dialect is ClientProtocol.V1 else schema.data_type.name
+            )
         elif wanted.subject == "timeseries":
             value = self._text(schema.path)
         else:
@@ -260,7 +262,7 @@ class SchemaListing:
         # A device of one data group may be an inner node in another one. The greater kind counts.
         rows = await self._listed(listing, lambda rows: sorted(rows, key=lambda row: row.kind))
         kinds = {nodes_of(row.path): _TYPES[row.kind] for row in rows}
-        for path in filter(self._sees, (await self._catalog.level_with_meta()).databases):
+        for path in filter(self._sees, (await self._catalog.sync_meta()).databases):
             nodes = nodes_of(path)
             kinds[nodes] = "DATABASE"
             for length in range(1, len(nodes)):

@@ -10,7 +10,7 @@ from iotdb_cluster.query.functions.aggregates import AGGREGATES
 from iotdb_cluster.query.functions.scalars import SCALARS
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.show.columns import INT32, INT64, TEXT, VERSIONS, answer_of
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.version import CURRENT_INTERFACE_VERSION, INTERFACE_VERSION, VERSION
 
@@ -43,7 +43,7 @@ class _Member(NamedTuple):
     groups: list[int]
 
 
-async def show_server(what: str, node: NodeParts, dialect: Dialect, user: str) -> Answer:
+async def show_server(what: str, node: NodeParts, dialect: ClientProtocol, user: str) -> Answer:
     """The answer to a `ShowInfo`."""
     settings = node.context.settings
     match what:

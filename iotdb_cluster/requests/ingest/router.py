@@ -26,7 +26,7 @@ from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import gather
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
@@ -86,12 +86,12 @@ class Router:
         self,
         context: Context,
         cluster: ClusterView,
-        reach: Reach,
+        group_client: GroupClient,
         create_database: Callable[[str, Deadline], Awaitable[None]],
     ) -> None:
         self._context = context
         self._cluster = cluster
-        self._reach = reach
+        self._group_client = group_client
         self._set_database = create_database
 
     async def insert_plan(self, device: str, plan: bytes, deadline: Deadline) -> None:
@@ -115,9 +115,9 @@ class Router:
             group, slots = self._cluster.ready_table().region_of(database, device)
             generation = self._cluster.state.generations.living.get(database)
             meant = of_generations((generation,), plan) if generation else plan
-            await self._reach.one(group, in_slots(slots, meant), deadline)
+            await self._group_client.one(group, in_slots(slots, meant), deadline)
 
-        await self._reach.until_open(attempt, deadline)
+        await self._group_client.retry_while_moving(attempt, deadline)
 
     async def insert(self, rows: RowBlocks, deadline: Deadline) -> Refused:
         """Write the rows of a request; returns by position why rows were not written, empty when all were.
@@ -152,7 +152,7 @@ class Router:
 
         try:
             while left:
-                await self._reach.until_open(attempt, deadline)
+                await self._group_client.retry_while_moving(attempt, deadline)
         except RequestError as failure:
             refused |= {row: failure for each in left for row in each.rows.tolist()}
         return refused
@@ -246,7 +246,7 @@ class Router:
 
         async def send(group: GroupId, own: Sequence[_Part]) -> list[tuple[_Part, Outcome]]:
             try:
-                outcomes = await self._reach.leader(group, [each.plan(state) for each in own], deadline)
+                outcomes = await self._group_client.leader(group, [each.plan(state) for each in own], deadline)
                 return list(zip(own, outcomes, strict=True))
             except RequestError as failure:
                 return [(each, failure) for each in own]
@@ -271,7 +271,7 @@ def _divided(given: PlacedBlock, places: Places, table: PartitionTable, *, may_s
         if len(regions) == 1:
             by_group[regions[0].group] += own
         else:
-            slots = table.names.slots_of(database)
+            slots = table.slot_map.slots_of(database)
             owners, devices = table.owners[slots.start : slots.stop], given.block.devices
             for place in own:
                 by_group[owners[bucket_of(devices[place])]].append(place)

@@ -49,7 +49,7 @@ class AccountStatements:
             statement = self._narrowed(statement)
         change = self._change(statement)
         plan = plan_of(Payload(EntryKind.ACCOUNT, change.encode()))
-        await self._node.reach.one(META_GROUP, plan, deadline)
+        await self._node.group_client.one(META_GROUP, plan, deadline)
         await self._node.cluster.catch_up(deadline)
 
     def answer(self, statement: sql.Statement, accounts: Accounts) -> Answer:

@@ -45,7 +45,7 @@ async def change_continuous_queries(
                 "the query finds no series. It is in the current dialect, where ** matches all below a path"
             )
     state.continuous_queries.after(step)  # Raised here, a refusal has the code that clients of IoTDB know.
-    await node.reach.one(META_GROUP, continuous_query_plan(step), deadline)
+    await node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
 
 
 def _new(statement: CreateContinuousQuery, created: int, session: Session, node: NodeParts) -> ContinuousQuery:
@@ -59,9 +59,11 @@ def _new(statement: CreateContinuousQuery, created: int, session: Session, node:
     paths = paths_in(*selected, query.where, query.having)
     reads = tuple(pattern for path in paths for pattern in patterns_below(path, query.prefixes))
     longest = (31 * unit.months + unit.days + bool(unit.months or unit.days)) * node.precision.per_day + unit.fixed
-    reach = 0 if unit == statement.schedule.step else min(longest, ALL_TIMES.last)
+    group_client = 0 if unit == statement.schedule.step else min(longest, ALL_TIMES.last)
     creator = session.user, session.login.identity, session.time_zone
-    return ContinuousQuery(statement.name, statement.text, *creator, created, reach, reads, target_patterns(query))
+    return ContinuousQuery(
+        statement.name, statement.text, *creator, created, group_client, reads, target_patterns(query)
+    )
 
 
 def show_continuous_queries(state: MetaState, node: NodeParts, session: Session) -> Answer:

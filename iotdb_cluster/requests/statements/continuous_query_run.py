@@ -27,7 +27,7 @@ from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, Constant, Path, Time, parts_of
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.paths import ROOT, WILDCARD, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -42,7 +42,7 @@ class ContinuousQueryRun:
 
     def __init__(self, node: NodeParts, continuous_query: ContinuousQuery) -> None:
         self._node, self._continuous_query = node, continuous_query
-        self._writes = Writes(node.context, node.cluster, node.reach.guarded(self._check_current))
+        self._writes = Writes(node.context, node.cluster, node.group_client.guarded(self._check_current))
         statement = statement_of(continuous_query, node.precision)
         self._query, self._schedule = statement.query, statement.schedule
         clock, settings = node.context.clock, node.context.settings
@@ -50,7 +50,10 @@ class ContinuousQueryRun:
         self._planner = QueryPlanner(node, self._context, CURRENT)
         self._into = SelectInto(node, self._writes, self._context)
         creator = Session(
-            0, Login(continuous_query.user, continuous_query.identity, ""), continuous_query.time_zone, sql=Dialect.V1
+            0,
+            Login(continuous_query.user, continuous_query.identity, ""),
+            continuous_query.time_zone,
+            sql=ClientProtocol.V1,
         )
         self._permissions = Permissions(node, creator)
         self._permissions.require(READ_TIMESERIES, continuous_query.reads)
@@ -125,7 +128,7 @@ class ContinuousQueryRun:
         first = min(
             [continuous_query.created if self._query.fill else end, *(int(each[0]) for each in firsts if len(each))]
         )
-        low = min(max(windows.start, schedule.window_at(first - continuous_query.reach)), windows.stop)
+        low = min(max(windows.start, schedule.window_at(first - continuous_query.group_client)), windows.stop)
         longest = self._node.precision.per_day // (24 if self._query.grouping is None else 1)
         high = min(schedule.window_at(schedule.start_of(low) + longest), low + _CELLS_MAX // max(1, len(firsts)))
         return range(low, min(max(high, low + 1), windows.stop))

@@ -20,7 +20,7 @@ from iotdb_cluster.requests.statements.accounts import AccountStatements
 from iotdb_cluster.requests.statements.continuous_queries import show_continuous_queries
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.select_into import SelectInto
-from iotdb_cluster.requests.statements.updates import Change
+from iotdb_cluster.requests.statements.updates import UpdateExecutor
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
@@ -102,7 +102,9 @@ class Statements:
             with query.using():
                 # A slot may move between the search for series and their first rows.
                 is_read = isinstance(statement, Query) and not statement.into
-                return await (self._node.reach.until_open(begin, context.deadline) if is_read else begin())
+                return await (
+                    self._node.group_client.retry_while_moving(begin, context.deadline) if is_read else begin()
+                )
         except BaseException:
             self.queries.end(query, "it failed")
             raise
@@ -130,7 +132,7 @@ class Statements:
             return await self._select(statement, context, permissions, session.rules)
         if isinstance(statement, AccountQuery):
             permissions.check_list(statement)
-            state = await CatalogReader(self._node, context).level_with_meta()
+            state = await CatalogReader(self._node, context).sync_meta()
             accounts = AccountStatements(self._node)
             answer = accounts.current_answer if session.rules is CURRENT else accounts.answer
             return answer(statement, state.accounts)
@@ -165,9 +167,9 @@ class Statements:
             return await SelectInto(self._node, self._writes, context).answer(planner, bound, permissions)
         return planner.answer(bound)
 
-    def change(self, session: Session) -> Change:
+    def change(self, session: Session) -> UpdateExecutor:
         """The executor for one statement that is not a query."""
-        return Change(self._node, self._writes, self.new_context(session), session, self._running)
+        return UpdateExecutor(self._node, self._writes, self.new_context(session), session, self._running)
 
     async def batch(self, texts: Sequence[str], session: Session) -> list[Outcome]:
         """Run statements in order, with an outcome for each. Successive INSERTs are written together."""

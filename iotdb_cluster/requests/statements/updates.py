@@ -77,7 +77,7 @@ _LONGEST_DATABASE = 64
 """The longest path that Apache IoTDB 2 gives to a database."""
 
 
-class Change:
+class UpdateExecutor:
     """Executes one statement that is not a query. Returns when it is applied, or raises why not."""
 
     def __init__(
@@ -261,7 +261,7 @@ class Change:
 
     async def _delete_databases(self, patterns: Sequence[str]) -> None:
         """Delete databases with everything in them. If the rules need a match, each must be named, and must exist."""
-        state = await self._finder.level_with_meta()
+        state = await self._finder.sync_meta()
         restoring = [each.path for each in state.backups.restores if not each.is_done]
         # A DROP that is repeated after a timeout waits for the purge of the first one.
         known = (*state.databases, *restoring, *sorted(each.database for each in state.generations.purges))
@@ -284,7 +284,7 @@ class Change:
             await self._check_new_database(path)
         paths.check_database(path)
         if groups is not None:
-            state = await self._finder.level_with_meta()
+            state = await self._finder.sync_meta()
             if path in state.databases:
                 self._warn(f"{path} exists already and stays as it is: ALTER DATABASE changes its data groups")
             elif not supports(state.format, Feature.SPREAD_DATABASES) and groups > 1:
@@ -293,7 +293,7 @@ class Change:
         await self._writes.databases.create(path, self._deadline, groups)
 
     async def _spread(self, path: str, groups: int) -> None:
-        state = await self._finder.level_with_meta()
+        state = await self._finder.sync_meta()
         if path not in state.databases:
             raise PathNotFound(f"{path} is not a database: SHOW DATABASES lists them")
         await self._writes.databases.spread(path, groups, self._deadline)
@@ -317,7 +317,7 @@ class Change:
                 "root is not a legal path, because the database name in tree model must start with 'root.'."
             )
         paths.check_database(path)
-        state = await self._finder.level_with_meta()
+        state = await self._finder.sync_meta()
         above = state.database_of(path)
         if above is not None:
             raise StorageGroupExists(f"{above} has already been created as database")
@@ -325,7 +325,7 @@ class Change:
             raise StorageGroupsBelow(f"some children of {path} have already been created as database")
 
     async def _set_ttl(self, path: str, ttl_ms: int | None) -> None:
-        state = await self._finder.level_with_meta()
+        state = await self._finder.sync_meta()
         if self._session.is_strict:
             paths.check_database(path)
             if path not in state.databases:
@@ -342,7 +342,7 @@ class Change:
 
         Returns when the replicas of this node have done so. The others begin at the same entry of their log.
         """
-        state = await self._finder.level_with_meta()
+        state = await self._finder.sync_meta()
         for path in databases:
             if path not in state.databases:
                 raise RequestError(f"{path} is not a database", code=StatusCode.NOT_STORAGE_GROUP_ERROR)
@@ -351,7 +351,7 @@ class Change:
             for region in self._node.cluster.ready_table().regions_of(path):
                 by_group.setdefault(region.group, []).append(_close_file(path))
         for group, plans in sorted(by_group.items()):
-            for outcome in await self._node.reach.leader(group, plans, self._deadline):
+            for outcome in await self._node.group_client.leader(group, plans, self._deadline):
                 # A data group learns of a database with its first series. Without series, there is nothing to
                 # write.
                 if outcome is not None and outcome.code != StatusCode.STORAGE_GROUP_ERROR:

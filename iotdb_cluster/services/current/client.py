@@ -26,7 +26,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.paths import ROOT, series_path, stored_node, stored_path
 from iotdb_cluster.types.schema import (
     ALIAS,
@@ -64,7 +64,7 @@ AGGREGATIONS = (
 class CurrentClientService(ClientCalls[structs.TSStatus]):
     """The handlers for one dialect. Queries return blocks with `as_blocks`, else data sets."""
 
-    def __init__(self, clients: Clients, dialect: Dialect, *, as_blocks: bool) -> None:
+    def __init__(self, clients: Clients, dialect: ClientProtocol, *, as_blocks: bool) -> None:
         self.statuses = Statuses(dialect)
         success = self.statuses.success
         super().__init__(clients, success, success, partial(structs.TSStatus, code=success.code))

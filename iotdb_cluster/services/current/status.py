@@ -20,7 +20,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.query.context import QueryKilled
 from iotdb_cluster.query.cursors import NoSuchQuery
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.wire import structs_v3 as structs
 
 SUCCESS = 200
@@ -101,8 +101,8 @@ def _message(error: RequestError) -> str:
 class Statuses:
     """Makes the statuses of one dialect. Every error has a message, because clients fail without one."""
 
-    def __init__(self, dialect: Dialect) -> None:
-        self._is_v0_13 = dialect is Dialect.V0_13
+    def __init__(self, dialect: ClientProtocol) -> None:
+        self._is_v0_13 = dialect is ClientProtocol.V0_13
         self.success = structs.TSStatus(code=SUCCESS, message="")
         """Shared by all answers, so it must not be changed."""
 

@@ -13,7 +13,7 @@ from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.result_bytes import packed_rows, packed_values
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 from iotdb_cluster.wire import structs_v3 as structs
 
@@ -28,7 +28,7 @@ def first_reply(
     query_id: int,
     answer: Answer,
     page: Rows,
-    dialect: Dialect,
+    dialect: ClientProtocol,
     *,
     has_more: bool,
     as_blocks: bool,
@@ -46,7 +46,7 @@ def first_reply(
         operationType=answer.operation,
         ignoreTimeStamp=not answer.has_time,
         dataTypeList=[
-            column.type_name if dialect is Dialect.V1 else column.data_type.name for column in answer.columns
+            column.type_name if dialect is ClientProtocol.V1 else column.data_type.name for column in answer.columns
         ],
         queryDataSet=None if as_blocks else _data_set(answer, page),
         columnNameIndexMap=places,

@@ -16,7 +16,7 @@ from iotdb_cluster.services.current.record_batches import RecordBatch
 from iotdb_cluster.services.current.status import Statuses
 from iotdb_cluster.services.current.tablets import blocks_of_tablets
 from iotdb_cluster.settings import MIB
-from iotdb_cluster.types.dialect import Dialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.wire import structs_v3 as structs
 
 _OfAnyDevices = structs.TSInsertRecordsReq | structs.TSInsertStringRecordsReq
@@ -28,7 +28,7 @@ _Lists = tuple[Sequence[str], Sequence[int], Sequence[Sequence[str]], Sequence[A
 class CurrentWriteService:
     """The handlers for one dialect. Of a request with several rows or tablets all are tried."""
 
-    def __init__(self, clients: Clients, dialect: Dialect) -> None:
+    def __init__(self, clients: Clients, dialect: ClientProtocol) -> None:
         self._clients = clients
         self._statuses = Statuses(dialect)
 

@@ -97,7 +97,7 @@ class DataService(RaftService):
         snapshots = await member.slots_snapshot(slots, self._read_deadline())
         await self._node.cluster.catch_up(self._read_deadline())
         state = self._node.cluster.state
-        for path in filter(state.names.is_spread, state.databases):
+        for path in filter(state.slot_map.is_spread, state.databases):
             if slot_of(path) in slots and member.slots.states.state_of(slot_of(path)).is_held:
                 raise Unsupported(f"{path} is spread, so slot {slot_of(path)} lacks its files: use querySingleSeries")
         return structs.PullSnapshotResp(snapshotBytes=snapshots or None)

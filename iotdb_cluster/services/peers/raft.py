@@ -123,7 +123,7 @@ class RaftService:
         async def ask(member: Node, timeout_ms: int) -> Any:
             return await self._parts.peers.read(member, method, arguments, timeout_ms)
 
-        return await self._node.reach.any_member(group, ask, self._read_deadline())
+        return await self._node.group_client.any_member(group, ask, self._read_deadline())
 
     def _write_deadline(self, within_ms: int | None = None) -> Deadline:
         most_ms = self._node.context.settings.write_deadline_ms

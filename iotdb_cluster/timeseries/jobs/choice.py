@@ -13,7 +13,7 @@ from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, Span
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.settings import StoreSettings
-from iotdb_cluster.types.buckets import Cut
+from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.formats import Feature, supports
 
 _EDGE = 64
@@ -29,7 +29,7 @@ class Choice:
     spans: tuple[Span, ...]
     flushes: int
     """The number of versions among the files."""
-    is_cut: bool = False
+    is_split: bool = False
     """True if a move waits for it."""
 
 
@@ -136,16 +136,16 @@ class Chooser:
         settings: StoreSettings,
         deletions: Sequence[Deletion],
         most_bytes: float,
-        cuts: Mapping[str, Cut],
+        splits: Mapping[str, BucketSplit],
         *,
         may_fold: bool,
     ) -> Choice | None:
-        """First choice is the longest merge, then a cut, then the rewrite that has waited longest, then any fold."""
+        """First choice is the longest merge, then a split, then the rewrite that has waited longest, then any fold."""
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
         found = [_Candidates(path, groups[path], settings) for path in sorted(groups)]
         best = max((choice for each in found for choice in each.merges()), key=lambda each: each.flushes, default=None)
-        best = best or next_cut(groups, cuts, most_bytes)
+        best = best or next_split(groups, splits, most_bytes)
         if best is None and not self._flushes_until_rewrite:
             rewrites = (choice for each in found for choice in each.rewrites(most_bytes))
             best = min(rewrites, key=lambda choice: min(file.clean for file, _ in choice.files), default=None)
@@ -181,12 +181,14 @@ def undamaged(files: Sequence[Indexed], damaged: Container[str]) -> Sequence[Ind
     return files if newest is None else [entry for entry in files if entry[0].version > newest]
 
 
-def next_cut(groups: Mapping[str, Sequence[Indexed]], cuts: Mapping[str, Cut], most_bytes: float) -> Choice | None:
+def next_split(
+    groups: Mapping[str, Sequence[Indexed]], splits: Mapping[str, BucketSplit], most_bytes: float
+) -> Choice | None:
     """The newest file with buckets that are about to part."""
-    for path in sorted(cuts):
+    for path in sorted(splits):
         for file, index in reversed(groups.get(path, ())):
-            if file.size <= most_bytes and len({cuts[path][bucket] for bucket in index.buckets}) > 1:
-                return Choice(path, ((file, index),), ((file.min_time, file.max_time),), 1, is_cut=True)
+            if file.size <= most_bytes and len({splits[path][bucket] for bucket in index.buckets}) > 1:
+                return Choice(path, ((file, index),), ((file.min_time, file.max_time),), 1, is_split=True)
     return None
 
 

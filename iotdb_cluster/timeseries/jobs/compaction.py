@@ -12,10 +12,10 @@ from iotdb_cluster.timeseries.jobs.flush import Job, StoreDirectory, file_name, 
 from iotdb_cluster.timeseries.memory.deletions import Deletion, DeletionList, Span, spans_left, without_deleted
 from iotdb_cluster.timeseries.parquet.file_layout import (
     Layout,
-    cut_layout,
     devices_by_file,
     fits_one_file,
     select_devices,
+    split_layout,
 )
 from iotdb_cluster.timeseries.parquet.format import Signature
 from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
@@ -73,9 +73,9 @@ class CompactionJob(Job):
         if not all(self._is_intact(file) for file, _ in task.choice.files):
             return
         sources = [index.devices for _, index in task.choice.files]
-        cut = self._place.cuts.get(task.choice.database)
+        split = self._place.splits.get(task.choice.database)
         try:
-            for (signature, devices), span in product(cut_layout(self._outputs(), sources, cut), task.choice.spans):
+            for (signature, devices), span in product(split_layout(self._outputs(), sources, split), task.choice.spans):
                 found = self._write(signature, devices, span)
                 if found is not None:
                     task.written.append(found)

@@ -17,11 +17,11 @@ from iotdb_cluster.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.timeseries.parquet.file_layout import (
     Layout,
     columns_by_device,
-    cut_layout,
     devices_by_file,
     fits_one_file,
     joined_by_kind,
     select_devices,
+    split_layout,
 )
 from iotdb_cluster.timeseries.parquet.format import Signature
 from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, Manifest, save_manifest
@@ -39,7 +39,7 @@ from iotdb_cluster.timeseries.schema.file import (
     write_schema,
 )
 from iotdb_cluster.timeseries.settings import StoreSettings
-from iotdb_cluster.types.buckets import Cut
+from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.generations import Generation
 
@@ -52,7 +52,7 @@ class StoreDirectory:
     directory: str
     settings: StoreSettings
     health: FileHealth = field(default_factory=FileHealth)
-    cuts: Mapping[str, Cut] = field(default_factory=dict)
+    splits: Mapping[str, BucketSplit] = field(default_factory=dict)
     """For the databases of which some buckets are about to move."""
 
     def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
@@ -182,8 +182,8 @@ class FlushJob(Job):
         for parts in _by_partition(by_kind, group.files, self._place.settings):
             keys = sorted({key for part in parts for key in part.columns})
             files: Layout = [(tuple(keys), None)] if fits_one_file(keys) else devices_by_file(columns_by_device(parts))
-            cut = self._place.cuts.get(group.path)
-            for signature, devices in cut_layout(files, [part.devices for part in parts], cut):
+            split = self._place.splits.get(group.path)
+            for signature, devices in split_layout(files, [part.devices for part in parts], split):
                 own = parts if devices is None else [select_devices(part, devices) for part in parts]
                 yield from self._write_file(group.path, signature, own)
 

@@ -7,7 +7,7 @@ import numpy as np
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, MergedOrder, joined
 from iotdb_cluster.columns.sparse import COLUMNS_MAX, SparseColumns
 from iotdb_cluster.timeseries.parquet.format import Signature
-from iotdb_cluster.types.buckets import Cut, bucket_of
+from iotdb_cluster.types.buckets import BucketSplit, bucket_of
 
 DeviceColumns = Mapping[str, Iterable[ColumnKey]]
 """The columns in which each device has values."""
@@ -16,14 +16,14 @@ Layout = Sequence[tuple[Signature, frozenset[str] | None]]
 """The columns and the devices of some files. None means all devices."""
 
 
-def cut_layout(files: Layout, sources: Sequence[Sequence[str]], cut: Cut | None) -> Layout:
+def split_layout(files: Layout, sources: Sequence[Sequence[str]], split: BucketSplit | None) -> Layout:
     """Divide files so that buckets which are about to part share none. `sources` have all devices."""
-    if cut is None:
+    if split is None:
         return files
     found: dict[tuple[int, int], set[str]] = {}
     for number, (_, devices) in enumerate(files):
         for device in set[str]().union(*sources) if devices is None else devices:
-            found.setdefault((number, cut[bucket_of(device)]), set()).add(device)
+            found.setdefault((number, split[bucket_of(device)]), set()).add(device)
     return [(files[key[0]][0], frozenset(found[key])) for key in sorted(found)]
 
 

@@ -88,7 +88,7 @@ class SeriesView:
 
 
 @dataclass(frozen=True, slots=True)
-class GroupView:
+class DatabaseView:
     """A consistent state of some devices of a database: files and rows in memory, oldest first."""
 
     database: str

@@ -34,7 +34,7 @@ from iotdb_cluster.timeseries.read.chunks import (
     chunks_of,
     searched,
 )
-from iotdb_cluster.timeseries.read.database import GroupView
+from iotdb_cluster.timeseries.read.database import DatabaseView
 from iotdb_cluster.timeseries.read.deleted_rows import matches
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.patterns import Pattern
@@ -42,10 +42,10 @@ from iotdb_cluster.types.patterns import Pattern
 VALUE_BYTES = 8
 
 
-class GroupReader:
+class DatabaseReader:
     """Some devices of one database as they were when the reader was opened. Choose its parts once."""
 
-    def __init__(self, view: GroupView, access: FileAccess) -> None:
+    def __init__(self, view: DatabaseView, access: FileAccess) -> None:
         self.database = view.database
         self.devices = tuple(sorted(view.devices))
         self.cache = access.cache

@@ -213,7 +213,7 @@ class Growing:
         roster = self.roster()
         if roster is None:
             return None
-        header = roster.table.header_of(roster.table.names.slot_of(database, device))
+        header = roster.table.header_of(roster.table.slot_map.slot_of(database, device))
         record = roster.group(header)
         assert record is not None
         members = [roster.node(member) for member in sorted(record.members)]

@@ -151,7 +151,7 @@ class StepWatch:
     def _slots_with_points(self) -> set[Slot]:
         table = self._world.newest_state().table
         devices = self._world.space.devices if table is not None else ()
-        return {table.names.slot_of(device.rpartition(".")[0], device) for device in devices}
+        return {table.slot_map.slot_of(device.rpartition(".")[0], device) for device in devices}
 
 
 def crash_in_move(world: "World", crash: MoveCrash, limit_ms: int) -> bool:

@@ -207,8 +207,8 @@ def orphans(disk: Disk, members: Iterable[DataGroupMember]) -> list[str]:
 def _of_other_buckets(member: DataGroupMember) -> Iterator[str]:
     """Series and whole files of buckets that the group does not hold."""
     states = member.slots.states
-    for path in filter(states.names.is_spread, member.store.databases()):
-        held = states.names.buckets_in(path, states.held(path)) or frozenset()
+    for path in filter(states.slot_map.is_spread, member.store.databases()):
+        held = states.slot_map.buckets_in(path, states.held(path)) or frozenset()
         yield from (
             each.path for each in member.store.series(path) if bucket_of(each.path.rpartition(".")[0]) not in held
         )

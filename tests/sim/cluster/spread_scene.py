@@ -42,7 +42,7 @@ class SpreadScene(MovingScene):
 
     def bucket_owners(self) -> list[NodeId]:
         assert self.table is not None
-        return [self.table.header_of(slot) for slot in self.table.names.slots_of(self.database)]
+        return [self.table.header_of(slot) for slot in self.table.slot_map.slots_of(self.database)]
 
     @contextmanager
     def writing(self) -> Iterator[None]:

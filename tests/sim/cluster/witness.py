@@ -110,14 +110,14 @@ class Witness:
     def _serves(self, group: GroupId, series: str, named: Sequence[Slot]) -> bool:
         """True if a plan that names these slots has an effect on a series. If it names none, it needs all."""
         slots, database = self.slots[group], self.space.database_of(series)
-        own = slots.names.slots_of(database)
+        own = slots.slot_map.slots_of(database)
         needed = named if any(slot in own for slot in named) else (*named, *own)
         return all(slots.state_of(slot).is_serving for slot in needed)
 
     def _is_meant(self, group: GroupId, series: str, named: Sequence[Slot]) -> bool:
-        names, database = self.slots[group].names, self.space.database_of(series)
-        is_limited = any(slot in names.slots_of(database) for slot in named)
-        return not is_limited or names.slot_of(database, series.rpartition(".")[0]) in named
+        slot_map, database = self.slots[group].slot_map, self.space.database_of(series)
+        is_limited = any(slot in slot_map.slots_of(database) for slot in named)
+        return not is_limited or slot_map.slot_of(database, series.rpartition(".")[0]) in named
 
     def _names_generations(self, generations: Sequence[int], series: Sequence[str]) -> bool:
         """True if a plan names just the generations of the databases of these series."""

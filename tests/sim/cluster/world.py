@@ -242,7 +242,7 @@ class World:
         for node in self.nodes:
             if node.is_alive and node.node.cluster.state.table is not None:
                 table = node.node.cluster.state.table
-                header = table.header_of(table.names.slot_of(database, device))
+                header = table.header_of(table.slot_map.slot_of(database, device))
                 return table.group_of(header)[0], table.group_of(header)
         return None
 

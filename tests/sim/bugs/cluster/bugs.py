@@ -20,7 +20,7 @@ from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.raft import effects as fx
 from iotdb_cluster.raft.events import Compact
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, ProposalBatch, WaitingProposals
@@ -110,12 +110,12 @@ def old_log_behind_an_ended_segment(original: Any) -> Any:
     return housekeeping
 
 
-@bug(Reach, "leader", budget=120)
+@bug(GroupClient, "leader", budget=120)
 def repeated_after_unknown(original: Any) -> Any:
     """A forwarded call is sent again although the first attempt may have taken effect."""
 
     async def leader(
-        self: Reach, group: GroupId, plans: Sequence[bytes], deadline: Deadline, **how: bool
+        self: GroupClient, group: GroupId, plans: Sequence[bytes], deadline: Deadline, **how: bool
     ) -> list[Outcome]:
         while True:
             try:

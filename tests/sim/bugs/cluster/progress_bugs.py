@@ -2,12 +2,12 @@
 
 from iotdb_cluster.controllers import membership
 from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.replication.group_client import Reach
+from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.types.identity import Node, NodeId
 from tests.sim.bugs.group.bugs import Bug
 
 
-def silent_member_is_asked_first(self: Reach, member: NodeId) -> bool:
+def silent_member_is_asked_first(self: GroupClient, member: NodeId) -> bool:
     """A node outside a group sends every write to the dead header first."""
     return False
 
@@ -18,7 +18,7 @@ def replacement_waits_for_other_changes(roster: Roster, node: Node, silent: froz
 
 
 BUGS = [
-    Bug(silent_member_is_asked_first.__name__, Reach, "_is_silent", silent_member_is_asked_first, 40),
+    Bug(silent_member_is_asked_first.__name__, GroupClient, "_is_silent", silent_member_is_asked_first, 40),
     Bug(
         replacement_waits_for_other_changes.__name__,
         membership,
