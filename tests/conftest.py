@@ -5,6 +5,7 @@ import hashlib
 import os
 import sys
 from collections.abc import Generator, Iterator
+from pathlib import Path
 
 import pytest
 import structlog
@@ -100,10 +101,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if (seed := config.getoption("shuffle")) is not None:
         items.sort(key=lambda item: shuffled_place(seed, item))
     ranks = {name: rank for rank, name in enumerate(LONGEST_FIRST)}
-    items.sort(key=lambda item: ranks.get(item.path.name, ranks.get(item.path.parent.name, len(ranks))))
+    items.sort(key=lambda item: ranks.get(item.path.name, ranks.get(top_directory(item), len(ranks))))
     for item in items:
         if item.get_closest_marker("process") or item.get_closest_marker("long"):
             item.add_marker(pytest.mark.timeout(LONG_TIMEOUT_S))
+
+
+def top_directory(item: pytest.Item) -> str:
+    """The directory right below `tests` that has a test."""
+    return item.path.relative_to(Path(__file__).parent).parts[0]
 
 
 def shuffled_place(seed: int, item: pytest.Item) -> list[bytes]:
@@ -111,5 +117,5 @@ def shuffled_place(seed: int, item: pytest.Item) -> list[bytes]:
 
     A place depends only on seed and name. So a selection of the tests keeps its order, which helps to find a culprit.
     """
-    names = (item.path.parent.name, item.path.name, item.nodeid)
+    names = (top_directory(item), item.path.name, item.nodeid)
     return [hashlib.sha256(f"{seed} {name}".encode()).digest() for name in names]

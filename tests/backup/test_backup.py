@@ -16,6 +16,7 @@ from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.logstore import disk
 from tests.backup.conftest import Server, command, fill_plant
+from tests.backup.faults import flip_a_bit, power_cut
 from tests.nodes.rig import one_node, wait_for
 
 pytestmark = pytest.mark.slow
@@ -33,16 +34,6 @@ def data_files(dest):
 def tag_keys_of(server):
     with closing(ClusterCalls([server.node.client_address], Account("root", "root", "UTC"))) as calls:
         return state_of(calls).tag_keys
-
-
-def power_cut(*_):
-    raise OSError("power cut")
-
-
-def flip_a_bit(file):
-    data = bytearray(file.read_bytes())
-    data[len(data) // 2] ^= 1
-    file.write_bytes(data)
 
 
 def test_another_cluster_gets_points_schema_settings_and_accounts(server, other, dest):

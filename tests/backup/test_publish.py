@@ -2,31 +2,15 @@
 
 import random
 
-import duckdb
 import pandas as pd
 import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.backup import day_files, publishing
 from tests.backup.conftest import fill_plant
+from tests.backup.published import DAY, in_duckdb, inodes
 
 pytestmark = pytest.mark.slow
-
-DAY = 86_400_000
-
-
-@pytest.fixture
-def dest(tmp_path):
-    return tmp_path / "copy"
-
-
-def in_duckdb(directory, columns):
-    with duckdb.connect() as connection:
-        return connection.sql(f"SELECT {columns} FROM '{directory}/*/*.parquet' ORDER BY ALL").fetchall()
-
-
-def inodes(dest):
-    return {file.parent.name: file.stat().st_ino for file in dest.glob("root.*/*/*")}
 
 
 def test_the_copy_follows_late_points_overwrites_and_deletions(server, dest, monkeypatch):

@@ -12,8 +12,8 @@ from iotdb_cluster.client.logins import Account
 from iotdb_cluster.pending import drive
 from iotdb_cluster.types.buckets import bucket_of
 from tests.backup.conftest import Server, command, fill_plant
-from tests.backup.test_backup import flip_a_bit, power_cut
-from tests.backup.test_publish import DAY, in_duckdb, inodes
+from tests.backup.faults import flip_a_bit, power_cut
+from tests.backup.published import DAY, in_duckdb, inodes
 from tests.nodes.rig import CALM, new_nodes, running, wait_for, wait_until_settled
 
 pytestmark = pytest.mark.slow

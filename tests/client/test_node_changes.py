@@ -14,38 +14,10 @@ from iotdb_cluster.client.admin.node_changes import (
 from iotdb_cluster.errors import CommandRefused, RemoteError, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import GroupReport, MoveReport, Report
+from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, report
 
 SEEDS = [("a", 1), ("b", 1)]
 TARGET = ("c", 1)
-ME, OTHER, LEAVER = NodeId(1), NodeId(2), NodeId(3)
-
-
-class Clock:
-    """Time that passes only in pauses."""
-
-    def __init__(self, monkeypatch):
-        self.now = 0.0
-        monkeypatch.setattr(node_changes, "time", self)
-
-    def monotonic(self):
-        return self.now
-
-    def sleep(self, seconds):
-        self.now += seconds
-
-
-def report(members, me=1, **known):
-    return Report(
-        node=Node("a", 1, NodeId(me), 2),
-        client_port=3,
-        pid=4,
-        **{"blind": False, **known},
-        version="1",
-        cluster_name="cluster",
-        cluster_id="00",
-        table_version=5,
-        members=tuple(Node("c" if each == LEAVER else "a", 1, NodeId(each), 2) for each in members),
-    )
 
 
 def move(source, target):

@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.client.admin import node_changes
 from iotdb_cluster.client.admin.node_changes import ReplicaChange
 from iotdb_cluster.errors import CommandRefused, RemoteError, Unreachable
-from tests.client.test_node_changes import Clock, report
+from tests.client.changing_cluster import Clock, report
 
 BUSY = RemoteError("201 STILL_EXECUTING_STATUS: node 4 is leaving: try again when that is done", type=6)
 REFUSED = RemoteError("303 METADATA_ERROR: 4 replicas are not possible on 3 nodes", type=6)

@@ -4,7 +4,7 @@ import pytest
 
 from iotdb_cluster.controllers.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.types.membership import Membership
-from tests.partition.test_roster import ids, node, roster_of, settled
+from tests.partition.rosters import ids, node, roster_of, settled
 
 NOBODY = frozenset()
 

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.controllers import replicas
 from iotdb_cluster.controllers.replicas import is_missing
-from tests.partition.test_roster import ids, node, promoted, roster_of, settled
+from tests.partition.rosters import ids, node, promoted, roster_of, settled
 
 
 def missing(roster, header, on, *, had_one=False):

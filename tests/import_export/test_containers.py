@@ -4,41 +4,20 @@ import bz2
 import gzip
 import io
 import lzma
-import zipfile
 from datetime import date, datetime, time
 from decimal import Decimal
 
-import openpyxl
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.errors import RequestError
+from tests.import_export.containers import workbook, zipped
 from tests.import_export.rig import imported, ms, steps
 
 CSV = b"time,temp\n2024-03-14 10:00,20.5\n2024-03-14 10:10,20.75\n"
 TIMES, TEMP = steps("2024-03-14 10:00", 2), {"temp": [20.5, 20.75]}
 MOMENTS = pa.array(TIMES, pa.timestamp("ms", "UTC"))
-
-
-def zipped(**files):
-    out = io.BytesIO()
-    with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED) as archive:
-        for name, content in files.items():
-            archive.writestr(name, content)
-    return out.getvalue()
-
-
-def workbook(**sheets):
-    book, out = openpyxl.Workbook(), io.BytesIO()
-    for name, rows in sheets.items():
-        sheet = book.create_sheet(name)
-        for row in rows:
-            sheet.append(row)
-        for cell in (cell for row in sheet for cell in row if cell.data_type == "f"):
-            cell.data_type = "s"  # a string, not a formula
-    book.save(out)
-    return out.getvalue()
 
 
 def parquet(**columns):

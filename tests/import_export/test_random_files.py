@@ -11,8 +11,8 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from iotdb_cluster.errors import RequestError
+from tests.import_export.containers import workbook, zipped
 from tests.import_export.rig import SAMPLES
-from tests.import_export.test_containers import workbook, zipped
 
 SEEDS = 60
 ZONES = ["UTC", "Europe/Berlin", "America/New_York"]

@@ -8,7 +8,7 @@ from iotdb_cluster.metagroup.passwords import hashed, matches_secret
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.paths import is_prefix
-from tests.metagroup.test_meta_state import Story
+from tests.metagroup.story import Story
 
 SALT = bytes(range(16))
 

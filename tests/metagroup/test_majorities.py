@@ -7,7 +7,7 @@ from iotdb_cluster.metagroup.majorities import MajorityMissing, checked_change
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.payloads.roster import remove_node_payload, replicas_payload
 from iotdb_cluster.types.identity import GroupId
-from tests.partition.test_roster import ids, node, promoted, roster_of, settled
+from tests.partition.rosters import ids, node, promoted, roster_of, settled
 
 NO_MOVES = MoveBook()
 

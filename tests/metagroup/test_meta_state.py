@@ -7,11 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import MalformedInput, StatusCode, UnreadableEntry
-from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.entries import decode_change
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import encode_path_keys
-from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.moves import MetaStep, intend_payload, progress_payload
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.payloads.reader import text
@@ -20,55 +18,13 @@ from iotdb_cluster.payloads.roster import (
     remove_node_payload,
     replicas_payload,
     report_payload,
-    started_payload,
 )
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
-from iotdb_cluster.types.identity import GroupId, Node, NodeId, Start
+from iotdb_cluster.types.identity import GroupId, NodeId, Start
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.plans import InsertPlan, PlanKind, SetTtlPlan
+from iotdb_cluster.types.plans import InsertPlan, SetTtlPlan
 from iotdb_cluster.types.precision import Precision
-
-CLUSTER = bytes(range(16))
-
-
-def node(identifier: int) -> Node:
-    return Node("10.0.0.1", 9000 + identifier, NodeId(identifier), 40_000 + identifier)
-
-
-def bootstrap(*identifiers: int) -> Bootstrap:
-    table = PartitionTable.initial(map(node, identifiers), replica_num=3, slot_count=100)
-    return Bootstrap(CLUSTER, 2333, table)
-
-
-def plan(kind: PlanKind, path: str) -> Payload:
-    return Payload(EntryKind.PHYSICAL_PLAN, bytes([kind]) + text(path))
-
-
-class Story:
-    """A meta log as it grows; each call applies an entry and returns the status code of its outcome."""
-
-    def __init__(self, *initial_members: int) -> None:
-        self.state = MetaState()
-        if initial_members:
-            assert 200 == self.enter(bootstrap(*initial_members).payload())
-
-    def enter(self, payload: Payload) -> int:
-        entry = Entry(1, self.state.applied + 1, payload.kind, payload.body)
-        self.state, outcome = self.state.apply(entry)
-        assert entry.index == self.state.applied
-        return int(outcome.code) if outcome else 200
-
-    def set(self, path: str) -> int:
-        return self.enter(plan(PlanKind.SET_STORAGE_GROUP, path))
-
-    def delete(self, path: str) -> int:
-        return self.enter(plan(PlanKind.DELETE_STORAGE_GROUP, path))
-
-    def start(self, identifier: int, count: int, random: int = 7) -> int:
-        return self.enter(started_payload(NodeId(identifier), Start(count, random)))
-
-    def members(self, membership: Membership) -> int:
-        return self.enter(Payload(EntryKind.MEMBERSHIP, membership.encode()))
+from tests.metagroup.story import CLUSTER, Story, bootstrap, node
 
 
 def ids(*identifiers: int) -> frozenset[NodeId]:

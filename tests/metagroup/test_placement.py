@@ -21,7 +21,7 @@ from iotdb_cluster.payloads.roster import add_node_payload, remove_node_payload
 from iotdb_cluster.payloads.tables import encode_table, layout_of
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.membership import Membership
-from tests.metagroup.test_meta_state import CLUSTER, Story, node
+from tests.metagroup.story import CLUSTER, Story, node
 
 PLANT = "root.plant"
 MB = 1 << 20

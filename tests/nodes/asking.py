@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from tests.nodes.rig import RPC, LoggedIn, RunningNode, code, logged_in
+from tests.nodes.rig import RPC, LoggedIn, RunningNode, code, logged_in, wait_for
 from tests.nodes.sql_player import Decoded
 
 EVERYTHING = 100_000
@@ -65,3 +65,14 @@ def at_every_node(
         with logged_in(node) as session:
             found.append([(one.code, one.columns, one.rows) for one in (ask(session, text) for text in statements)])
     return found
+
+
+def rows(session, text):
+    return [tuple(row) for row in session.query(text)]
+
+
+def becomes(session, text, expected):
+    try:
+        wait_for(lambda: rows(session, text) == expected, text)
+    finally:
+        assert expected == rows(session, text), rows(session, "SHOW CQS")

@@ -164,3 +164,13 @@ def last_line(node):
 def log_of(node):
     path = node.directory / "log" / "node.log"
     return path.read_text() if path.exists() else ""
+
+
+def leader_of_most(cluster):
+    """The node that leads the most data groups."""
+    reports = {node.name: ask_report((node.ip, node.meta_port)) for node in cluster.nodes}
+    led = {
+        name: sum(group.role == "leader" for group in report.groups if group.header is not None)
+        for name, report in reports.items()
+    }
+    return max(cluster.nodes, key=lambda node: led[node.name])

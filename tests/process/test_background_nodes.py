@@ -5,7 +5,7 @@ import json
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LOOPBACK, choose_ports
-from tests.process.test_commands import script
+from tests.process.scripts import script
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 

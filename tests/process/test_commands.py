@@ -2,9 +2,6 @@
 
 import ctypes
 import json
-import os
-import subprocess
-import sys
 from pathlib import Path
 
 import psutil
@@ -12,7 +9,8 @@ import pytest
 
 from iotdb_cluster.cli.local.cluster import LOOPBACK, choose_ports
 from iotdb_cluster.client.admin.calls import ask_report
-from tests.process.conftest import PROJECT, is_alive, wait_for
+from tests.process.conftest import is_alive, wait_for
+from tests.process.scripts import script
 
 pytestmark = pytest.mark.process
 
@@ -105,17 +103,6 @@ def alone(tmp_path):
         f"SEED_NODES={LOOPBACK}:{meta}:{data}\nREPLICA_NUM=1\nENABLE_THRIFT_COMPRESSION=true\n"
     )
     return conf, meta, tmp_path / "home" / "run" / f"node-{meta}"
-
-
-def script(name, *arguments):
-    return subprocess.run(
-        [PROJECT / "sbin" / name, *arguments],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-        env=os.environ | {"IOTDB_PYTHON": sys.executable},
-    )
 
 
 @pytest.fixture

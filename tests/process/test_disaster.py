@@ -6,9 +6,8 @@ import subprocess
 import pytest
 
 from iotdb_cluster.client.session import Session
-from tests.process.clusters import address, all_written, has_settled, report_of
+from tests.process.clusters import address, all_written, has_settled, leader_of_most, report_of
 from tests.process.conftest import COMMAND, wait_for
-from tests.process.test_losses import leader_of_most
 
 pytestmark = pytest.mark.process
 

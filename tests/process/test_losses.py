@@ -5,27 +5,16 @@ import signal
 
 import pytest
 
-from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.datagroup.flushing import AWAITED_FACTOR
 from iotdb_cluster.errors import RequestError
-from tests.process.clusters import GROUPS, all_written
+from tests.process.clusters import GROUPS, all_written, leader_of_most
 from tests.process.conftest import wait_for
 
 pytestmark = pytest.mark.process
 
 HOUR_MS = 3_600_000
-
-
-def leader_of_most(cluster):
-    """The node that leads the most data groups."""
-    reports = {node.name: ask_report((node.ip, node.meta_port)) for node in cluster.nodes}
-    led = {
-        name: sum(group.role == "leader" for group in report.groups if group.header is not None)
-        for name, report in reports.items()
-    }
-    return max(cluster.nodes, key=lambda node: led[node.name])
 
 
 def check_all(cluster, writers):

@@ -22,29 +22,18 @@ from iotdb_cluster.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.timeseries.read.chunks import LAST, FileSource
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
-from tests.query.test_merge_and_aggregate import Unguarded
+from tests.query.local_series import GUARD, path_of, within
 from tests.timeseries.conftest import Bench
-from tests.timeseries.test_against_model import TIMES, World
 from tests.timeseries.timeseries_disk import MemoryDisk
 from tests.timeseries.timeseries_model import tablet
+from tests.timeseries.world import TIMES, World
 
 NO_SUMS = frozenset(Function) - {Function.SUM, Function.AVG, Function.EXTREME}
 EITHER_ZERO = {Function.MIN_VALUE, Function.MAX_VALUE, Function.EXTREME}
 """0.0 and -0.0 are equal, so either may be the result."""
 EVERY = dict.fromkeys(NUMBERS, frozenset(Function))
-GUARD = Unguarded()
-
-
-def within(first: int, last: int) -> And:
-    low, high = (Scalar(ValueClass.LONG, time) for time in (first, last))
-    return And(Compare(CompareOp.GTEQ, FilterKind.TIME, low), Compare(CompareOp.LTEQ, FilterKind.TIME, high))
-
-
-def path_of(one: WantedSeries) -> str:
-    return f"{one.device}.{one.measurement}"
 
 
 def alone(store: GroupStore, one: WantedSeries, bounds: tuple[int, int]) -> Aggregator:

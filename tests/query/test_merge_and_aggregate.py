@@ -18,6 +18,7 @@ from iotdb_cluster.query.operators.merge import MergeByTime
 from iotdb_cluster.query.result_bytes import packed_rows
 from iotdb_cluster.query.rows import Rows, concat_rows, join_by_time
 from iotdb_cluster.types.schema import DataType
+from tests.query.guards import Unguarded
 
 SERIES = st.dictionaries(st.integers(-50, 50), st.integers(-1000, 1000), max_size=40)
 
@@ -29,19 +30,6 @@ def run(coroutine: Coroutine[Any, Any, Any]) -> Any:
 def points_of(series: dict[int, int]) -> Points:
     times = sorted(series)
     return Points(np.array(times, np.int64), np.array([series[t] for t in times], np.int64))
-
-
-class Unguarded:
-    """A guard that lets everything pass, and notes what was held."""
-
-    def __init__(self) -> None:
-        self.most_bytes = 0
-
-    def check(self) -> None:
-        pass
-
-    def track_memory(self, owner: object, size_bytes: int) -> None:
-        self.most_bytes = max(self.most_bytes, size_bytes)
 
 
 class FromMemory:

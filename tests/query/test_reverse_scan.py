@@ -10,7 +10,7 @@ from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.reverse_scan import LastRow, ReverseScan
 from iotdb_cluster.types.schema import DataType
-from tests.query.test_merge_and_aggregate import Unguarded
+from tests.query.guards import Unguarded
 
 
 class Series:

@@ -5,41 +5,19 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.plans import DeleteStorageGroupPlan, InsertPlan, PlanKind
+from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.scene import Scene
-
-
-def begin(node: SimNode, work: Coroutine[Any, None, Any]) -> list[Exception | None]:
-    """Let a node do something; its error, or None, once it is over."""
-    over: list[Exception | None] = []
-    node.run(work, lambda _, error: over.append(error))
-    return over
-
-
-def finish(scene: Scene, over: list[Exception | None]) -> Exception | None:
-    """Wait until something that was begun is over; what it came to."""
-    scene.run_until(lambda: None if over else "a call hangs", 20_000, "a call")
-    return over[0]
+from tests.sim.drop_steps import begin, delete, finish, orphans, soon
 
 
 def insert(node: SimNode, group: str, time: int) -> Coroutine[Any, None, Any]:
     plan = encode_plan(InsertPlan(time, f"{group}.d", ("s",), (str(time),)))
     return node.node.parts().writes.execute(PlanKind.INSERT, f"{group}.d", plan, soon(node))
-
-
-def delete(node: SimNode, group: str) -> Coroutine[Any, None, Any]:
-    plan = encode_plan(DeleteStorageGroupPlan(group))
-    return node.node.parts().writes.execute(PlanKind.DELETE_STORAGE_GROUP, group, plan, soon(node))
-
-
-def soon(node: SimNode) -> Deadline:
-    return Deadline(node.clock.now_ms() + 10_000)
 
 
 def group_led_by(scene: Scene, node: SimNode) -> str:
@@ -57,17 +35,6 @@ def every_node_leads(scene: Scene) -> bool:
     """True once each node leads the data group that is called after it."""
     leading = {node.number for node, member in scene.members() if member.header and member.raft.is_leader}
     return len(leading) == len(scene.nodes)
-
-
-def orphans(scene: Scene) -> set[str]:
-    """Databases that a data group holds and the meta group does not know."""
-    return {
-        path
-        for node in scene.nodes
-        for member in node.node.groups
-        for path in member.store.databases()
-        if path not in node.node.cluster.state.databases
-    }
 
 
 @pytest.mark.parametrize("seed", range(3))

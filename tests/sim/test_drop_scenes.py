@@ -25,7 +25,7 @@ from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.drop_scene import DEVICES, DURING, NEW, DropScene
 from tests.sim.cluster.world import Violated
-from tests.sim.test_deleted_databases import begin, delete, finish
+from tests.sim.drop_steps import begin, delete, finish
 
 pytestmark = pytest.mark.slow
 

@@ -18,7 +18,7 @@ from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.drop_scene import DURING, NEW, DropScene
-from tests.sim.test_deleted_databases import begin, delete, finish, orphans, soon
+from tests.sim.drop_steps import begin, delete, finish, orphans, soon
 
 pytestmark = pytest.mark.slow
 

@@ -23,7 +23,7 @@ from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
-from tests.timeseries.test_history import PLAIN, aggregated
+from tests.timeseries.aggregates import PLAIN, aggregated
 from tests.timeseries.timeseries_disk import Crash, MemoryDisk
 from tests.timeseries.timeseries_model import block, create, path_matches, read_all
 

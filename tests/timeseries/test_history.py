@@ -1,10 +1,8 @@
 """Long histories with late points, overwrites, deletes and expiry: partitions, folds and statistics."""
 
-import asyncio
 import math
 from collections import Counter
 from dataclasses import replace
-from functools import partial
 from random import Random
 
 import numpy as np
@@ -12,35 +10,28 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS, stored_aggregator
-from iotdb_cluster.query.aggregate.local_aggregator import LocalAggregator
-from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
+from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.query.functions.partial_aggregates import Function
-from iotdb_cluster.query.functions.windows import Grid, Windows
+from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.predicates import AllOf, AnyOf, value_test
-from iotdb_cluster.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.query.scan.row_scan import skip_unmatched
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.filters import And, CompareOp, Not, Or
 from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
-from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan
-from iotdb_cluster.types.schema import DataType
-from tests.query.test_local_aggregator import GUARD, path_of, within
 from tests.sim.bugs.cluster.bugs import BUGS
+from tests.timeseries.aggregates import EVER, PLAIN, D, I, T, aggregated
 from tests.timeseries.conftest import DIRECTORY, Bench
-from tests.timeseries.test_against_model import World
-from tests.timeseries.test_sparse import TurningWorld
 from tests.timeseries.timeseries_disk import MemoryDisk
-from tests.timeseries.timeseries_model import _ordered, comparable, create, fulfils, read_all, tablet
+from tests.timeseries.timeseries_model import comparable, create, fulfils, read_all, tablet
+from tests.timeseries.turning_world import TurningWorld
+from tests.timeseries.world import World
 
 pytestmark = pytest.mark.slow
 
-I, D, T = DataType.INT32, DataType.DOUBLE, DataType.TEXT  # noqa: E741
 TYPES = {"i": I, "d": D, "t": T}
 DEVICES = ("root.a.p", "root.a.q", "root.a.r")
 SMALL = StoreSettings(
@@ -50,43 +41,6 @@ SMALL = StoreSettings(
     partitions_per_day=86_400_000 // 8,
     compact_at_tiers=3,
 )
-EVER = (LEAST_TIME, GREATEST_TIME)
-PLAIN = {
-    Function.COUNT: len,
-    Function.SUM: lambda points: sum(value for _, value in points),
-    Function.MIN_TIME: lambda points: points[0][0],
-    Function.MAX_TIME: lambda points: points[-1][0],
-    Function.FIRST_VALUE: lambda points: points[0][1],
-    Function.LAST_VALUE: lambda points: points[-1][1],
-    Function.MIN_VALUE: lambda points: min((value for _, value in points), key=_ordered),
-    Function.MAX_VALUE: lambda points: max((value for _, value in points), key=_ordered),
-}
-
-
-def aggregated(store, types, functions, bounds=EVER, windows=None, *, together=True):
-    """For each series and function, the results of the windows that have points."""
-    wanted = [
-        WantedSeries(at, *split_series(path), kind, frozenset(functions) - ({Function.SUM} if kind is T else set()))
-        for at, (path, kind) in enumerate(types.items())
-    ]
-    series, only_last, grid = LocalSeries(wanted), windows is None and functions == LAST_FUNCTIONS, Grid.of(windows)
-
-    def single(at):
-        one = WindowsOfSeries(path_of(wanted[at]), wanted[at].data_type, within(*bounds), wanted[at].functions)
-        read, last_point = partial(store.open_series, one.path), partial(store.last_point, one.path, one.data_type)
-        return stored_aggregator(one, at, windows, read, last_point, GUARD)
-
-    begin = partial(store.open_devices, series.devices, len(wanted))
-    many = LocalAggregator(begin, series, bounds, single, GUARD, only_last=only_last)
-    found = {}
-    for each in [many] if together else map(single, series.positions):
-        found |= asyncio.run(each.aggregate(grid))
-        each.close()
-    return {
-        (path_of(one), function): found[at].result(function).values[found[at].alone.count > 0].tolist()
-        for at, one in enumerate(wanted)
-        for function in one.functions
-    }
 
 
 class Plant(World):

@@ -17,7 +17,7 @@ from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.sim.cluster.scene import Scene
 from tests.upgrade.opened import Opened
-from tests.upgrade.test_migration import opened, stored
+from tests.upgrade.stores import opened, stored
 
 
 def later_identity(disk, monkeypatch):

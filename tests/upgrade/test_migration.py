@@ -15,34 +15,13 @@ from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.timeseries.jobs.check import damage_in, set_aside
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.parquet.manifest import Manifest, load_manifest
-from iotdb_cluster.timeseries.settings import StoreSettings
-from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState
 from iotdb_cluster.types.plans import CreateTimeseriesPlan, DeletePlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from tests.sim.disk import SimDisk, SimulatedCrash
 from tests.upgrade.opened import Opened
-
-FIXTURE = "format1-one-files-stopped"
-
-
-@pytest.fixture
-def disk():
-    return Opened(FIXTURE).nodes[0].disk
-
-
-def directory_of(disk):
-    (header,) = disk.list_directory("data")
-    return f"data/{header}"
-
-
-def opened(disk, directory=None):
-    return GroupStore.open(disk, directory or directory_of(disk), StoreSettings(), lambda work: work())
-
-
-def stored(disk):
-    return {path: disk.read(path) for path in disk.files()}
+from tests.upgrade.stores import FIXTURE, directory_of, opened, stored
 
 
 def points(store):

@@ -16,7 +16,7 @@ from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
 from iotdb_cluster.wire.scanner import MessageScanner
 from tests.wire.golden import Vector, load, payloads
-from tests.wire.test_golden_messages import frame
+from tests.wire.golden_frames import frame
 
 EVERY_PLACE_BYTES = 4096
 DRAWN_PLACES = 2000

@@ -10,18 +10,12 @@ from iotdb_cluster.wire.idl import SERVICES, FieldType, Kind, Struct
 from iotdb_cluster.wire.limits import Limits
 from iotdb_cluster.wire.scanner import MessageScanner
 from tests.wire.golden import load
+from tests.wire.golden_frames import frame
 
 CODEC = Codec()
 MESSAGES = load("requests.json")
 CALLS = [message for message in MESSAGES if message["value"]["kind"] == "call"]
 REPLIES = [message for message in MESSAGES if message["value"]["kind"] == "reply"]
-
-
-def frame(message: Any) -> bytes:
-    """A message without the length of its frame, which is right."""
-    data = bytes.fromhex(message["hex"])
-    assert len(data) - 4 == int.from_bytes(data[:4])
-    return data[4:]
 
 
 def value_of(type: FieldType, json: Any) -> Any:

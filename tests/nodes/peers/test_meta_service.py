@@ -7,8 +7,8 @@ import pytest
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.tables import decode_table
-from iotdb_cluster.types.formats import NEWEST_FORMAT
-from tests.nodes.rig import CLUSTER, IDL, IP, code, logged_in, node_of, refused, stock, stranger, struct_of, wait_for
+from tests.nodes.introductions import introduction, said_to
+from tests.nodes.rig import CLUSTER, IP, code, logged_in, node_of, refused, stock, stranger, struct_of, wait_for
 
 AGREE, NOT_IN_CLUSTER, IDENTIFIER_TAKEN, TOO_SMALL = -1, -3, -5, -9
 
@@ -69,32 +69,6 @@ def test_no_node_is_known_by_its_identifier_alone(trio):
 
 
 # -- the extension ---------------------------------------------------------------------------------------------------
-
-
-def introduction(node, **other):
-    """What a peer that belongs to the cluster says of itself, but for what `other` says."""
-    with stock("MetaExtension", node.meta_address) as meta:
-        own = said_to(meta, None)
-    said = {
-        "cluster_id": own.cluster_id,
-        "node": stranger(),
-        "start": IDL.StartId(count=1, random=1),
-        "recent_starts": [],
-        "seed_list": own.seed_list,
-        "format_version": 1,
-        "newest_format": NEWEST_FORMAT,
-        "replica_num": node.settings.replica_num,
-        "slot_count": SLOT_COUNT,
-        "hash_seed": 2333,
-        "cluster_name": node.settings.cluster_name,
-        "blind": False,
-    }
-    return IDL.Introduction(**{**said, **other})
-
-
-def said_to(client, own):
-    """What a node answers to who says this of itself."""
-    return client.hello(IDL.HelloRequest(nonce=bytes(32), introduction=own)).introduction
 
 
 @pytest.mark.parametrize("service", ["MetaExtension", "DataExtension"])

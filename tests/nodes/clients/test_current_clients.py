@@ -10,6 +10,7 @@ from iotdb_cluster.requests.statements import executor
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.schema import LogicalType
 from iotdb_cluster.wire.structs_v3 import INTERFACE
+from tests.nodes.arguments import anything
 from tests.nodes.current_client import (
     BOOLEAN,
     DOUBLE,
@@ -29,7 +30,6 @@ from tests.nodes.current_client import (
     rows_of,
 )
 from tests.nodes.rig import IP, PROTOCOLS, free_ports, logged_in, one_node, wait_for
-from tests.nodes.test_who_may_call import anything
 
 LEAST_TIME = -(1 << 63)
 

@@ -24,9 +24,8 @@ from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes import rig
-from tests.nodes.asking import ask
+from tests.nodes.asking import ask, becomes
 from tests.nodes.rig import CALM, CLUSTER, IDL, code, new_nodes, refused, running, stock, struct_of, wait_for
-from tests.nodes.test_continuous_queries import becomes
 
 pytestmark = pytest.mark.slow
 

@@ -7,12 +7,12 @@ from iotdb_cluster.requests.sessions import NotLoggedIn
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.dispatch import Access
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.wire.idl import SERVICES, Kind
+from iotdb_cluster.wire.idl import SERVICES
+from tests.nodes.arguments import anything
 from tests.nodes.rig import IDL, code, logged_in, one_node, prove, refused, stock
 
 SECRET = "known to the nodes of this test"
 PORTS = {"MetaExtension", "DataExtension", "ClientExtension"}
-NO_MATTER = 7
 
 
 @pytest.fixture(scope="module", params=["false", "true"])
@@ -21,24 +21,6 @@ def guarded(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp(f"open-{request.param}")
     with one_node(directory, cluster_secret=SECRET, open_cluster_ports=request.param) as node:
         yield node
-
-
-def anything(type):
-    """A value of a type of the IDL, with every field set."""
-    match type.kind:
-        case Kind.STRUCT:
-            return type.struct.make(*[anything(field.type) for field in type.struct.fields])
-        case Kind.STRING:
-            return b"root.x" if type.is_binary else "root.x"
-        case Kind.LIST | Kind.SET:
-            return [anything(type.inner[0])]
-        case Kind.MAP:
-            return {}
-        case Kind.BOOL:
-            return False
-        case Kind.DOUBLE:
-            return 0.0
-    return NO_MATTER if type.enum_values is None else min(type.enum_values)
 
 
 def services(node):

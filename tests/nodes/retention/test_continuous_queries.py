@@ -8,6 +8,7 @@ import pytest
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.controllers import continuous_queries
 from iotdb_cluster.errors import RequestError
+from tests.nodes.asking import becomes, rows
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of
 from tests.nodes.rig import one_node, wait_for
@@ -44,17 +45,6 @@ def db(node):
                 session.execute(f"DROP CQ {name}")
         session.execute("CREATE DATABASE root.last")
         session.execute("DROP DATABASE root.**")
-
-
-def rows(session, text):
-    return [tuple(row) for row in session.query(text)]
-
-
-def becomes(session, text, expected):
-    try:
-        wait_for(lambda: rows(session, text) == expected, text)
-    finally:
-        assert expected == rows(session, text), rows(session, "SHOW CQS")
 
 
 def run(session, *texts):

@@ -11,6 +11,7 @@ from iotdb_cluster.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.types.plans import BlockPlan, CreateTimeseriesPlan, DeletePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from iotdb_cluster.types.snapshots import DataSnapshot
+from tests.nodes.introductions import introduction, said_to
 from tests.nodes.rig import (
     CLUSTER,
     IDL,
@@ -26,7 +27,6 @@ from tests.nodes.rig import (
     stranger,
     struct_of,
 )
-from tests.nodes.test_meta_service import introduction, said_to
 
 NOT_IN_GROUP, LEADER_ONLINE = -11, -8
 SOON_MS = 30_000

@@ -1,0 +1,35 @@
+"""A clock and reports for tests of node changes."""
+
+from iotdb_cluster.client.admin import node_changes
+from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.report import Report
+
+ME, OTHER, LEAVER = NodeId(1), NodeId(2), NodeId(3)
+
+
+class Clock:
+    """Time that passes only in pauses."""
+
+    def __init__(self, monkeypatch):
+        self.now = 0.0
+        monkeypatch.setattr(node_changes, "time", self)
+
+    def monotonic(self):
+        return self.now
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+
+def report(members, me=1, **known):
+    return Report(
+        node=Node("a", 1, NodeId(me), 2),
+        client_port=3,
+        pid=4,
+        **{"blind": False, **known},
+        version="1",
+        cluster_name="cluster",
+        cluster_id="00",
+        table_version=5,
+        members=tuple(Node("c" if each == LEAVER else "a", 1, NodeId(each), 2) for each in members),
+    )

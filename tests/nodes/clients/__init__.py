@@ -1,0 +1,1 @@
+"""The client ports: protocols, sessions and bad input."""

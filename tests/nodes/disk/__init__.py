@@ -1,0 +1,1 @@
+"""Flushes, restarts and a full disk."""

@@ -1,0 +1,1 @@
+"""Times to live and continuous queries."""

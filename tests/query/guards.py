@@ -1,0 +1,14 @@
+"""A query context without limits."""
+
+
+class Unguarded:
+    """A guard that lets everything pass, and notes what was held."""
+
+    def __init__(self) -> None:
+        self.most_bytes = 0
+
+    def check(self) -> None:
+        pass
+
+    def track_memory(self, owner: object, size_bytes: int) -> None:
+        self.most_bytes = max(self.most_bytes, size_bytes)

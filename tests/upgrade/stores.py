@@ -1,0 +1,27 @@
+"""Opens the stores of fixtures."""
+
+import pytest
+
+from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.timeseries.store import GroupStore
+from tests.upgrade.opened import Opened
+
+FIXTURE = "format1-one-files-stopped"
+
+
+@pytest.fixture
+def disk():
+    return Opened(FIXTURE).nodes[0].disk
+
+
+def directory_of(disk):
+    (header,) = disk.list_directory("data")
+    return f"data/{header}"
+
+
+def opened(disk, directory=None):
+    return GroupStore.open(disk, directory or directory_of(disk), StoreSettings(), lambda work: work())
+
+
+def stored(disk):
+    return {path: disk.read(path) for path in disk.files()}
