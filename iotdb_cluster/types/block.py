@@ -52,7 +52,7 @@ class Block:
 
 def must_be_divided() -> BlockMustBeSplit:
     """The refusal of a block for several databases, which is written as a whole or not at all."""
-    return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by databases; it had no effect")
+    return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by storage groups; it had no effect")
 
 
 def database_runs(

@@ -1,14 +1,8 @@
 """Reads a published copy as analysts do."""
 
 import duckdb
-import pytest
 
 DAY = 86_400_000
-
-
-@pytest.fixture
-def dest(tmp_path):
-    return tmp_path / "copy"
 
 
 def in_duckdb(directory, columns):

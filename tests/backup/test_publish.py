@@ -13,6 +13,11 @@ from tests.backup.published import DAY, in_duckdb, inodes
 pytestmark = pytest.mark.slow
 
 
+@pytest.fixture
+def dest(tmp_path):
+    return tmp_path / "copy"
+
+
 def test_the_copy_follows_late_points_overwrites_and_deletions(server, dest, monkeypatch):
     monkeypatch.setattr(publishing, "WINDOW_BYTES", 1)
     monkeypatch.setattr(day_files, "CELLS_IN_MEMORY", 20)

@@ -100,7 +100,7 @@ class World:
             settings=settings,
             me=NODES[1],
             peers=self.source,
-            directory=SimpleNamespace(find=NODES.get),
+            address_book=SimpleNamespace(find=NODES.get),
             runtime=SimpleNamespace(call_soon=lambda work: work()),
         )
         voters = frozenset(map(NodeId, (1, 2, 3)))

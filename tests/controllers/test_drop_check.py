@@ -33,7 +33,7 @@ class Scene:
             runtime=SimpleNamespace(journal=SimpleNamespace(format=FORMAT_5)),
             clock=SimpleNamespace(now_ms=lambda: self.now_ms),
             settings=SimpleNamespace(heartbeat_interval_ms=HEARTBEAT_MS),
-            directory=SimpleNamespace(find=lambda identifier: identifier),
+            address_book=SimpleNamespace(find=lambda identifier: identifier),
             peers=SimpleNamespace(ask_history=lambda node, group, on_done: on_done(self.answers[node])),
         )
         self._check = DropCheck(context)

@@ -82,7 +82,7 @@ def test_a_data_group_without_a_site_stops_it(sites, monkeypatch):
     nodes = [Node("127.0.0.1", port, NodeId(port), port + 10) for port in (1, 2, 3)]
     table = PartitionTable.initial(nodes, replica_num=3)
     owners = {site.path: table.header_of(slot_of(site.path)) for site in sites}
-    report = SimpleNamespace(slots={1: 1, 2: 1, 3: 1}, databases=owners)
+    report = SimpleNamespace(slots={1: 1, 2: 1, 3: 1}, storage_groups=owners)
     cluster = SimpleNamespace(nodes=[SimpleNamespace(report=lambda: report)])
     monkeypatch.setattr(load_and_lose, "create_databases", lambda nodes, names: None)
     console = Console(file=io.StringIO())

@@ -44,7 +44,7 @@ REFUSED = {
     "session: create again": "300: ",
     "session: no statement": "401: line 1, column 12: ",
     "session: no series": "401: root.zz.x",
-    "session: no database": "303: ",
+    "session: no storage group": "303: ",
 }
 
 TOLD = {
@@ -78,14 +78,15 @@ TOLD = {
         " / 1580673906000 | two | 5 | 5"
     ),
     "SELECT i FROM root.j.d WHERE time > 100000000000000": "Time | root.j.d.i",
-    "SHOW STORAGE GROUP": "database / root.j",
+    "SHOW STORAGE GROUP": "storage group / root.j",
     "SHOW TIMESERIES root.j.d.f": (
-        "timeseries | database | dataType | encoding | compression / root.j.d.f | root.j | FLOAT | GORILLA | SNAPPY"
+        "timeseries | storage group | dataType | encoding | compression"
+        " / root.j.d.f | root.j | FLOAT | GORILLA | SNAPPY"
     ),
     "SHOW DEVICES root.j": "devices / root.j.d",
     "COUNT TIMESERIES root.j": "count / 6",
     "COUNT TIMESERIES root.j GROUP BY LEVEL=2": "column | count / root.j.d | 6",
-    "SHOW TTL ON root.j": "database | ttl / root.j | null",
+    "SHOW TTL ON root.j": "storage group | ttl / root.j | null",
     "LIST USER": "user / root",
     "values": "1 true -7 9000000000 2.25 it is é",
     "two at once": "1501",
@@ -112,7 +113,7 @@ TOLD = {
         "[count(root.s.d.i), sum(root.s.d.x)] [INT64, DOUBLE] / 0 | 3000 | 562312.5"
     ),
     "session: SHOW TIMESERIES root.s.d.b": (
-        "[timeseries, database, dataType, encoding, compression] [TEXT, TEXT, TEXT, TEXT, TEXT]"
+        "[timeseries, storage group, dataType, encoding, compression] [TEXT, TEXT, TEXT, TEXT, TEXT]"
         " / 0 | root.s.d.b | root.s | BOOLEAN | RLE | SNAPPY"
     ),
     "session: pages": "3000",
@@ -138,4 +139,4 @@ def test_a_batch_that_fails_in_part_says_what_failed(told):
 
 def test_the_tree_names_every_series(told):
     assert told["tree"].startswith('=== Timeseries Tree === { "root": { "j": { "d": { "b": {')
-    assert 6 == told["tree"].count('"Database": "root.j"')
+    assert 6 == told["tree"].count('"StorageGroup": "root.j"')

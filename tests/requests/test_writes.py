@@ -66,12 +66,17 @@ class OneNode:
         self.moving = 0
         self.fails_after: int | None = None
         self.leader = ME.identifier
-        directory = SimpleNamespace(find=lambda identifier: Node("10.0.0.2", 9003, identifier, 40010))
-        directory.newest_format_of = lambda identifier: NEWEST_FORMAT
+        address_book = SimpleNamespace(find=lambda identifier: Node("10.0.0.2", 9003, identifier, 40010))
+        address_book.newest_format_of = lambda identifier: NEWEST_FORMAT
         transport: Any = None
-        self.peers = PeerCalls(transport, Settings(), lambda: ME, directory.find)
+        self.peers = PeerCalls(transport, Settings(), lambda: ME, address_book.find)
         self.context: Any = SimpleNamespace(
-            me=ME, clock=MonotonicClock(), settings=Settings(), directory=directory, peers=self.peers, is_closing=False
+            me=ME,
+            clock=MonotonicClock(),
+            settings=Settings(),
+            address_book=address_book,
+            peers=self.peers,
+            is_closing=False,
         )
         self.cluster = ClusterView()
         self.cluster.member = self  # type: ignore[assignment]

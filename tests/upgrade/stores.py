@@ -1,17 +1,9 @@
 """Opens the stores of fixtures."""
 
-import pytest
-
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
-from tests.upgrade.opened import Opened
 
 FIXTURE = "format1-one-files-stopped"
-
-
-@pytest.fixture
-def disk():
-    return Opened(FIXTURE).nodes[0].disk
 
 
 def directory_of(disk):

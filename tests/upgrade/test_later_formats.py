@@ -80,7 +80,7 @@ def test_a_data_file_of_a_later_release_is_not_damage():
     with pytest.MonkeyPatch.context() as later_release:
         later_release.setattr(parquet_schema, "DATA_FILE_VERSION", 9)
         opened(disk)
-    with pytest.raises(ReleaseTooOld, match="is a data file of the format 'iotdb-cluster flushed 9'"):
+    with pytest.raises(ReleaseTooOld, match="is a data file of the format 'iotdb-cluster sealed 9'"):
         opened(disk)
 
 

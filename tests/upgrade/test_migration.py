@@ -24,6 +24,11 @@ from tests.upgrade.opened import Opened
 from tests.upgrade.stores import FIXTURE, directory_of, opened, stored
 
 
+@pytest.fixture
+def disk():
+    return Opened(FIXTURE).nodes[0].disk
+
+
 def points(store):
     found = {}
     for schema in store.series("root"):

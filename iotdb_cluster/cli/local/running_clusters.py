@@ -52,8 +52,8 @@ def check_ports(conf: Path) -> None:
             if taken := wanted & node.ports:
                 raise CommandRefused(
                     f"the local cluster in {directory} runs and has port {min(taken)}, which this node needs. "
-                    "Stop that "
-                    "cluster first (Ctrl-C in its terminal, or 'kill' its process), or use it: 'iotdb-cluster sql'"
+                    "Stop that cluster first (Ctrl-C in its terminal, or 'kill' its process), "
+                    "or use it: 'iotdb-cluster sql'"
                 )
 
 

@@ -147,7 +147,7 @@ def deletes(session):
     assert [[5, 5]] == read(session, f"select i from {DEVICE} where time < 6")
     session.delete_data_in_range([f"{DEVICE}.*"], 6, 38)
     assert [[39, 39]] == read(session, f"select i from {DEVICE} where time > 5")
-    session.delete_database("root.py")
+    session.delete_storage_group("root.py")
     assert "root.py" not in str(session.execute_statement("show databases").todf())
 
 

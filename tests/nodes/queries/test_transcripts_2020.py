@@ -37,7 +37,7 @@ SANE = {
     "DISABLE ALIGN with a value condition fails": {"rowsByColumn": [[[4, 4], [5, 5], [6, 6], [7, 7]], []]},
     "a literal is read with the offset the zone has today, not at that date": {"rows": [[1562141106000, 7]]},
     "units below the precision count as the precision": {"code": 401},
-    "one measurement name has one type, encoding and compression in a whole database": {"code": 200},
+    "one measurement name has one type, encoding and compression in a whole storage group": {"code": 200},
     "FLOAT and DOUBLE read from memory are rounded to two decimals through a 64-bit integer": {"rows": EXACT},
     "a row that fails half-way leaves its first values behind": {"rows": []},
 }
