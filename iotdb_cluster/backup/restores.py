@@ -124,7 +124,7 @@ class Restorer:
         # Continuous queries must know which points had expired, even if the times to live are not restored.
         expired = dict(saved.continuous_queries.expired)
         for group in (group for part in parts for group in part.content.databases):
-            last = group.marks.expired or {ROOT + BELOW: max(group.expired, LEAST_TIME)}
+            last = group.device_expiry.times or {ROOT + BELOW: max(group.expired, LEAST_TIME)}
             expired = latest_expiry(expired, last)
         times = tuple((renamed(rule), time) for rule, time in expiry_in(path, expired).items())
         ttls = {renamed(rule): ttl_ms for rule, ttl_ms in saved.ttls if with_ttl and is_prefix(path, rule)}

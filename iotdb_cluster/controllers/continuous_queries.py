@@ -114,7 +114,7 @@ class ContinuousQueryController:
             return  # While it is being restored, queries do not find its series.
         due_end = max(schedule.end_of(schedule.due(now) - 1) for schedule in watching)
         for _ in range(2):  # The first step takes the changes, and the second one reports them.
-            number, taken, waiting = member.store.marks_of(path).changes
+            number, taken, waiting = member.store.changes_of(path).backlog
             if number and all(span.first >= due_end for span in (*taken, *waiting)):
                 return
             if taken:

@@ -103,7 +103,7 @@ class ExpiryController:
             plan
             for plan in plans
             if slots.served(plan.path)
-            and (dict(plan.devices) != store.marks_of(plan.path).expired or store.expires(plan.path, plan.until))
+            and (dict(plan.devices) != store.device_expiry_of(plan.path).times or store.expires(plan.path, plan.until))
         ]
         if due:
             # The times belong to the generations that the meta log has here, which may be older than the store's.

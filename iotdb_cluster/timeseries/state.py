@@ -20,8 +20,8 @@ from iotdb_cluster.errors import (
     Unsupported,
     ValueRefused,
 )
+from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.jobs.move_content import TranslatedMove
-from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import (
     GREATEST_TIME,
     LEAST_TIME,
@@ -123,7 +123,7 @@ class StoreState:
                 self._insert_block(BlockPlan(self._device(plan).database, block_of_tablet(plan)))
             case DeletePlan():
                 for owner in self._delete(plan, buckets):
-                    owner.marks = owner.marks.after_change(Span(plan.first, plan.time, plan.path))
+                    owner.changes = owner.changes.after_change(Span(plan.first, plan.time, plan.path))
                 self.deletes += 1
             case BlockPlan():
                 self._insert_block(plan)
@@ -154,7 +154,7 @@ class StoreState:
                 self._expire(plan)
             case TakeChangesPlan():
                 owner = self._group(plan.path)
-                owner.marks = owner.marks.after_take(plan.round)
+                owner.changes = owner.changes.after_take(plan.round)
             case SetTtlPlan():
                 raise Unsupported("only the meta group can set a time to live")
             case _:
@@ -171,7 +171,9 @@ class StoreState:
                     self.active_bytes += here.active.settle()  # the moved deletions must not affect later rows
                     here.replace_files((), moved.files)
                     # The next expiry makes both parts equal. Until then, none loses a point by the other's time.
-                    here.expired, here.marks = min(here.expired, group.expired), here.marks.with_moved(group.marks)
+                    here.expired = min(here.expired, group.expired)
+                    here.device_expiry = here.device_expiry.with_moved(group.device_expiry)
+                    here.changes = here.changes.with_moved(group.changes)
                 for run in group.runs:
                     self.schema.add_run(group.path, run)
                     self.journal.run_added(group.path, run)
@@ -340,10 +342,10 @@ class StoreState:
         except ValueError as error:
             raise first_refused(shape, values) from error
         group = self.groups[device.database]
-        if plan.time <= (expired_for(device.path, group.marks.expired) if group.marks.expired else group.expired):
+        if plan.time <= group.device_expiry.until(device.path, group.expired):
             raise _out_of_ttl(group)
-        if group.marks.changes.round:
-            group.marks = group.marks.after_row(plan.time)
+        if group.changes.is_recording:
+            group.changes = group.changes.after_row(plan.time)
         self.applied_points += len(row)
         with self.lock:
             self.active_bytes += group.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
@@ -373,8 +375,8 @@ class StoreState:
             parts = [(group, rows)] if len(rows) else []
         for group, written in parts:
             self.applied_points += written.points
-            if group.marks.changes.round:
-                group.marks = group.marks.after_rows(written.times)
+            if group.changes.is_recording:
+                group.changes = group.changes.after_rows(written.times)
             with self.lock:
                 self.active_bytes += group.active.add(written, self.next_deletion - 1)
         if refusals:
@@ -388,11 +390,11 @@ class StoreState:
             self._delete(DeletePlan(until, plan.path))
             # Files that had expired before were counted then.
             self.removable_bytes -= group.file_bytes_within(LEAST_TIME, group.expired)
-        group.expired, group.marks = until, Marks(group.marks.changes, dict(plan.devices))
+        group.expired, group.device_expiry = until, DeviceExpiry(dict(plan.devices))
         for rule, time in plan.devices:
             if time > plan.until:
                 devices = self.schema.matching(Pattern.parse(rule.removesuffix(BELOW)))
-                found = group.marks.expired_paths(rule, ((each.path, names) for each, names in devices))
+                found = group.device_expiry.expired_paths(rule, ((each.path, names) for each, names in devices))
                 for path, device in found:
                     own = frozenset({bucket_of(device)}) if self.schema.is_series_and_node(path) else None
                     self._delete(DeletePlan(time, path), own)
@@ -458,7 +460,7 @@ class StoreState:
 
 
 def _expired_rows(group: Database, rows: DeviceRows) -> list[Refusal]:
-    rules = group.marks.expired
+    rules = group.device_expiry.times
     if not rules and group.expired == NOTHING_DELETED:
         return []
     until = np.repeat([expired_for(device, rules) for device in rows.devices], rows.counts) if rules else group.expired

@@ -238,7 +238,8 @@ class GroupStore(StoreReads):
         self._chooser.note_flush()
         owners = {path: content.groups[path] for path in sorted(content.groups)}
         groups = tuple(
-            GroupToFlush(it.path, it.files, it.frozen, it.expired, it.marks, it.generation) for it in owners.values()
+            GroupToFlush(it.path, it.files, it.frozen, it.expired, it.device_expiry, it.changes, it.generation)
+            for it in owners.values()
         )
         task = FlushTask(
             base=replace(

@@ -7,7 +7,8 @@ from typing import TypeVar
 
 from iotdb_cluster.columns.filters import check_filter
 from iotdb_cluster.columns.values import Value
-from iotdb_cluster.timeseries.marks import Marks
+from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
+from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.database import Database, SeriesView
@@ -43,9 +44,13 @@ class StoreReads:
         self._forgotten: deque[list[str]] = deque()
         """The files of readers that were garbage-collected without being closed."""
 
-    def marks_of(self, database: str) -> Marks:
-        group = self._content.groups.get(database)
-        return Marks() if group is None else group.marks
+    def changes_of(self, database: str) -> ChangedRanges:
+        found = self._content.groups.get(database)
+        return ChangedRanges() if found is None else found.changes
+
+    def device_expiry_of(self, database: str) -> DeviceExpiry:
+        found = self._content.groups.get(database)
+        return DeviceExpiry() if found is None else found.device_expiry
 
     def expires(self, database: str, until: int) -> bool:
         """True if an `ExpirePlan` with this time would change something here."""

@@ -12,7 +12,7 @@ from iotdb_cluster.metagroup.continuous_queries import (
     RulesAdded,
 )
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.timeseries.marks import Marks
+from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, Span
 from iotdb_cluster.types.patterns import NodePattern, Pattern, overlap
 
@@ -26,12 +26,12 @@ def covers(spans, time, deleted=""):
 
 
 @given(st.lists(st.lists(TIMES, min_size=1, max_size=40), max_size=8))
-def test_marks_cover_every_written_time(batches):
-    marks = Marks(Backlog(1))
+def test_changed_ranges_cover_every_written_time(batches):
+    changes = ChangedRanges(Backlog(1))
     for times in batches:
-        marks = marks.after_rows(np.array(times, np.int64)) if len(times) > 1 else marks.after_row(times[0])
-    assert len(marks.changes.waiting) <= SPANS_MAX
-    assert all(covers(marks.changes.waiting, time) for times in batches for time in times)
+        changes = changes.after_rows(np.array(times, np.int64)) if len(times) > 1 else changes.after_row(times[0])
+    assert len(changes.backlog.waiting) <= SPANS_MAX
+    assert all(covers(changes.backlog.waiting, time) for times in batches for time in times)
 
 
 def test_many_deletes_and_writes_stay_covered_and_apart():
@@ -47,8 +47,8 @@ def test_deletes_of_one_measurement_in_many_devices_spare_the_others():
 
 
 def test_one_late_row_does_not_mark_the_time_since():
-    marks = Marks(Backlog(1)).after_rows(np.array([0, *range(10**9, 10**9 + 500)]))
-    assert (Span(0, 0), Span(10**9, 10**9 + 499)) == marks.changes.waiting
+    changes = ChangedRanges(Backlog(1)).after_rows(np.array([0, *range(10**9, 10**9 + 500)]))
+    assert (Span(0, 0), Span(10**9, 10**9 + 499)) == changes.backlog.waiting
 
 
 def test_a_repeated_or_late_step_has_no_effect():
@@ -61,8 +61,8 @@ def test_a_repeated_or_late_step_has_no_effect():
         == continuous_queries.after(step._replace(round=1, created=4))
     )
     assert continuous_queries == continuous_queries.after(PointsChanged("root.other", (Span(1, 2),)))
-    marks = Marks().after_take(0).after_change(Span(1, 2))
-    assert marks == marks.after_take(0)
+    changes = ChangedRanges().after_take(0).after_change(Span(1, 2))
+    assert changes == changes.after_take(0)
 
 
 def test_a_snapshot_has_everything():

@@ -9,8 +9,9 @@ from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
+from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
-from iotdb_cluster.timeseries.marks import Marks
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
@@ -117,7 +118,8 @@ class GroupToFlush:
     files: tuple[Indexed, ...]
     memory: MemoryTable
     expired: int
-    marks: Marks
+    device_expiry: DeviceExpiry
+    changes: ChangedRanges
     generation: Generation
 
 
@@ -164,7 +166,11 @@ class FlushJob(Job):
             old = [found for each in group.files if (found := checked(each, deletions, clean)) is not None]
             files = task.files[group.path] = (*old, *(self._write(group) if group.memory else ()))
             flushed = tuple(file for file, _ in files)
-            contents.append(DatabaseContent(group.path, (), flushed, group.expired, group.marks, group.generation))
+            contents.append(
+                DatabaseContent(
+                    group.path, (), flushed, group.expired, group.device_expiry, group.changes, group.generation
+                )
+            )
         schema, self._next_file = save_changes(self._place, task.base.schema, task.schema_changes, self._next_file)
         manifest = replace(
             task.base,

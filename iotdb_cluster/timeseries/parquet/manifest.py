@@ -14,7 +14,8 @@ from itertools import product
 from typing import Any
 
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
-from iotdb_cluster.timeseries.marks import Marks
+from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
+from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
 from iotdb_cluster.timeseries.schema.tree import Series, SeriesRun, schema_of
@@ -73,7 +74,8 @@ class DatabaseContent:
     runs: tuple[SeriesRun, ...] = ()
     files: tuple[DataFile, ...] = ()
     expired: int = NOTHING_DELETED
-    marks: Marks = field(default_factory=Marks)
+    device_expiry: DeviceExpiry = field(default_factory=DeviceExpiry)
+    changes: ChangedRanges = field(default_factory=ChangedRanges)
     generation: Generation = OLD_GENERATION
 
     @property
@@ -201,8 +203,8 @@ def _group_json(group: DatabaseContent, version: int) -> dict[str, Any]:
         found["series"] = [series_change(group.path, *run) for run in group.runs]
     if group.expired != NOTHING_DELETED:
         found["expired"] = group.expired
-    if group.marks != Marks():
-        found["marks"] = [*group.marks.changes, sorted(group.marks.expired.items())]
+    if group.changes != ChangedRanges() or group.device_expiry.times:
+        found["marks"] = [*group.changes.backlog, sorted(group.device_expiry.times.items())]
     if group.generation != OLD_GENERATION:
         found["generation"] = group.generation
     return found
@@ -235,14 +237,17 @@ def _group(found: dict[str, Any], version: int) -> DatabaseContent:
     check_database(respelled(path) if version == 1 else path)
     runs = _runs_of_devices(found["devices"]) if version == 1 else decoded_runs(path, found.get("series", ()))
     files = tuple(_file(path, entry) for entry in found["files"])
-    marks = _marks(*found["marks"]) if "marks" in found else Marks()
+    changes, device_expiry = _marks(*found["marks"]) if "marks" in found else (ChangedRanges(), DeviceExpiry())
     expired = _number(found.get("expired", NOTHING_DELETED))
-    return DatabaseContent(path, runs, files, expired, marks, _number(found.get("generation", OLD_GENERATION)))
+    generation = _number(found.get("generation", OLD_GENERATION))
+    return DatabaseContent(path, runs, files, expired, device_expiry, changes, generation)
 
 
-def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> Marks:
+def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> tuple[ChangedRanges, DeviceExpiry]:
+    """The key `marks` holds both the changed ranges and the expired times of devices."""
     spans = [tuple(Span(_number(a), _number(b), _text(path)) for a, b, path in each) for each in (taken, waiting)]
-    return Marks(Backlog(_number(number), *spans), {_text(path): _number(time) for path, time in expired})
+    times = {_text(path): _number(time) for path, time in expired}
+    return ChangedRanges(Backlog(_number(number), *spans)), DeviceExpiry(times)
 
 
 def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:

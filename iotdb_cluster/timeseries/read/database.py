@@ -6,7 +6,8 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from iotdb_cluster.columns.blocks import DeviceRows
-from iotdb_cluster.timeseries.marks import Marks
+from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
+from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable, Row, SeriesMemory
 from iotdb_cluster.timeseries.parquet.format import FileIndex
@@ -31,7 +32,8 @@ class Database:
     active: MemoryTable = field(default_factory=MemoryTable)
     expired: int = NOTHING_DELETED
     """Points up to this time have expired: existing ones are deleted, and new ones are refused."""
-    marks: Marks = field(default_factory=Marks)
+    device_expiry: DeviceExpiry = field(default_factory=DeviceExpiry)
+    changes: ChangedRanges = field(default_factory=ChangedRanges)
     generation: Generation = OLD_GENERATION
     _sizes: tuple[tuple[Indexed, ...], list[int]] | None = None
 
@@ -39,7 +41,14 @@ class Database:
     def of(cls, content: DatabaseContent, indexed: Mapping[str, Indexed]) -> "Database":
         """A database of a manifest or a move. `indexed` has its files by path."""
         files = tuple(indexed[file.directory_path] for file in content.files)
-        return cls(content.path, files, expired=content.expired, marks=content.marks, generation=content.generation)
+        return cls(
+            content.path,
+            files,
+            expired=content.expired,
+            device_expiry=content.device_expiry,
+            changes=content.changes,
+            generation=content.generation,
+        )
 
     def replace_files(self, before: Iterable[Indexed], after: Iterable[Indexed]) -> None:
         """The result of a job. Files that a move has added since it began stay."""
