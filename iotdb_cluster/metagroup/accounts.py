@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.metagroup.passwords import salt_of
-from iotdb_cluster.payloads.reader import PayloadReader, each, i32, text
+from iotdb_cluster.metagroup.passwords import has_parameters, salt_of
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, text
 from iotdb_cluster.types.format_1 import respelled
 from iotdb_cluster.types.paths import is_prefix
 
@@ -97,12 +97,23 @@ class AccountChange:
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A user or a role. A role has no `secret` and no `roles`. `grants` and `roles` are sorted."""
+    """A user or a role. A role has no `secret`, no `roles` and no `identity`. `grants` and `roles` are sorted."""
 
     name: str
     secret: str = ""
     grants: tuple[Grant, ...] = ()
     roles: tuple[str, ...] = ()
+    identity: bytes = b""
+    """Tells the user from a dropped one of the same name. Sessions, continuous queries and backups keep it.
+
+    It is the salt of the user's first password, so it is random, and no entry needs a field for it.
+    """
+
+    def with_secret(self, secret: str) -> "Account":
+        """The user after a change of the password."""
+        # Nodes of format 4 take the salt for the identity. A hash of their form must have that effect here, too.
+        identity = self.identity if has_parameters(secret) else salt_of(secret)
+        return replace(self, secret=secret, identity=identity)
 
     def without_role(self, role: str) -> "Account":
         return replace(self, roles=tuple(each for each in self.roles if each != role))
@@ -131,10 +142,10 @@ class Accounts:
     def user(self, name: str) -> Account | None:
         return next((user for user in self.users if user.name == name), None)
 
-    def has_user(self, name: str, salt: bytes) -> bool:
-        """False if the user with this salt was dropped, even if another one has the name now."""
+    def has_user(self, name: str, identity: bytes) -> bool:
+        """False if the user with this identity was dropped, even if another one has the name now."""
         user = self.user(name)
-        return user is not None and salt_of(user.secret) == salt
+        return user is not None and user.identity == identity
 
     def role(self, name: str) -> Account | None:
         return next((role for role in self.roles if role.name == name), None)
@@ -155,11 +166,11 @@ class Accounts:
         users, roles = _ByName("user", self.users), _ByName("role", self.roles)
         match change.change:
             case Change.CREATE_USER:
-                users.add(Account(name, change.secret))
+                users.add(Account(name, change.secret, identity=salt_of(change.secret)))
             case Change.DROP_USER:
                 del users[users[name].name]
             case Change.SET_PASSWORD:
-                users[name] = replace(users[name], secret=change.secret)
+                users[name] = users[name].with_secret(change.secret)
             case Change.SET_MAIN_PASSWORD:
                 return replace(self, main_secret=change.secret)
             case Change.CREATE_ROLE:
@@ -187,7 +198,11 @@ class Accounts:
         return replace(self, users=users.sorted(), roles=roles.sorted())
 
     def encode(self) -> bytes:
-        return each(self.users, _encode) + each(self.roles, _encode) + text(self.main_secret)
+        data = each(self.users, _encode) + each(self.roles, _encode) + text(self.main_secret)
+        # Before format 5, each identity equals the salt. So nodes of format 4 never get this list.
+        if any(user.identity != salt_of(user.secret) for user in self.users):
+            data += b"".join(blob(user.identity) for user in self.users)
+        return data
 
     @classmethod
     def decode(cls, data: bytes) -> "Accounts":
@@ -195,9 +210,12 @@ class Accounts:
         reader = PayloadReader(data, "accounts")
         users, roles = reader.each(lambda: _read(reader), 16), reader.each(lambda: _read(reader), 16)
         # Format 1 ends here.
-        accounts = cls(users, roles, reader.text() if reader.left else "")
+        main_secret = reader.text() if reader.left else ""
+        # Format 4 ends here.
+        if reader.left:
+            users = tuple(replace(user, identity=reader.blob()) for user in users)
         reader.expect_end()
-        return accounts
+        return cls(users, roles, main_secret)
 
 
 class _ByName(dict[str, Account]):
@@ -252,4 +270,4 @@ def _encode(account: Account) -> bytes:
 def _read(reader: PayloadReader) -> Account:
     name, secret = reader.text(), reader.text()
     grants = reader.each(lambda: (respelled(reader.text()), reader.text()), 8)
-    return Account(name, secret, tuple(sorted(set(grants))), reader.each(reader.text, 4))
+    return Account(name, secret, tuple(sorted(set(grants))), reader.each(reader.text, 4), salt_of(secret))

@@ -2,6 +2,7 @@
 
 import hashlib
 import hmac
+import re
 from collections.abc import Callable
 
 SALT_BYTES = 16
@@ -11,6 +12,10 @@ SCRYPT_COST = 2**13
 SCRYPT = "scrypt"
 NO_SECRET = f"{SCRYPT}${'00' * SALT_BYTES}$"
 """No password matches it, but a check takes the usual time."""
+
+_STORED_FORM = re.compile(
+    r"(?a)scrypt\$(?:n=(?P<n>\d{1,9}),r=(?P<r>\d{1,3}),p=(?P<p>\d{1,3})\$)?(?P<salt>(?:[0-9a-f]{2})+)\$[0-9a-f]*"
+)
 
 
 def hashed(password: str, salt: bytes) -> str:
@@ -24,8 +29,15 @@ def newly_hashed(password: str, draw: Callable[[int, int], int]) -> str:
 
 
 def salt_of(secret: str) -> bytes:
-    """A user keeps the salt when the password changes. So it tells the user from a dropped one of the same name."""
-    return bytes.fromhex(secret.split("$")[1])
+    """The salt of a stored form. Empty if `secret` is none."""
+    parts = _STORED_FORM.fullmatch(secret)
+    return b"" if parts is None else bytes.fromhex(parts["salt"])
+
+
+def has_parameters(secret: str) -> bool:
+    """False for the stored form of format 4 and before."""
+    parts = _STORED_FORM.fullmatch(secret)
+    return parts is not None and parts["n"] is not None
 
 
 def matches_secret(password: str, secret: str) -> bool:

@@ -14,7 +14,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.metagroup.accounts import Accounts
-from iotdb_cluster.metagroup.passwords import NO_SECRET, matches_secret, salt_of
+from iotdb_cluster.metagroup.passwords import NO_SECRET, matches_secret
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
@@ -110,4 +110,4 @@ class Logins:
                 if not matches_secret(password, secret):
                     return None
             self._right_digests.put(secret, digest)
-        return b"" if is_main else salt_of(secret)
+        return b"" if is_main or user is None else user.identity

@@ -6,6 +6,7 @@ from iotdb_cluster.errors import UnknownVersion, UnreadableEntry
 from iotdb_cluster.metagroup.accounts import AccountChange, AccountRefused, Accounts, Change
 from iotdb_cluster.metagroup.passwords import hashed, matches_secret
 from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.payloads.reader import i32, text
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.paths import is_prefix
 from tests.metagroup.story import Story
@@ -112,3 +113,28 @@ def test_a_password_is_known_by_its_hash_alone() -> None:
     assert not matches_secret("Wörd", secret)
     assert not matches_secret("wörd", secret.replace("scrypt", "other"))
     assert secret != hashed("wörd", SALT[::-1])
+
+
+OLD_SECRET = f"scrypt${SALT.hex()}$00"
+NEW_SECRET = f"scrypt$n=8192,r=8,p=10${SALT[::-1].hex()}$00"
+OLD_ANNA = AccountChange(Change.CREATE_USER, "anna", secret=OLD_SECRET)
+
+
+def test_a_user_keeps_the_identity_when_the_salt_changes() -> None:
+    accounts = after(OLD_ANNA, AccountChange(Change.SET_PASSWORD, "anna", secret=NEW_SECRET))
+    assert accounts.has_user("anna", SALT)
+    assert accounts == Accounts.decode(accounts.encode())
+    assert Accounts().with_missing(accounts).has_user("anna", SALT)
+
+
+def test_a_later_user_of_the_same_name_has_another_identity() -> None:
+    again = AccountChange(Change.CREATE_USER, "anna", secret=NEW_SECRET)
+    assert not after(OLD_ANNA, AccountChange(Change.DROP_USER, "anna"), again).has_user("anna", SALT)
+
+
+def test_accounts_with_old_hashes_are_stored_as_format_4_stores_them() -> None:
+    other_salt = OLD_SECRET.replace(SALT.hex(), "ab")
+    accounts = after(OLD_ANNA, AccountChange(Change.SET_PASSWORD, "anna", secret=other_salt))
+    stored = i32(1) + text("anna") + text(other_salt) + i32(0) + i32(0) + i32(0) + text("")
+    assert stored == accounts.encode()
+    assert Accounts.decode(stored).has_user("anna", b"\xab")

@@ -19,7 +19,7 @@ from iotdb_cluster.metagroup.accounts import (
     covers,
 )
 from iotdb_cluster.metagroup.member import plan_of
-from iotdb_cluster.metagroup.passwords import hashed, newly_hashed, salt_of
+from iotdb_cluster.metagroup.passwords import hashed, newly_hashed
 from iotdb_cluster.query.answer import Answer, table_answer
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.sql import account_statements as account_sql
@@ -169,7 +169,7 @@ class AccountStatements:
 
     def _secret(self, password: str, user: Account | None = None) -> str:
         _check_length(password, "a password")
-        return hashed(password, salt_of(user.secret)) if user else newly_hashed(password, self._node.context.draw)
+        return hashed(password, user.identity) if user else newly_hashed(password, self._node.context.draw)
 
 
 def check_privileges(names: Sequence[str]) -> None:
