@@ -1,0 +1,77 @@
+"""Errors as clients of PostgreSQL expect them: a SQLSTATE code and a message."""
+
+from enum import StrEnum
+
+from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
+
+
+class SqlState(StrEnum):
+    """The codes and their names are those of PostgreSQL."""
+
+    CONNECTION_FAILURE = "08006"
+    FEATURE_NOT_SUPPORTED = "0A000"
+    CARDINALITY_VIOLATION = "21000"
+    DATA_EXCEPTION = "22000"
+    NUMERIC_VALUE_OUT_OF_RANGE = "22003"
+    DATETIME_FIELD_OVERFLOW = "22008"
+    DIVISION_BY_ZERO = "22012"
+    INVALID_PARAMETER_VALUE = "22023"
+    INVALID_TEXT_REPRESENTATION = "22P02"
+    READ_ONLY_SQL_TRANSACTION = "25006"
+    INVALID_PASSWORD = "28P01"
+    SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION = "42000"
+    INSUFFICIENT_PRIVILEGE = "42501"
+    SYNTAX_ERROR = "42601"
+    AMBIGUOUS_COLUMN = "42702"
+    UNDEFINED_COLUMN = "42703"
+    GROUPING_ERROR = "42803"
+    UNDEFINED_FUNCTION = "42883"
+    UNDEFINED_TABLE = "42P01"
+    UNDEFINED_PARAMETER = "42P02"
+    INSUFFICIENT_RESOURCES = "53000"
+    OUT_OF_MEMORY = "53200"
+    STATEMENT_TOO_COMPLEX = "54001"
+    QUERY_CANCELED = "57014"
+    CANNOT_CONNECT_NOW = "57P03"
+    SYSTEM_ERROR = "58000"
+    INTERNAL_ERROR = "XX000"
+
+
+class PgError(ClusterError):
+    """An error that ends one statement. The connection can continue."""
+
+    def __init__(self, state: SqlState, message: str) -> None:
+        super().__init__(message)
+        self.state = state
+        self.message = message
+
+
+_STATES = {
+    StatusCode.WRONG_LOGIN_PASSWORD_ERROR: SqlState.INVALID_PASSWORD,
+    StatusCode.NOT_LOGIN_ERROR: SqlState.INVALID_PASSWORD,
+    StatusCode.NO_PERMISSION_ERROR: SqlState.INSUFFICIENT_PRIVILEGE,
+    StatusCode.PARTITION_NOT_READY: SqlState.CANNOT_CONNECT_NOW,
+    StatusCode.NO_LEADER: SqlState.CANNOT_CONNECT_NOW,
+    StatusCode.NODE_READ_ONLY: SqlState.CANNOT_CONNECT_NOW,
+    StatusCode.UNSUPPORTED_OPERATION: SqlState.FEATURE_NOT_SUPPORTED,
+}
+
+
+def pg_error_of(error: ClusterError) -> PgError:
+    """Convert an error of the client or of a node."""
+    if isinstance(error, PgError):
+        return error
+    if isinstance(error, Busy):
+        return PgError(SqlState.INSUFFICIENT_RESOURCES, error.message)
+    if isinstance(error, RequestError):
+        return PgError(_STATES.get(error.code, SqlState.SYSTEM_ERROR), error.message)
+    return PgError(SqlState.SYSTEM_ERROR, str(error))
+
+
+def write_refused(what: str) -> PgError:
+    """The error for a statement that would change something. `what` names it, such as `INSERT`."""
+    return PgError(
+        SqlState.READ_ONLY_SQL_TRANSACTION,
+        f"cannot execute {what}: the PostgreSQL port only reads. Write with IoTDB's SQL (iotdb-cluster sql), "
+        "with line protocol or REST over HTTP, with iotdb-cluster import, or with a client of IoTDB",
+    )
