@@ -254,7 +254,7 @@ class Growing:
         for node in staying:
             if not node.is_alive:
                 return f"{node.place} is not alive ({node.refusal})"
-            if node.node.is_stopping:
+            if node.is_stopping:
                 return f"{node.place} stops"
             state = node.node.cluster.state
             if state.roster is None:

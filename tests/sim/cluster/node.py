@@ -104,10 +104,36 @@ class WatchedRuntime(Runtime):
         super().add(member)
 
 
+class Background:
+    """The background thread of one process. It runs each piece of work some time later, one after the other."""
+
+    def __init__(self, owner: "SimNode") -> None:
+        self._owner = owner
+        self._incarnation = owner.incarnation
+        self._queue: deque[Act] = deque()
+
+    def submit(self, work: Act, *, is_urgent: bool = False) -> None:
+        if self._incarnation != self._owner.incarnation:
+            return  # The `finally` blocks of a crashed process run here, but not in reality.
+        self._queue.append(work)
+        if len(self._queue) == 1:
+            self._schedule_next()
+
+    def _schedule_next(self) -> None:
+        self._owner.in_us(self._owner.draw_job_us(), self._run_next)
+
+    def _run_next(self) -> None:
+        self._queue[0]()
+        self._queue.popleft()
+        if self._queue:
+            self._schedule_next()
+
+
 class Process:
     """One incarnation of a node."""
 
     def __init__(self, owner: "SimNode", settings: Settings) -> None:
+        self.has_stop_signal = False
         hardware = owner.hardware
         journal = WatchedJournal(
             owner.disk, settings=JournalSettings(segment_max_bytes=hardware.knobs.segment_max_bytes)
@@ -124,7 +150,7 @@ class Process:
             runtime=WatchedRuntime(owner, journal),
             transport=self.transport,
             draw=owner.draws.randint,
-            submit=owner.submit,
+            submit=Background(owner).submit,
             removed=owner.was_removed,
             store_settings=StoreSettings(
                 memtable_limit_bytes=hardware.knobs.memtable_limit_bytes * hardware.knobs.groups,
@@ -176,16 +202,16 @@ class SimNode:
         self.is_paused = False
         self.starts = 0
         self.old_starts = 0
+        """So many starts are those of an earlier release, which reads up to `old_format`."""
         self.old_format = NEWEST_FORMAT - 1
-        """So many starts are those of the release before this one."""
         self.stops_by_fault = 0
         self.has_other_disk = False
         self.may_be_refused = False
         """The cluster has reasons not to take this node back."""
         self.refusal: str | None = None
         self.joins = False
-        self.moves: MoveSettings | None = None
         """Its next start asks to be added to the cluster."""
+        self.moves: MoveSettings | None = None
         self.may_be_removed = False
         self.is_removed = False
         """It knows that it was removed: its directory is never started again."""
@@ -195,7 +221,6 @@ class SimNode:
         """Faults of its own disk that were ordered and not met yet."""
         self._deferred: list[Act] = []
         self._tasks: dict[Task, None] = {}
-        self._background: deque[Act] = deque()
         self._busy_until_us = 0
         self._turn_at_us: int | None = None
         self._armed: list[int] = []
@@ -207,6 +232,11 @@ class SimNode:
     @property
     def is_alive(self) -> bool:
         return self.process is not None
+
+    @property
+    def is_stopping(self) -> bool:
+        """True from the signal on. The node itself knows of it only in its next turn."""
+        return self.process is not None and self.process.has_stop_signal
 
     @property
     def newest_format(self) -> int:
@@ -325,26 +355,15 @@ class SimNode:
         self.clock.ahead_us = us
         self.hardware.network.busy_us[self.place] = us
 
-    def submit(self, work: Act, *, is_urgent: bool = False) -> None:
-        """Run work in the background, some time later, one piece after the other."""
-        self._background.append(work)
-        if len(self._background) == 1:
-            self._next_in_background()
-
-    def _next_in_background(self) -> None:
-        def next_one() -> None:
-            self._background[0]()
-            self._background.popleft()
-            if self._background:
-                self._next_in_background()
-
-        self.in_us(self._pace.randint(100, self.longest_job_ms * MS), next_one)
+    def draw_job_us(self) -> int:
+        """How long the next piece of work in the background takes."""
+        return self._pace.randint(100, self.longest_job_ms * MS)
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
         if self.process is not None or self.is_removed:
-            self._starts_again = self.process is not None and self.node.is_stopping
+            self._starts_again = self.is_stopping
             return
         self._starts_again = False
         self.is_dark = False
@@ -398,8 +417,9 @@ class SimNode:
 
     def stop_politely(self) -> None:
         """What SIGTERM comes to: others lead, running calls end, then the log is synced and closed."""
-        if self.process is None or self.is_paused or self.node.is_stopping:
+        if self.process is None or self.is_paused or self.is_stopping:
             return
+        self.process.has_stop_signal = True
         self.hardware.trace.note(self.place, "hands over")
         self.run(self._hand_over_and_close_ports(), lambda *_: self._stop())
 
@@ -463,7 +483,6 @@ class SimNode:
         self.is_dark = is_dark
         self.is_paused = False
         self._deferred.clear()
-        self._background.clear()
         self._armed.clear()
         self._turn_at_us = None
         self._in_turn = False

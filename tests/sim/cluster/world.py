@@ -649,7 +649,7 @@ class World:
         for node in self.nodes:
             if not node.is_alive:
                 return f"{node.place} is not alive"
-            if node.node.is_stopping:
+            if node.is_stopping:
                 return f"{node.place} stops"
             assert node.process is not None
             if node.node.cluster.state.start_of(node.node.context.me.identifier) != node.node.identity.start:
