@@ -24,5 +24,9 @@ CLUSTER_SEEDS = {
     23: "a node outside a group sent every write to the dead header first",
     39: "a restarted leader did not serve the files of its install; a dead node was not removed while slots moved",
     71: "the simulator flushed a new replica that had no membership yet",
+    1000127: "the simulator did not restart a node that it had paused between the signal to stop and its next turn",
+    1000326: "a crashed process of the simulator left work in the background queue, which then never ran again",
+    1000342: "the same",
+    1000620: "a flipped bit in the footer of a data file went unnoticed, because the file was opened after the start",
     95120083: "two groups went back to their headers while the messages of an idle cluster were counted",
 }

@@ -2,6 +2,8 @@
 
 import errno
 import re
+from contextlib import suppress
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -9,13 +11,18 @@ import duckdb
 import numpy as np
 import pandas as pd
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.errors import Corruption, FileDamaged, ReleaseTooOld, StorageFailure
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.timeseries.jobs.check import damage_in
+from iotdb_cluster.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.timeseries.parquet.format import _SHARED_MAX, _shared_names, column_names
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
@@ -286,6 +293,47 @@ def test_a_page_that_is_damaged_while_the_node_runs_is_noticed_when_it_is_read(b
     with pytest.raises(FileDamaged, match=path):
         read_all(bench.store, "root.sg.d.a")
     assert bench.store.damage is not None and path == bench.store.damage.path
+
+
+@pytest.mark.parametrize("is_sparse", [False, True])
+def test_no_flipped_bit_changes_a_result_while_the_node_runs(
+    bench: Any, monkeypatch: pytest.MonkeyPatch, is_sparse: bool
+) -> None:
+    """Parquet's own checksums leave out the footer and the headers of pages."""
+    monkeypatch.setattr("iotdb_cluster.timeseries.parquet.writer.is_sparse", lambda *_: is_sparse)
+    bench.store.use_format(NEWEST_FORMAT)
+    bench.device("root.sg.d", a=I)
+    bench.write(tablet("root.sg.d", {"a": (I, [time * time for time in range(12)])}, range(12)))
+    bench.flush()
+    ((file, index),) = bench.store._indexed.values()
+    assert is_sparse == index.is_sparse
+    data = bench.disk.files[f"{DIRECTORY}/{file.directory_path}"]
+
+    for at, bit in product(range(len(data)), (0x02, 0x10)):
+        opened = OpenedFiles(bench.disk, DIRECTORY, 0, FileHealth())
+        reader = FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), file, index)
+        data[at] ^= bit
+        with suppress(FileDamaged):
+            (column,) = reader.whole_columns(0, [("a", I)], keep=False)
+            assert [time * time for time in range(12)] == column.values.tolist(), at
+        data[at] ^= bit
+
+
+def test_a_page_that_loses_rows_in_an_open_file_is_noticed(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The footer is verified when a file is opened. A damaged page header still lets the reader skip the page."""
+    monkeypatch.setattr(bench.disk, "view", lambda path: memoryview(bench.disk.files[path]))
+    bench.device("root.sg.d", a=I, t=T)
+    bench.write(tablet("root.sg.d", {"a": (I, [1, 2]), "t": (T, [b"x", b"y"])}, [1, 2]))
+    bench.flush()
+    assert [(1, b"x"), (2, b"y")] == read_all(bench.store, "root.sg.d.t")
+    (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
+    data = bench.disk.files[path]
+    page = pq.read_metadata(pa.BufferReader(bytes(data))).row_group(0).column(2).data_page_offset
+
+    data[page + 1] ^= 0x02  # The type of the page is now one that readers skip.
+
+    with pytest.raises(FileDamaged, match=path):
+        read_all(bench.store, "root.sg.d.a")
 
 
 @pytest.mark.parametrize("is_inside", [False, True])

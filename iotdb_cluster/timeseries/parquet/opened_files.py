@@ -1,7 +1,7 @@
 """Keeps data files open for the next reader, because opening one takes time for each of its columns."""
 
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from threading import Lock
 from typing import Any
@@ -47,9 +47,12 @@ class OpenedFiles:
         self._bytes = 0
 
     @contextmanager
-    def borrow(self, path: str) -> Iterator[OpenedFile]:
-        """An open file for this thread alone."""
-        file = self._take(path) or self._open(path)
+    def borrow(self, path: str, verify_footer: Callable[[], None]) -> Iterator[OpenedFile]:
+        """An open file for this thread alone. Each opening parses the footer, so `verify_footer` comes first."""
+        file = self._take(path)
+        if file is None:
+            verify_footer()
+            file = self._open(path)
         try:
             yield file
         finally:

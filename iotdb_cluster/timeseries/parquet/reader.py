@@ -257,19 +257,27 @@ class FileReader:
 
     def _read(self, row_group: int, positions: list[int]) -> Any:
         with self._parquet() as parquet:
-            return parquet.reader.read_row_group(row_group, column_indices=positions, use_threads=False)
+            table = parquet.reader.read_row_group(row_group, column_indices=positions, use_threads=False)
+            # The header of a page has no checksum. If it is damaged, pyarrow may skip rows without an error.
+            if len(table) != self.index.row_groups[row_group]:
+                raise MalformedInput(f"row group {row_group} of {self._path} has only {len(table)} rows")
+            return table
 
     @contextmanager
     def _parquet(self) -> Iterator[Any]:
-        """The opened file. Raise `FileDamaged` if it cannot be read because of damage."""
+        """The opened file. Raise `FileDamaged` if it cannot be read because of damage.
+
+        Parquet's own checksums leave out the footer, and a flipped bit there can change results without an error.
+        """
         opened = self._access.opened
+        path = f"{opened.directory}/{self._path}"
         try:
-            with opened.borrow(self._path) as parquet:
+            with opened.borrow(self._path, lambda: verify_footer(opened.disk, path, self.file)) as parquet:
                 yield parquet
-        except (pa.ArrowException, OSError, MalformedInput):
+        except (pa.ArrowException, OSError, MalformedInput, Corruption):
             # Only checksums tell a damaged file from other errors, such as too little memory.
             try:
-                verify_file(opened.disk, f"{opened.directory}/{self._path}", self.file)
+                verify_file(opened.disk, path, self.file)
             except Corruption as damage:
                 opened.note_damage(self._path, damage)
                 raise FileDamaged(str(damage)) from damage
