@@ -21,7 +21,7 @@ from iotdb_cluster.types.identity import META_GROUP, address_text
 from iotdb_cluster.types.links import Links
 from iotdb_cluster.types.report import Report
 from tests.sim.cluster.moving_scene import MovingScene
-from tests.sim.cluster.node import SimNode
+from tests.sim.cluster.node import Background
 from tests.sim.cluster.scene import Scene
 from tests.sim.cluster.spread_scene import SpreadScene
 
@@ -258,7 +258,7 @@ def test_a_long_move_whose_source_divides_its_files_is_no_fault(monkeypatch):
     scene.fill()
     scene.sql("FLUSH")
     operator = Operator(scene)
-    monkeypatch.setattr(SimNode, "_next_in_background", lambda node: None)
+    monkeypatch.setattr(Background, "_schedule_next", lambda background: None)
     scene.alter(2)
     operator.watch(3 * STUCK_MS)
     assert ["copying"] == [move.state for move in scene.nodes[0].node.report().moves]
