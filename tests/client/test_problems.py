@@ -263,6 +263,25 @@ def test_a_replica_is_behind_until_it_has_caught_up():
     assert () == over_time(reports, 20)
 
 
+def test_a_survey_during_a_change_of_leader_does_not_forget_a_replica_that_is_behind():
+    def reports(second):
+        leader = None if second == 1 else 1
+        return [healthy(me, group(2, leader, me, **at(10 if me == 3 else 50))) for me in (1, 2, 3)]
+
+    watch = ProgressWatch()
+    for second in range(2):
+        watch.note(Survey(reports(second)), second)
+        assert watch.has_doubts
+    assert_only(over_time(reports, 5), "replica_behind", THIRD)
+
+
+def test_a_group_that_has_just_lost_its_leader_needs_a_further_survey():
+    watch = ProgressWatch()
+    watch.note(Survey([healthy(1), healthy(2), healthy(3)]), 0)
+    watch.note(Survey(without_leader()), 1)
+    assert watch.has_doubts
+
+
 def test_a_replica_with_every_entry_is_behind_while_it_hears_no_leader():
     found = over_time(lambda _: [healthy(1), healthy(2), healthy(3, group(2, None, 3, term=7))], 5)
     assert_only(found, "replica_behind", THIRD, "no leader of data 2")

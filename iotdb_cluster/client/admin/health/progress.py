@@ -53,12 +53,17 @@ class ProgressWatch:
                     goals |= self._goals_of(survey, group, now_s)
             self._goals = goals
             late_s = {key: now_s - goal.since_s for key, goal in goals.items() if now_s - goal.since_s >= patience_s}
-            self.has_doubts = any(not goal.has_met_one and key not in late_s for key, goal in goals.items())
-        return replace(
-            survey,
-            stalled_s={key.header: seconds for key, seconds in late_s.items() if key.voter is None},
-            behind_s={(key.header, key.voter): seconds for key, seconds in late_s.items() if key.voter is not None},
-        )
+            unproven = {key for key, goal in goals.items() if not goal.has_met_one}
+            electing = {key for key in goals if key.voter is None and not survey.groups[key.header].is_led}
+            self.has_doubts = bool((unproven | electing) - late_s.keys())
+        stalled_s = {key.header: seconds for key, seconds in late_s.items() if key.voter is None}
+        # Without a leader no voter can catch up. That is a problem of the group.
+        behind_s = {
+            (key.header, key.voter): seconds
+            for key, seconds in late_s.items()
+            if key.voter is not None and survey.groups[key.header].is_led
+        }
+        return replace(survey, stalled_s=stalled_s, behind_s=behind_s)
 
     def _goals_of(self, survey: Survey, group: GroupSurvey, now_s: float) -> dict[_Key, _Goal]:
         commit, key = group.commit, _Key(survey.newest.cluster_id, group.header, None)
@@ -66,14 +71,16 @@ class ProgressWatch:
         is_idle = group.is_led and not group.uncommitted
         goals = {key: self._next_goal(key, commit, commit if is_idle else commit + 1, now_s)}
         # After a restart of all members, the commit index means nothing until a leader has committed.
-        if not (group.is_led and goals[key].has_met_one):
-            return goals
+        sets_goals = group.is_led and goals[key].has_met_one
         for voter in survey.reports.keys() & group.voters:
             view, own = group.views.get(voter), key._replace(voter=voter)
             applied = 0 if view is None else view.last_applied
             # In an idle group, a voter that is cut off has every entry. It must find its leader all the same.
             follows = view is not None and view.leader is not None
-            goals[own] = self._next_goal(own, applied, commit if follows else commit + 1, now_s)
+            if sets_goals:
+                goals[own] = self._next_goal(own, applied, commit if follows else commit + 1, now_s)
+            elif own in self._goals and applied < self._goals[own].index:
+                goals[own] = self._goals[own]  # An election does not excuse a voter that is behind.
         return goals
 
     def _next_goal(self, key: _Key, reached: LogIndex, wanted: LogIndex, now_s: float) -> _Goal:
