@@ -118,9 +118,15 @@ async def _member(parts: NodeParts, node: Node) -> _Member:
     port = context.address_book.client_port_of(node.identifier)
     if node.identifier != context.me.identifier:
         try:
-            port = (await context.peers.introduce(node.ip, node.meta_port, ALIVE_TIMEOUT_MS)).client_port
+            peer = await context.peers.introduce(node.ip, node.meta_port, ALIVE_TIMEOUT_MS)
         except RequestError:
             status = "Unknown"
+        else:
+            # Clients send their writes to the running nodes, so a stranger at that address must not pass for one.
+            if peer.node == node:
+                port = peer.client_port
+            else:
+                status = "Unknown"
     groups: list[int] = [each.header.identifier for each in roster.groups if node.identifier in each.members]
     return _Member(node, status, port, groups)
 
