@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import structlog
@@ -48,14 +49,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument(
         "--show-address", action="store_true", help="with -s: print the configuration in use, and the console's address"
     )
+    parser.add_argument("--seed-nodes", metavar="NODES", help="with -a: use these in place of the setting seed_nodes")
     options = parser.parse_args(arguments)
+    if options.seed_nodes is not None and not options.add:
+        parser.error("--seed-nodes needs -a")
     try:
         if options.directory:
             print(load(options.conf, to_start=False).settings.data_dir)
             return 0
         if options.remove is not None:
             return remove(options.conf, *options.remove)
-        return start(options.conf, joins=options.add, show_address=options.show_address)
+        return start(options.conf, joins=options.add, show_address=options.show_address, seed_nodes=options.seed_nodes)
     except ClusterError as error:
         place = f"{load(options.conf).settings.data_dir}: " if isinstance(error, Corruption) else ""
         print(f"iotdb-cluster: {place}{error}", file=sys.stderr)
@@ -81,10 +85,12 @@ def remove(conf: Path, ip: str, meta_port: str) -> int:
     return removal.run(REMOVAL_TIMEOUT_S, wait=True)
 
 
-def start(conf: Path, *, joins: bool = False, show_address: bool = False) -> int:
+def start(conf: Path, *, joins: bool = False, show_address: bool = False, seed_nodes: str | None = None) -> int:
     """Run the node that `conf` describes; returns its exit status, raises `ClusterError` when it cannot start."""
     # A wrong setting is told before the node's libraries are loaded, which takes a second.
     configuration = load(conf)
+    if seed_nodes is not None:
+        configuration = replace(configuration, settings=replace(configuration.settings, seed_nodes=seed_nodes))
     if show_address:
         print(configuration.summary, flush=True)
     check_address(configuration.settings)

@@ -3,6 +3,8 @@
 A machine that lost its directory knows nothing of its cluster, but the other members still call it. Their `hello` is
 only a hint, because a caller proves the secret later, and hangs up before that if the wrong node answers. So this node
 calls back, and believes only the response, which has the proof. That works with members of earlier releases, too.
+
+An old copy of a directory has the right cluster id, but may know none of today's members. It finds them this way, too.
 """
 
 import threading
@@ -37,11 +39,13 @@ class OtherClusters:
         self._cluster = cluster
         self._introductions = introductions
         self._guard = threading.Lock()
-        self._hints: dict[tuple[str, int], bytes] = {}
-        """The meta addresses to call back, each with the cluster that its `hello` named."""
+        self._hints: dict[tuple[str, int], Introduction] = {}
+        """The meta addresses to call back, each with its unproven `hello`."""
         self._asked: frozenset[tuple[str, int]] = frozenset()
         self._next_round_ms = 0
         self._callers: tuple[ForeignCaller, ...] = ()
+        self.unknown_members: tuple[Node, ...] = ()
+        """The proven callers of the last round that belong to this node's cluster, but are not in its meta log."""
 
     @property
     def callers(self) -> tuple[ForeignCaller, ...]:
@@ -52,49 +56,60 @@ class OtherClusters:
     @property
     def due_in_ms(self) -> int | None:
         """The time until the next round; None if there is nobody to call."""
-        if not self._hints and not self._callers:
+        if not self._hints and not self._callers and not self.unknown_members:
             return None
         return max(0, self._next_round_ms - self._context.clock.now_ms())
 
     def note_hello(self, peer: Introduction) -> bool:
-        """Remember to call back a node that names another cluster. True if it is a new hint."""
+        """Remember to call back a node of another cluster, or an unknown member. True if it is a new hint."""
         address = peer.node.meta_address
-        if peer.cluster_id is None or peer.cluster_id == self._introductions.cluster_id:
-            return False
-        if not is_callable_address(*address):
+        if not self._is_stranger(peer) or not is_callable_address(*address):
             return False
         with self._guard:
             # A call back is a `hello`, too. Without this pause, two nodes would call each other back for ever.
             was_just_asked = address in self._asked and self._context.clock.now_ms() < self._next_round_ms
             if was_just_asked or address in self._hints or len(self._hints) >= HINTS_MAX_COUNT:
                 return False
-            self._hints[address] = peer.cluster_id
+            self._hints[address] = peer
         return True
 
+    def _is_stranger(self, peer: Introduction) -> bool:
+        if peer.cluster_id is None:
+            return False
+        return peer.cluster_id != self._introductions.cluster_id or self._is_unknown_member(peer)
+
+    def _is_unknown_member(self, peer: Introduction) -> bool:
+        state, identifier = self._cluster.state, peer.node.identifier
+        if not state.is_bootstrapped or peer.cluster_id != state.cluster_id:
+            return False
+        return state.node(identifier) is None and identifier not in state.tombstones
+
     async def call_back(self, *, at_once: bool = False) -> None:
-        """Renew `callers`, if a round is due. With `at_once`, a hint does not wait for that."""
+        """Renew `callers` and `unknown_members`, if a round is due. With `at_once`, a hint does not wait for that."""
         if self.due_in_ms != 0 and not (at_once and self._hints):
             return
         with self._guard:
-            hinted = {address for address, named in self._hints.items() if named != self._introductions.cluster_id}
+            hinted = {address for address, peer in self._hints.items() if self._is_stranger(peer)}
             self._asked = frozenset(hinted | {each.node.meta_address for each in self.callers})
             self._hints = {}
             self._next_round_ms = self._context.clock.now_ms() + CALL_BACK_MS
         answers = [await self._ask(address) for address in sorted(self._asked)]
-        found = tuple(filter(None, answers))
+        proven = [peer for peer in answers if peer is not None]
+        self.unknown_members = tuple(peer.node for peer in proven if self._is_unknown_member(peer))
+        found = tuple(filter(None, map(self.as_caller, proven)))
         for caller in found:
             if caller not in self._callers:
                 log.warning("called_by_other_cluster", caller=str(caller.node), cluster_id=caller.cluster_id)
         self._callers = found
 
-    async def _ask(self, address: tuple[str, int]) -> ForeignCaller | None:
+    async def _ask(self, address: tuple[str, int]) -> Introduction | None:
         try:
             peer = await self._context.peers.introduce(*address, self._context.settings.election_timeout_max_ms)
         except RequestError as error:
             log.debug("caller_not_verified", address=address_text(address), reason=error.message)
             return None
         # The proof covers the name of the node. A program without the secret could pass on the proof of another one.
-        return self.as_caller(peer) if peer.node.meta_address == address else None
+        return peer if peer.node.meta_address == address else None
 
     def as_caller(self, peer: Introduction) -> ForeignCaller | None:
         """Judge a proven response to `hello`. None unless it is from another cluster, which may have this address."""

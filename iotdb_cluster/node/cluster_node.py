@@ -40,7 +40,7 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.node.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.node.reporting import node_report
-from iotdb_cluster.node.unfit import cause_and_remedy
+from iotdb_cluster.node.unfit import cause_and_remedy, lone_copy_remedy
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.partition.table import PartitionTable
@@ -290,7 +290,7 @@ class ClusterNode:
             raise DirectoryUnfit(why) from error
 
     async def live(self) -> None:
-        """Found or join the cluster, enter this start into the meta log, then watch over the membership.
+        """Bootstrap or join the cluster, enter this start into the meta log, then watch over the membership.
 
         Returns when the node is removed, or after `end`. Raises `StartRefused` if it has no place in the cluster.
         """
@@ -304,7 +304,8 @@ class ClusterNode:
             await self._other_clusters.check()
             is_announced = await self._announce_start()
             has_leader = self.cluster.member is not None and self.cluster.member.raft.leader is not None
-            if (self._may_be_removed or not has_leader) and await self._was_removed():
+            is_in_doubt = self._may_be_removed or not has_leader or bool(self._other_clusters.unknown_members)
+            if is_in_doubt and await self._was_removed():
                 return
             await self._expiry.run()
             pause_ms = min(MEMBERSHIP_CHECK_MS if is_announced else ASK_AGAIN_MS, self._expiry.due_in_ms)
@@ -391,7 +392,7 @@ class ClusterNode:
     # -- the first boot ----------------------------------------------------------------------------------------------
 
     def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
-        """Found the cluster, in a turn. If a seed node has another identifier since the last call, begin again."""
+        """Bootstrap the cluster, in a turn. If a seed node has another identifier since the last call, begin again."""
         if self.cluster.state.is_bootstrapped:
             return
         self._hints = {node.identifier: node for node in initial_members}
@@ -498,7 +499,8 @@ class ClusterNode:
         Raises `StartRefused` if one of them shows that this directory is an old copy, or that this release is too old.
         Then no node accepts this one.
         """
-        nodes = {node.identifier: node for node in (*self._hints.values(), *self.cluster.state.nodes)}
+        candidates = (*self._other_clusters.unknown_members, *self._hints.values(), *self.cluster.state.nodes)
+        nodes = {node.identifier: node for node in candidates}
         for identifier in sorted(nodes.keys() - {self.context.me.identifier}):
             node = nodes[identifier]
             try:
@@ -513,9 +515,19 @@ class ClusterNode:
             if peer.required_format > NEWEST_FORMAT and peer.cluster_id == self.identity.cluster_id:
                 raise release_too_old(f"the cluster has format {peer.required_format}", peer.release)
             if peer.is_old_copy and peer.cluster_id == self.identity.cluster_id:
-                raise StartRefused(f"{peer.node} refuses this node: {peer.refusal}")
+                raise await self._refusal_as_old_copy(peer)
         self._may_be_removed = False
         return False
+
+    async def _refusal_as_old_copy(self, peer: Introduction) -> StartRefused:
+        why = f"{peer.node} refuses this node: {peer.refusal}"
+        if self.cluster.state.nodes == (self.context.me,):
+            # The copy is from a time when this node was alone. So it is its own majority, and would acknowledge writes
+            # after each start, until it hears a member.
+            why = lone_copy_remedy(why, self._settings.data_dir)
+            if supports(self.identity.format, Feature.LOG_CHECKS):
+                await self.context.runtime.run_in_turn(lambda: self._identity.record_unfit(why))
+        return StartRefused(why)
 
     def check_membership(self) -> None:
         self._may_be_removed = True

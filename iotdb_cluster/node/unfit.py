@@ -23,3 +23,11 @@ def cause_and_remedy(error: UnfitReplica, data_dir: str) -> str:
         f"'iotdb-cluster backup DESTINATION --from-dir {data_dir}'. 'iotdb-cluster restore DESTINATION --database NAME "
         f"--as NEW_NAME' puts them beside the present data. Then {_REJOIN}"
     )
+
+
+def lone_copy_remedy(refusal: str, data_dir: str) -> str:
+    """For an old copy from the time when its node was the whole cluster."""
+    return (
+        f"{refusal}. The copy is older than the other nodes, so it may have acknowledged writes that they lack. "
+        f"First save them with 'iotdb-cluster backup DESTINATION --from-dir {data_dir}'. Then {_REJOIN}"
+    )

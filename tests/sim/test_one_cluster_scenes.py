@@ -1,6 +1,7 @@
 """A machine that lost its disk does not become a second cluster, and no survivor stops a rescued one."""
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -26,9 +27,14 @@ def watch_apart(node: SimNode) -> None:
 class GrownCluster(MovingScene):
     """A cluster that began on one machine. The `seed_nodes` of all machines name only that one."""
 
-    def __init__(self, size: int = 3) -> None:
+    def __init__(self, size: int = 3, *, restarts_alone: bool = False) -> None:
         super().__init__(nodes=1, databases=2)
         self.boot()
+        self.write_everywhere()
+        self.copy_of_lone_node = self.nodes[0].disk.copy(Random("copy"))
+        if restarts_alone:
+            self.restart(self.nodes[0])
+            self.settle()
         for _ in range(size - 1):
             self.add()
         self.balanced()
@@ -125,6 +131,16 @@ def test_it_joins_through_the_members_that_call_it_and_the_lost_node_is_removed(
     scene.check_everything()
 
 
+def test_a_node_whose_seed_nodes_are_silent_does_not_join_a_cluster_that_calls_it() -> None:
+    scene = GrownCluster()
+    scene.lose_first_disk()
+    scene.first.settings = replace(scene.first.settings, seed_nodes="10.0.0.9:9003:40010")
+    scene.first.joins = True
+    scene.first.start()
+    scene.run_ms(LONG_MS)
+    assert scene.first.node.identity.cluster_id is None
+
+
 def test_a_lone_second_cluster_stops_when_it_hears_a_live_majority_and_at_each_later_start() -> None:
     scene = GrownCluster()
     scene.bootstrap_second_cluster()
@@ -140,6 +156,34 @@ def test_a_lone_second_cluster_stops_when_it_hears_a_live_majority_and_at_each_l
     found = problems(*scene.others)
     assert ["node_of_other_cluster"] == list(found)
     assert second_id in found["node_of_other_cluster"]
+
+
+@pytest.mark.parametrize("restarts_alone", [False, True])
+@pytest.mark.parametrize("unheard_starts", [1, 4])
+def test_a_copy_from_the_time_when_the_node_was_alone_stops_for_good(restarts_alone: bool, unheard_starts: int) -> None:
+    """In its own log it is the only voter, so it elects itself. Starts that nobody hears raise its terms."""
+    scene = GrownCluster(restarts_alone=restarts_alone)
+    first = scene.first
+    first.crash(power_loss=False)
+    scene.put_disk(first, scene.copy_of_lone_node)
+    watch_apart(first)
+    scene.cut_off(first)
+    for _ in range(unheard_starts):
+        if first.is_alive:
+            first.crash(power_loss=False)
+        first.start()
+        scene.run_ms(3_000)
+    first.may_fail, first.may_be_refused = 1, True
+    scene.network.heal()
+    scene.until(lambda: not first.is_alive, LONG_MS)
+    assert all(node.is_alive for node in scene.others)
+
+    scene.cut_off(first)
+    first.start()
+    scene.run_ms(3_000)
+    assert not first.is_alive
+    assert "iotdb-cluster rejoin" in str(first.refusal)
+    scene.write_everywhere()
 
 
 def test_a_restarted_survivor_never_stops_a_rescued_cluster() -> None:
@@ -180,6 +224,8 @@ def test_a_second_cluster_that_has_grown_only_reports_the_problem_also_after_a_r
     scene.run_ms(LONG_MS)
     assert ["called_by_other_cluster"] == list(problems(scene.first, added))
     assert ["node_of_other_cluster"] == list(problems(*scene.others))
+    identifiers, _, statuses, *_ = scene.attempt("SHOW CLUSTER", scene.others[0]).columns
+    assert [b"Unknown"] == statuses.values[identifiers.values == scene.lost.identifier].tolist()
 
     added.crash(power_loss=True)
     scene.restart(scene.first)

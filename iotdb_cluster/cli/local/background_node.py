@@ -23,7 +23,7 @@ from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NotAu
 from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
 from iotdb_cluster.node.config import load
-from iotdb_cluster.settings import Settings
+from iotdb_cluster.settings import SeedNode, Settings, seed_nodes_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report
 
@@ -171,8 +171,13 @@ class BackgroundNode:
         """Start the node, unless it runs. Wait until it is in the cluster; raises `NodeEnded` or `CommandRefused`."""
         return self._join().wait(timeout_s)
 
-    def _join(self) -> JoinWatch:
-        process = None if self.is_running else self._run("-a")
+    def _join(self, cluster: Report | None = None) -> JoinWatch:
+        """Start the node, unless it runs. It joins `cluster`, or else the cluster of its seed nodes."""
+        options = ["-a"]
+        if cluster is not None:
+            seeds = {node.meta_address: SeedNode(node.ip, node.meta_port, node.data_port) for node in cluster.members}
+            options += ["--seed-nodes", seed_nodes_text(seeds.values())]
+        process = None if self.is_running else self._run(*options)
 
         def check_runs() -> None:
             if process is not None and process.poll() is not None:
@@ -225,7 +230,7 @@ class BackgroundNode:
         aside = self._put_aside(identifier)
         self._say(f"the old content of the data directory is in {aside}")
         if old is None:
-            self.add(timeout_s)
+            self._join(report).wait(timeout_s)
             self._say("the cluster knows no earlier node of this directory, so there is none to remove")
             return RemovalResult.GONE
         return self._take_place_of(old, report, timeout_s)
@@ -233,10 +238,10 @@ class BackgroundNode:
     def _take_place_of(self, gone: Node, report: Report, timeout_s: float) -> RemovalResult:
         """Add this node, and remove `gone` from the cluster that `report` describes."""
         if report.change is None:
-            self.add(timeout_s)
+            self._join(report).wait(timeout_s)
         else:
             # The earlier change may wait for the old node. Then it ends only after that node's removal has begun.
-            self._join().wait_until_on_ring(timeout_s)
+            self._join(report).wait_until_on_ring(timeout_s)
         others = [node.meta_address for node in report.members if node != gone]
         return Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier).run(timeout_s, wait=True)
 

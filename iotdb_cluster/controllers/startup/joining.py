@@ -23,7 +23,8 @@ ASK_MS = 500
 class Joiner:
     """Asks the seed nodes in turn to add this node, until its own copy of the meta log includes it.
 
-    A node that replaces a lost one may have no running seed node. It then asks the members that call its address.
+    The first node of a cluster is its own only seed node. Its successor asks the members that call its address instead.
+    No other node does so: its seed nodes may only be slow, and the callers may belong to another cluster.
     """
 
     def __init__(
@@ -43,6 +44,7 @@ class Joiner:
         own = self._context.me.meta_address
         seeds = [(seed.ip, seed.meta_port) for seed in self._context.settings.seeds if (seed.ip, seed.meta_port) != own]
         listening = Deadline.after(self._context.clock, self._context.settings.member_call_ms)
+        asks_callers = not seeds
         while not self._is_in:
             refusals: list[str] = []
             was_heard = False
@@ -52,7 +54,8 @@ class Joiner:
                 refusals += [refusal] if refusal is not None else []
                 if self._is_in or self._is_removed:
                     return
-            if unasked := [address for address in await self._calling_members() if address not in seeds]:
+            callers = await self._calling_members() if asks_callers else []
+            if unasked := [address for address in callers if address not in seeds]:
                 seeds += unasked
                 continue
             if not was_heard and not self._cluster.state.is_bootstrapped:
