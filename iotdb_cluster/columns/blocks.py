@@ -17,7 +17,7 @@ from iotdb_cluster.columns.sparse import SparseColumns, cells_of, is_sparse
 from iotdb_cluster.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
 from iotdb_cluster.types.block import Block, BlockColumn, Packed
 from iotdb_cluster.types.frozen import value
-from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
+from iotdb_cluster.types.schema import DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 Positions = NDArray[np.intp]
@@ -196,26 +196,6 @@ def present_of(column: BlockColumn, rows: int) -> Mask | None:
         return None
     bits = np.frombuffer(column.present, np.uint8)
     return np.unpackbits(bits, count=rows, bitorder="little").view(np.bool_)
-
-
-def chosen_rows(block: Block, rows: Positions) -> Block:
-    """Select rows of a block by their ascending positions. Columns may still have no type."""
-    ends = np.searchsorted(rows, np.frombuffer(block.row_ends, ENDS)).astype(ENDS)
-    has_rows = np.diff(ends, prepend=np.int32(0)) > 0
-    devices = tuple(block.devices[at] for at in np.flatnonzero(has_rows).tolist())
-    columns: list[BlockColumn] = []
-    for column in block.columns:
-        present = present_of(column, block.rows)
-        bits = None if present is None else np.packbits(present[rows], bitorder="little").tobytes()
-        width = None if column.data_type is None else WIDTH_BYTES.get(column.data_type)
-        if width is None:
-            texts = texts_of(column, block.rows)
-            values: Packed = packed_texts([texts[row] for row in rows.tolist()])
-        else:
-            values = packed(np.frombuffer(column.values, f"V{width}")[rows])
-        columns.append(replace(column, values=values, present=bits))
-    times = packed(np.frombuffer(block.times, TIME)[rows])
-    return Block(devices, packed(ends[has_rows]), times, tuple(columns), block.rules)
 
 
 # -- order -------------------------------------------------------------------------------------------------------------

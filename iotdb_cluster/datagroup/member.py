@@ -10,7 +10,7 @@ import numpy as np
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.columns.blocks import chosen_rows
+from iotdb_cluster.columns.block_rows import chosen_rows
 from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
 from iotdb_cluster.datagroup.entries import Change, apply_change, decode_entry
 from iotdb_cluster.datagroup.flushing import Flusher

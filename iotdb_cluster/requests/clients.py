@@ -1,16 +1,16 @@
 """Logins, statements and writes: the part that all client interfaces share."""
 
 from collections.abc import Mapping
-from functools import cache
+from typing import cast
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotReady, RequestError
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.requests.ingest.layout import RowBlocks, with_exact_texts
-from iotdb_cluster.requests.ingest.router import with_likely_times
+from iotdb_cluster.requests.ingest.parts import region_numbers
+from iotdb_cluster.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.requests.logins import Logins
 from iotdb_cluster.requests.permissions import Permissions, permitted_rows
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions
@@ -74,18 +74,28 @@ class Clients:
 
     def other_leaders(self, rows: RowBlocks) -> list[Address | None]:
         """The node where the next write to a device is faster, for each written part of a request. None: this node."""
-        found: list[Address | None] = [None] * rows.count
         state, table = self.node.cluster.ready_state(), self.node.cluster.ready_table()
-        other_leader = cache(self._other_leader)
+        if rows.count == 1 and len(rows.blocks) == 1:
+            # A row or a tablet has one device. Arrays would take longer than the rest of its routing.
+            device = rows.blocks[0].block.devices[0]
+            database = state.database_of(device)
+            return [None if database is None else self._other_leader(table.region_of(database, device).group)]
+        leaders_by_database: dict[str, list[Address | None]] = {}
+        found = np.full(rows.count, None)
         for each in rows.blocks:
-            ends, devices = np.frombuffer(each.block.row_ends, ENDS), each.block.devices
-            for database, begin, end in database_runs(devices, state.database_of):
-                step = 1 if table.slot_map.is_spread(database or "") else end - begin
-                for low in range(begin, end, step) if database else ():
-                    if leader := other_leader(table.region_of(database or "", devices[low]).group):
-                        for part in set(each.rows[ends[low - 1] if low else 0 : ends[low + step - 1]].tolist()):
-                            found[part] = leader
-        return found
+            devices = each.block.devices
+            for database, low, high in database_runs(devices, state.database_of):
+                if database is None:
+                    continue
+                if database not in leaders_by_database:
+                    regions = table.regions_of(database)
+                    leaders_by_database[database] = [self._other_leader(region.group) for region in regions]
+                leaders = leaders_by_database[database]
+                if any(leaders):
+                    numbers = np.frombuffer(region_numbers(table, database, devices[low:high]), np.uint8)
+                    positions, counts = each.rows_of_devices(low, high)
+                    found[positions] = np.fromiter(leaders, object)[numbers.repeat(counts)]
+        return cast(list[Address | None], found.tolist())
 
     def _other_leader(self, group: GroupId) -> Address | None:
         """The client address of the node that took the last write to a data group. None if it was this node."""

@@ -4,7 +4,8 @@ from collections.abc import Callable, Iterable, Sequence
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS, chosen_rows, present_of
+from iotdb_cluster.columns.block_rows import chosen_rows
+from iotdb_cluster.columns.blocks import ENDS, present_of
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.metagroup.accounts import CURRENT_PRIVILEGES, GRANT_OPTIONS, Accounts
 from iotdb_cluster.query.node_parts import NodeParts

@@ -1,5 +1,8 @@
 """The devices of a spread database are divided into buckets, by a hash of their path that never changes."""
 
+from collections.abc import Iterable
+from itertools import repeat
+from operator import mod
 from zlib import crc32
 
 BUCKETS = 120
@@ -13,6 +16,12 @@ BucketSplit = tuple[int, ...]
 
 def bucket_of(device: str) -> int:
     return crc32(device.encode(errors="surrogatepass")) % BUCKETS
+
+
+def buckets_of(devices: Iterable[str]) -> bytes:
+    """The bucket of each device, without a Python loop."""
+    encoded = map(str.encode, devices, repeat("utf-8"), repeat("surrogatepass"))
+    return bytes(map(mod, map(crc32, encoded), repeat(BUCKETS)))
 
 
 def is_in(device: str, buckets: Buckets | None) -> bool:

@@ -13,7 +13,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.blocks import ENDS, chosen_rows, counts_of, packed
+from iotdb_cluster.columns.block_rows import divided_by_device
+from iotdb_cluster.columns.blocks import ENDS, Ends, counts_of, packed
 from iotdb_cluster.columns.texts import joined_parts
 from iotdb_cluster.columns.values import PACKED, TIME, Times, native
 from iotdb_cluster.errors import MalformedInput, RequestError
@@ -29,6 +30,8 @@ from iotdb_cluster.types.write_rules import EXACT_TEXT_WRITES, V2020_WRITES, Wri
 Positions = NDArray[np.int64]
 Refusals = list[tuple[RequestError, Sequence[int]]]
 """Why rows were not written, and their positions."""
+Refused = dict[int, RequestError]
+"""Why rows were not written, by their position in the request."""
 
 _SPARSE_CELLS = 65_536
 _SPARSE_FACTOR = 4
@@ -59,27 +62,45 @@ RowKind = Sequence[RowColumn] | RequestError
 
 @value
 class PlacedBlock:
-    """A block, and where in the request its rows stood."""
+    """A block, and the position of each of its rows in the request."""
 
     block: Block
     rows: Positions
 
+    def rows_of_devices(self, low: int, high: int) -> tuple[Positions, Ends]:
+        """The positions in the request of the rows of the devices `low` to `high`, and how many each device has."""
+        ends = np.frombuffer(self.block.row_ends, ENDS)
+        return self.rows[ends[low - 1] if low else 0 : ends[high - 1]], counts_of(ends[:high])[low:]
+
     def of_devices(self, places: Sequence[int]) -> "PlacedBlock":
-        """The rows of the devices at some places."""
-        if len(places) == len(self.block.devices):
-            return self
-        counts = counts_of(np.frombuffer(self.block.row_ends, ENDS))
-        rows = np.flatnonzero(np.isin(np.arange(len(counts)), places).repeat(counts))
-        return PlacedBlock(chosen_rows(self.block, rows), self.rows[rows])
+        """The rows of the devices at some ascending places."""
+        return self.divided([np.array(places, np.intp)])[0]
+
+    def divided(self, shares: Sequence[Positions]) -> "list[PlacedBlock]":
+        """A block for each share. A share has the ascending positions of some devices, and no two have the same."""
+        if len(shares) == 1 and len(shares[0]) == len(self.block.devices):
+            return [self]
+        return [PlacedBlock(block, self.rows[rows]) for block, rows in divided_by_device(self.block, shares)]
 
 
 @value
 class RowBlocks:
-    """The rows of a request: blocks, and those that can be none. A device's rows are in their order, block by block."""
+    """The valid rows of a request as blocks, and the errors of rejected rows.
+
+    The rows of a device are in their order, from block to block.
+    """
 
     count: int
     blocks: Sequence[PlacedBlock]
     refusals: Refusals
+
+
+def share_devices(blocks: Sequence[PlacedBlock]) -> bool:
+    """True if a device has rows in several of these blocks. Only then does the order of the blocks matter."""
+    if len(blocks) < 2:
+        return False
+    devices = list(chain.from_iterable([each.block.devices for each in blocks]))
+    return len(set(devices)) < len(devices)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,13 +1,10 @@
 """Brings rows to the data groups of their devices, and creates the databases that they need."""
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import NamedTuple
-
-import numpy as np
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.columns.blocks import chosen_rows
-from iotdb_cluster.columns.values import TIME
 from iotdb_cluster.datagroup.planning import check_first
 from iotdb_cluster.errors import (
     BlockMustBeSplit,
@@ -18,9 +15,7 @@ from iotdb_cluster.errors import (
     SlotMoving,
     StorageGroupUnknown,
 )
-from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
-from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
@@ -28,55 +23,40 @@ from iotdb_cluster.pending import gather
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.replication.waiting import Outcome
-from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, share_devices
+from iotdb_cluster.requests.ingest.parts import Part, Places, parts_of
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, database_runs
-from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.generations import named
-from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import BlockPlan
-from iotdb_cluster.types.precision import Precision
 
-Refused = dict[int, RequestError]
-"""Why rows were not written, by their position in the request."""
-
-Places = Mapping[str, Sequence[int]]
-"""For each database, the positions of its devices in a block."""
-
-_ROUNDS_MAX = 3
+_UNKNOWN_ROUNDS_MAX = 3
 """Rows are routed again so often if a group does not know their database: after a DROP, or to divide a block."""
 
 
-class _Part(NamedTuple):
-    """The rows of a block for one data group, with all databases that they belong to."""
+@dataclass(slots=True)
+class _Insert:
+    """The progress of one request through its attempts."""
 
-    group: GroupId
-    databases: Sequence[str]
-    slots: Sequence[Slot]
-    rows: PlacedBlock
+    unsent: Sequence[PlacedBlock]
+    """The rows that have had no effect so far, and are not refused."""
+    refused: Refused
+    deadline: Deadline
+    is_first_attempt: bool = True
+    unknown_rounds: int = 0
+    """The attempts in which a group did not know a database."""
 
-    def plan(self, state: MetaState) -> bytes:
-        path = self.databases[0] if len(self.databases) == 1 else paths.ROOT
-        generations = named(map(state.generations.living.get, self.databases))
-        return in_slots(self.slots, of_generations(generations, encode_plan(BlockPlan(path, self.rows.block))))
+    def refuse(self, blocks: Iterable[PlacedBlock], error: RequestError) -> None:
+        for each in blocks:
+            self.refused |= dict.fromkeys(each.rows.tolist(), error)
 
-
-def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
-    """Refuse the rows of the current dialect whose time is in the wrong unit; a tablet as a whole."""
-    wrong: dict[int, int] = {}
-    for each in rows.blocks:
-        if each.block.rules.checks_time_unit:
-            times = np.frombuffer(each.block.times, TIME)
-            if (times[0] if len(times) == 1 else times.max()) > precision.latest:
-                late = times > precision.latest
-                wrong |= zip(each.rows[late].tolist(), times[late].tolist(), strict=True)
-    if not wrong:
-        return rows
-    kept = [(each, np.flatnonzero(~np.isin(each.rows, list(wrong)))) for each in rows.blocks]
-    blocks = [PlacedBlock(chosen_rows(each.block, at), each.rows[at]) for each, at in kept if len(at)]
-    return RowBlocks(rows.count, blocks, [*rows.refusals, *[(precision.refusal(wrong[row]), [row]) for row in wrong]])
+    def may_repeat(self, outcome: Outcome) -> bool:
+        """True if a part with this outcome had no effect, and is routed again."""
+        if isinstance(outcome, StorageGroupUnknown):
+            return self.unknown_rounds <= _UNKNOWN_ROUNDS_MAX
+        return isinstance(outcome, SlotMoving)
 
 
 class Router:
@@ -92,7 +72,7 @@ class Router:
         self._context = context
         self._cluster = cluster
         self._group_client = group_client
-        self._set_database = create_database
+        self._log_database = create_database
 
     async def insert_plan(self, device: str, plan: bytes, deadline: Deadline) -> None:
         """The shortcut for a row or tablet of 2020, which has one device and goes as it is. Raises what refuses it."""
@@ -120,48 +100,53 @@ class Router:
         await self._group_client.retry_while_moving(attempt, deadline)
 
     async def insert(self, rows: RowBlocks, deadline: Deadline) -> Refused:
-        """Write the rows of a request; returns by position why rows were not written, empty when all were.
+        """Write the rows of a request. Returns the errors of the rows that were not written, by position.
 
-        This is the way in for every protocol. The columns have types, or are still texts, which the leader of the group
-        converts. The rows of a device take effect in their order. Missing databases and series are created, if
-        settings allow it.
+        This is the way in for every protocol. The columns have types, or are still strings, which the leader of the
+        group converts. The rows of a device take effect in their order. Missing databases and series are created, if
+        the settings allow it.
         """
         refused = {row: error for error, positions in rows.refusals for row in positions}
-        # A block for several databases may have to be sent again, which must not change the order of a device.
-        devices = [device for each in rows.blocks for device in each.block.devices] if len(rows.blocks) > 1 else ()
-        has_format = supports(self._cluster.ready_state().format, Feature.MULTI_DATABASE_BLOCKS)
-        may_span = has_format and len(set(devices)) == len(devices)
-        left, moving, rounds = rows.blocks, None, 0
-
-        async def attempt() -> None:
-            """Raises `SlotMoving` while some rows have to wait. These had no effect, and are routed again."""
-            nonlocal left, moving, rounds
-            parts = await self._parts(left, refused, deadline, may_span=may_span and moving is None and not rounds)
-            outcomes = await self._send(parts, deadline)
-            unknown = [outcome for _, outcome in outcomes if isinstance(outcome, StorageGroupUnknown)]
-            rounds += bool(unknown)
-            again = (SlotMoving, StorageGroupUnknown) if rounds <= _ROUNDS_MAX else SlotMoving
-            left = [part.rows for part, outcome in outcomes if isinstance(outcome, again)]
-            for part, outcome in outcomes:
-                if outcome is not None and not isinstance(outcome, again):
-                    refused.update(self._refused(part, outcome))
-            if not all(isinstance(outcome, BlockMustBeSplit) for outcome in unknown):
-                await self._cluster.catch_up(deadline)
-            if moving := next((outcome for _, outcome in outcomes if isinstance(outcome, SlotMoving)), None):
-                raise moving
-
+        insert = _Insert(rows.blocks, refused, deadline)
         try:
-            while left:
-                await self._group_client.retry_while_moving(attempt, deadline)
+            while insert.unsent:
+                await self._group_client.retry_while_moving(partial(self._attempt, insert), deadline)
         except RequestError as failure:
-            refused |= {row: failure for each in left for row in each.rows.tolist()}
-        return refused
+            insert.refuse(insert.unsent, failure)
+        return insert.refused
 
-    def _refused(self, part: _Part, found: RequestError) -> Iterator[tuple[int, RequestError]]:
-        outcome = with_ttl(found, part.databases[0], self._cluster.ready_state()) or found
-        if not isinstance(outcome, RowsNotWritten):
-            return ((row, outcome) for row in part.rows.rows.tolist())
-        return ((row, error) for error, positions in outcome.refusals for row in part.rows.rows[positions].tolist())
+    async def _attempt(self, insert: _Insert) -> None:
+        """Send the unsent rows once. Raises `SlotMoving` if some of them must wait for a move."""
+        answered = await self._send(await self._parts(insert), insert.deadline)
+        insert.unsent, insert.is_first_attempt = (), False
+        failed = [(part, outcome) for part, outcome in answered if outcome is not None]
+        if not failed:
+            return
+        unknown = [error for _, error in failed if isinstance(error, StorageGroupUnknown)]
+        if unknown:
+            insert.unknown_rounds += 1
+        unsent: list[PlacedBlock] = []
+        for part, error in failed:
+            if insert.may_repeat(error):
+                unsent += part.blocks
+            else:
+                self._refuse(insert, part, error)
+        insert.unsent = unsent
+        if not all(isinstance(error, BlockMustBeSplit) for error in unknown):
+            await self._cluster.catch_up(insert.deadline)
+        for _, error in failed:
+            if isinstance(error, SlotMoving):
+                raise error
+
+    def _refuse(self, insert: _Insert, part: Part, outcome: RequestError) -> None:
+        """Note the errors of the rows of a part."""
+        explained = with_ttl(outcome, part.databases[0], self._cluster.ready_state()) or outcome
+        if not isinstance(explained, RowsNotWritten):
+            insert.refuse(part.blocks, explained)
+            return
+        (placed,) = part.blocks
+        for error, positions in explained.refusals:
+            insert.refused |= dict.fromkeys(placed.rows[positions].tolist(), error)
 
     async def database_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> str:
         """The database that contains `path`.
@@ -189,98 +174,73 @@ class Router:
             raise PathIllegal(f"{path} has no node below root to make a database of")
         check_first(plan)
         database = ".".join(nodes[:2])
-        await self._set_database(database, deadline)
+        await self._log_database(database, deadline)
         if self._cluster.state.generation_of(database) is None:
             await self._cluster.catch_up(deadline)  # Its plans must name its generation.
         return database
 
-    async def _parts(
-        self, blocks: Sequence[PlacedBlock], refused: Refused, deadline: Deadline, *, may_span: bool
-    ) -> list[_Part]:
-        """Divide blocks among the data groups; adds what refuses rows that have no database."""
-        known = self._cluster.ready_state().databases
-        found: list[tuple[PlacedBlock, Places]] = []
-        for each in blocks:
+    async def _parts(self, insert: _Insert) -> list[Part]:
+        """Divide the unsent rows among the data groups. Rows that can have no database are refused."""
+        known_databases = self._cluster.ready_state().databases
+        located: list[tuple[PlacedBlock, Places]] = []
+        for each in insert.unsent:
             try:
-                found.append((each, await self._places(each, refused, deadline)))
+                located.append((each, await self._places(each, insert)))
             except RequestError as refusal:
-                refused |= dict.fromkeys(each.rows.tolist(), refusal)
+                insert.refuse([each], refusal)
         # One table for all blocks. Otherwise a later row of a device could be accepted, but not an earlier one.
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
-        may_span = may_span and state.databases is known
-        return [part for each, places in found for part in _divided(each, places, table, may_span=may_span)]
+        # A part for several databases is written whole or not at all. That fails in a new database, and is tried once.
+        may_span = (
+            insert.is_first_attempt
+            and state.databases is known_databases
+            and supports(state.format, Feature.MULTI_DATABASE_BLOCKS)
+            # If it is sent again, it must not overtake a later block of the same device.
+            and not share_devices(insert.unsent)
+        )
+        return [part for each, places in located for part in parts_of(each, places, table, may_span=may_span)]
 
-    async def _places(self, given: PlacedBlock, refused: Refused, deadline: Deadline) -> Places:
+    async def _places(self, given: PlacedBlock, insert: _Insert) -> Places:
         """Find or create the databases of a block."""
         state, devices = self._cluster.ready_state(), given.block.devices
-        owner = state.database_of(devices[0])
-        if owner is not None and are_inside(devices, owner):
-            return {owner: range(len(devices))}
+        database = state.database_of(devices[0])
+        if database is not None and are_inside(devices, database):
+            return {database: range(len(devices))}
+        runs = list(database_runs(devices, state.database_of))
+        if any(database is None for database, _, _ in runs):
+            # Another node may have created their databases. To create one above them would be refused.
+            await self._cluster.catch_up(insert.deadline)
+            runs = list(database_runs(devices, self._cluster.ready_state().database_of))
         places: dict[str, list[int]] = {}
-        unknown: list[int] = []
-        for owner, low, high in database_runs(devices, state.database_of):
-            (unknown if owner is None else places.setdefault(owner, [])).extend(range(low, high))
-        if unknown:
-            # They may have been created by another node. To create one above them would be refused.
-            await self._cluster.catch_up(deadline)
-            state = self._cluster.ready_state()
         new: dict[str, list[int]] = {}
-        for place in unknown:
-            owner = state.database_of(devices[place])
-            if owner is None:
-                new.setdefault(".".join(paths.nodes_of(devices[place])[:2]), []).append(place)
+        for database, low, high in runs:
+            if database is None:
+                new.setdefault(".".join(paths.nodes_of(devices[low])[:2]), []).append(low)
             else:
-                places.setdefault(owner, []).append(place)
+                places.setdefault(database, []).extend(range(low, high))
         for path, members in new.items():
-            part = given.of_devices(members)
+            own = given.of_devices(members)
             try:
-                plan = encode_plan(BlockPlan(path, part.block))
-                places[await self._create_database(path, plan, deadline)] = members
+                plan = encode_plan(BlockPlan(path, own.block))
+                places[await self._create_database(path, plan, insert.deadline)] = members
             except RequestError as refusal:
-                refused |= dict.fromkeys(part.rows.tolist(), refusal)
+                insert.refuse([own], refusal)
         return places
 
-    async def _send(self, parts: Sequence[_Part], deadline: Deadline) -> list[tuple[_Part, Outcome]]:
+    async def _send(self, parts: Sequence[Part], deadline: Deadline) -> list[tuple[Part, Outcome]]:
         """Write to all groups at once. The parts of a group travel together, so that its log is synced once."""
         state = self._cluster.ready_state()
-
-        async def send(group: GroupId, own: Sequence[_Part]) -> list[tuple[_Part, Outcome]]:
-            try:
-                outcomes = await self._group_client.leader(group, [each.plan(state) for each in own], deadline)
-                return list(zip(own, outcomes, strict=True))
-            except RequestError as failure:
-                return [(each, failure) for each in own]
-
-        by_group: dict[GroupId, list[_Part]] = {}
+        by_group: dict[GroupId, list[Part]] = {}
         for part in parts:
             by_group.setdefault(part.group, []).append(part)
-        return [pair for found in await gather([send(*each) for each in by_group.items()]) for pair in found]
 
+        async def send(group: GroupId, own: Sequence[Part]) -> list[tuple[Part, Outcome]]:
+            plans = [part.plan(state) for part in own]
+            try:
+                outcomes = await self._group_client.leader(group, plans, deadline, may_share=len(by_group) == 1)
+            except RequestError as failure:
+                return [(part, failure) for part in own]
+            return list(zip(own, outcomes, strict=True))
 
-def _divided(given: PlacedBlock, places: Places, table: PartitionTable, *, may_span: bool) -> list[_Part]:
-    """A part for each data group; unless `may_span`, for each of its databases.
-
-    A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
-    """
-    if len(places) == 1 and len(regions := table.regions_of(only := next(iter(places)))) == 1:
-        return [_Part(regions[0].group, (only,), regions[0].slots, given.of_devices(places[only]))]
-    found: dict[tuple[GroupId, str], tuple[list[str], list[Slot], list[int]]] = {}
-    for database, own in places.items():
-        regions = table.regions_of(database)
-        by_group: dict[int, list[int]] = {region.group: [] for region in regions}
-        if len(regions) == 1:
-            by_group[regions[0].group] += own
-        else:
-            slots = table.slot_map.slots_of(database)
-            owners, devices = table.owners[slots.start : slots.stop], given.block.devices
-            for place in own:
-                by_group[owners[bucket_of(devices[place])]].append(place)
-        for group, owned in (region for region in regions if by_group[region.group]):
-            databases, needed, members = found.setdefault((group, "" if may_span else database), ([], [], []))
-            databases.append(database)
-            needed += owned
-            members += by_group[group]
-    return [
-        _Part(group, databases, needed, given.of_devices(sorted(members)))
-        for (group, _), (databases, needed, members) in found.items()
-    ]
+        answers = await gather([send(group, own) for group, own in by_group.items()])
+        return [pair for answer in answers for pair in answer]

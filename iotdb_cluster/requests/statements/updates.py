@@ -31,7 +31,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.audit import audited_statement
 from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
 from iotdb_cluster.requests.ingest.literals import LiteralRows, blocks_of_literals
-from iotdb_cluster.requests.ingest.router import with_likely_times
+from iotdb_cluster.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges

@@ -5,7 +5,8 @@ from functools import lru_cache
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of, chosen_rows, joined_column, rows_of
+from iotdb_cluster.columns.block_rows import chosen_rows
+from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of, joined_column, rows_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.tablets import Tablet, block_values, split_columns
 from iotdb_cluster.errors import MalformedInput, RequestError
