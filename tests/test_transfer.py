@@ -2,6 +2,9 @@
 
 import errno
 import threading
+import zlib
+from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
@@ -125,6 +128,24 @@ def test_files_are_not_released_during_a_read(disk, clock):
     slow.leave.set()
     reading.join(10)
     assert ([CONTENT[:3]], 1) == (found, released.count)
+
+
+@pytest.mark.parametrize(
+    ("offset", "length", "is_noticed"),
+    [(0, 4, False), (4, 4, True), (0, 100, True), (3, 6, True), (5, 100, False), (4, 3, False), (8, 4, False)],
+)
+def test_the_whole_blocks_of_a_read_are_verified(disk, clock, monkeypatch, offset, length, is_noticed):
+    monkeypatch.setattr("iotdb_cluster.transfer.offers.CHECK_BLOCK_BYTES", 4)
+    file = SimpleNamespace(size=10, block_checks=tuple(map(zlib.crc32, (b"0123", b"4567", b"89"))))
+    disk.write_durably("data/1/rotten", b"012345x789")
+    damaged = []
+    files = OfferedFiles(disk, clock, IDLE_MS, lambda path, why: damaged.append(path), lambda path: file)
+    files.offer(["data/1/rotten"], lambda: None)
+
+    with pytest.raises(FileDamaged, match="bytes 4 to 8") if is_noticed else nullcontext():
+        files.read("data/1/rotten", offset, length)
+
+    assert ["data/1/rotten"] * is_noticed == damaged
 
 
 def test_a_bad_sector_fails_one_read_and_not_the_node(disk, clock, monkeypatch):

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.replication.runtime import Runtime
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.identity import GroupId
 
 
@@ -41,11 +42,20 @@ class DataGroups:
         return member if len(member.raft.membership.all_voters) == 1 else None
 
     def note_damage(self, path: str, why: str) -> None:
-        """A data file of this node, `data/GROUP/...`, has a bad sector. Its group will be repaired."""
-        _, group, name = path.split("/", 2)
-        member = self._members.get(GroupId(int(group)))
+        """A data file of this node, `data/GROUP/...`, is damaged. Its group will be repaired."""
+        member, name = self._owner_of(path)
         if member is not None:
             member.store.note_damage(name, why)
+
+    def data_file_at(self, path: str) -> DataFile | None:
+        """The file at `data/GROUP/...` according to its manifest; None if that does not name it."""
+        member, name = self._owner_of(path)
+        return None if member is None else member.store.data_file(name)
+
+    def _owner_of(self, path: str) -> tuple[DataGroupMember | None, str]:
+        """The member with the directory of a file, and the path inside that directory."""
+        _, group, name = path.split("/", 2)
+        return self._members.get(GroupId(int(group))), name
 
     def add(self, member: DataGroupMember) -> None:
         self._members = dict(sorted({**self._members, member.group: member}.items()))

@@ -116,7 +116,9 @@ class ClusterNode:
         self.group_client = GroupClient(
             self.context, self.cluster.members_of, self._local_member, self.cluster.is_leaving
         )
-        self.offered_files = OfferedFiles(disk, clock, settings.snapshot_timeout_ms, self.groups.note_damage)
+        self.offered_files = OfferedFiles(
+            disk, clock, settings.snapshot_timeout_ms, self.groups.note_damage, self.groups.data_file_at
+        )
         self.readers = Readers(clock, max_count=settings.read_open_max_count, idle_ms=lambda: settings.reader_idle_ms)
         seeds = [(seed.ip, seed.meta_port, seed.data_port) for seed in settings.seeds]
         self.introductions = Introductions(

@@ -17,7 +17,7 @@ AFTER_MOVE_MS = 3 * CHECK_MS
 @dataclass(frozen=True, slots=True)
 class SeenMove:
     record: MoveRecord
-    pulled_bytes: int
+    new_bytes: int
     advanced_at_ms: int
     lacks_room: bool
     """The disk of this node is too full to copy the files of the move, or to divide them."""
@@ -39,13 +39,13 @@ class MoveProgress:
             return
         self._check_at_ms = now_ms + CHECK_MS
         records = self._cluster.state.moves.records
-        pulled = {number: progress.pulled_bytes for number, progress in self._copies.progress.copy().items()}
-        is_copying = any(pulled.get(number, 0) > seen.pulled_bytes for number, seen in self.moves.items())
+        arrived = {number: progress.new_bytes for number, progress in self._copies.progress.copy().items()}
+        is_copying = any(arrived.get(number, 0) > seen.new_bytes for number, seen in self.moves.items())
         self.moves = {record.move.number: self._seen(record, now_ms, is_copying=is_copying) for record in records}
 
     def _seen(self, record: MoveRecord, now_ms: int, *, is_copying: bool) -> SeenMove:
         last, progress = self.moves.get(record.move.number), self._copies.progress.get(record.move.number)
-        pulled_bytes = 0 if progress is None else progress.pulled_bytes
+        new_bytes = 0 if progress is None else progress.new_bytes
         lacks_room = progress is not None and progress.waits_for_room
         # A node copies one move after the other, so a move that waits for its turn is not stuck.
         is_advancing = is_copying and progress is not None and not record.copied
@@ -58,9 +58,9 @@ class MoveProgress:
             except Busy:
                 # Dividing a large file takes long, and shows nothing until it is done.
                 is_advancing = is_advancing or source.flushing.is_busy
-        if last is None or is_advancing or record != last.record or pulled_bytes > last.pulled_bytes:
-            return SeenMove(record, pulled_bytes, now_ms, lacks_room)
-        return SeenMove(record, pulled_bytes, last.advanced_at_ms, lacks_room)
+        if last is None or is_advancing or record != last.record or new_bytes > last.new_bytes:
+            return SeenMove(record, new_bytes, now_ms, lacks_room)
+        return SeenMove(record, new_bytes, last.advanced_at_ms, lacks_room)
 
 
 class MoveTargets:

@@ -17,7 +17,7 @@ from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
 from iotdb_cluster.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
-from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, load_manifest
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, DataFile, Manifest, load_manifest
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import (
     WAY_OUT,
@@ -166,8 +166,13 @@ class GroupStore(StoreReads):
         found = self._place.health.damaged
         return next((damage for path, damage in list(found.items()) if path in self._indexed), None)
 
+    def data_file(self, path: str) -> DataFile | None:
+        """The file that the manifest names at this path in the directory, if any. For any thread."""
+        indexed = self._indexed.get(path)
+        return None if indexed is None else indexed[0]
+
     def note_damage(self, path: str, why: str) -> None:
-        """Another node could not read a file, because it has a bad sector."""
+        """A file turned out to be damaged while another node read it."""
         if path in self._indexed:
             self._access.opened.note_damage(path, Corruption(f"{self._place.directory}/{path}", 0, why, WAY_OUT))
 

@@ -4,8 +4,11 @@ import threading
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from zlib_ng.zlib_ng import crc32
+
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import FileDamaged, PathNotFound, StorageFailure
+from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.types.disk import Disk
 
 OFFER_MAX_COUNT = 64
@@ -30,9 +33,15 @@ class OfferedFiles:
     """Offers end when they are withdrawn, or after `idle_ms` without a read. Thread-safe."""
 
     def __init__(
-        self, disk: Disk, clock: Clock, idle_ms: int, note_damage: Callable[[str, str], None] = lambda path, why: None
+        self,
+        disk: Disk,
+        clock: Clock,
+        idle_ms: int,
+        note_damage: Callable[[str, str], None] = lambda path, why: None,
+        data_file_at: Callable[[str], DataFile | None] = lambda path: None,
     ) -> None:
-        """`note_damage` is called with the path of a file that has a bad sector."""
+        """`note_damage` is called with the path of a damaged file. `data_file_at` finds the checksums of a path."""
+        self._data_file_at = data_file_at
         self._note_damage = note_damage
         self._disk = disk
         self._clock = clock
@@ -73,14 +82,19 @@ class OfferedFiles:
             self.withdraw(offer)
 
     def read(self, path: str, offset: int, length: int) -> bytes:
-        """At most `length` bytes from `offset`; empty after the end. Raise `PathNotFound` if no offer has the file."""
+        """At most `length` bytes from `offset`; empty after the end.
+
+        Raise `PathNotFound` if no offer has the file, and `FileDamaged` if these bytes are damaged.
+        """
         self.expire()
         offer = self._acquire(path)
         try:
             # Some disks fail when seeking far beyond the end, and a failing disk stops the node.
             if offset >= self._disk.size(path):
                 return b""
-            return self._disk.read(path, offset, length)
+            chunk = self._disk.read(path, offset, length)
+            self._verify(path, offset, chunk)
+            return chunk
         except FileNotFoundError as error:
             raise PathNotFound(f"this node no longer has the replica with the file {path[:200]!r}") from error
         except StorageFailure as failure:
@@ -90,6 +104,26 @@ class OfferedFiles:
             raise
         finally:
             self._release(offer)
+
+    def _verify(self, path: str, offset: int, chunk: bytes) -> None:
+        """Compare the whole blocks in a chunk with their checksums.
+
+        The caller checks its copy, too, but only this node can repair the file. If it did not notice the damage, it
+        would serve the same bytes until its next check of all files, which may be weeks away.
+        """
+        file = self._data_file_at(path)
+        if file is None:
+            return
+        first = -(-offset // CHECK_BLOCK_BYTES)
+        for number in range(first, len(file.block_checks)):
+            start = number * CHECK_BLOCK_BYTES
+            end = min(start + CHECK_BLOCK_BYTES, file.size)
+            if end > offset + len(chunk):
+                return
+            if crc32(memoryview(chunk)[start - offset : end - offset]) != file.block_checks[number]:
+                why = f"the checksum of bytes {start} to {end} is wrong"
+                self._note_damage(path, why)
+                raise FileDamaged(f"{path}: {why}")
 
     def _acquire(self, path: str) -> Offer:
         """Find an offer of this path and keep its files until `_release`."""

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from iotdb_cluster.clock import Clock, Deadline
-from iotdb_cluster.errors import Corruption, MalformedInput
+from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, RequestError
 from iotdb_cluster.pending import pause
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
@@ -21,6 +21,15 @@ PART_SUFFIX = ".part"
 
 Read = Callable[[int], Awaitable[bytes]]
 """Returns the bytes of the source from an offset on, or some of them."""
+
+
+class ArrivedDamaged(MalformedInput):
+    """A complete copy differs from the offered size or checksums. It was deleted."""
+
+
+def is_damage(error: RequestError) -> bool:
+    """True if a pull has failed because of a damaged file. Either this node or the source has noticed it."""
+    return isinstance(error, ArrivedDamaged) or error.code == FileDamaged.code
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +58,7 @@ def pulled_bytes(disk: Disk, path: str) -> int:
 async def pull_file(
     disk: Disk, file: DataFile, path: str, read: Read, after_chunk: Callable[[], Awaitable[None]] | None = None
 ) -> None:
-    """Make `path` a durable copy of a file, unless it is one. Raises `MalformedInput` if the copy is damaged.
+    """Make `path` a durable copy of a file, unless it is one. Raises `ArrivedDamaged` if the copy is damaged.
 
     `after_chunk` may raise to end the pull. The whole copy is read for its checksums, so this must not run in a turn.
     """
@@ -67,7 +76,7 @@ async def pull_file(
     finally:
         target.close()
     if discard_if_damaged(disk, file, part):
-        raise MalformedInput(
+        raise ArrivedDamaged(
             f"{file.directory_path} arrived damaged: its size or checksums differ from the offered ones"
         )
     disk.rename(part, path)

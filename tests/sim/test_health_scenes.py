@@ -16,6 +16,7 @@ from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.pending import pause
 from iotdb_cluster.raft.events import TransferLeadership
+from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.transfer.pull import RateLimit
 from iotdb_cluster.types.identity import META_GROUP, address_text
 from iotdb_cluster.types.links import Links
@@ -228,13 +229,13 @@ def add_until_slots_move(scene):
     return newcomer
 
 
-def slow_down_copies(monkeypatch, is_slow):
+def slow_down_copies(monkeypatch, is_slow, chunk_bytes=30):
     """Nodes whose clock `is_slow` copy a few bytes at a time."""
 
     def applied_to(limit, read):
         async def slowly(offset):
             await pause(Deadline.after(limit.clock, 500))
-            return (await read(offset))[:30]
+            return (await read(offset))[:chunk_bytes]
 
         return slowly if is_slow(limit.clock) else read
 
@@ -283,6 +284,15 @@ def test_a_member_that_copies_later_than_the_majority_is_only_a_warning_unless_i
         late.crash(power_loss=False)
         late.start()
         assert [("replica_behind", subject(late))] == operator.watch(8_000)
+
+
+def test_a_move_that_pulls_the_same_bytes_again_and_again_is_stuck(monkeypatch):
+    scene = with_files(MovingScene())
+    operator = Operator(scene)
+    add_until_slots_move(scene)
+    monkeypatch.setattr(OfferedFiles, "read", lambda files, path, offset, length: bytes(500))
+    slow_down_copies(monkeypatch, lambda clock: True, chunk_bytes=500)
+    operator.watch_until(lambda found: "move_stuck" in kinds(found), 5 * STUCK_MS)
 
 
 def test_a_move_without_room_is_stuck_until_there_is_some(monkeypatch):

@@ -41,7 +41,7 @@ from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.transfer.pull import discard_if_damaged
+from iotdb_cluster.transfer.pull import discard_if_damaged, is_damage
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
 
@@ -195,23 +195,33 @@ class CopyController:
 
     async def _copy(self, member: DataGroupMember, record: MoveRecord, *, fenced: bool) -> None:
         """Copy the bulk of a move, or with `fenced` the rest of it."""
-        progress, group = self.progress[record.move.number], record.move.source
-        nodes = self._cluster.state.members_of(NodeId(group))
-        if fenced:
-            source = await self._find_source(group, self._sources_behind_fence(progress, nodes), record, fenced=True)
-        elif record.move.slots[-1] < SLOT_COUNT:
-            source = await self._find_source(group, nodes, record, fenced=False)
-        else:
-            # Moves take turns at the sources, so that one which cannot split does not stop the move after an abort,
-            # too.
-            first, waits = record.move.number % max(1, len(nodes)), partial(self._is_worth_waiting, progress)
-            source = await self._find_source(group, [*nodes[first:], *nodes[:first]], record, fenced=False, waits=waits)
+        progress = self.progress[record.move.number]
+        source = await self._choose_source(record, progress, fenced=fenced)
         pace = Pace.AT_ONCE if fenced else Pace.BULK
-        await self._pull(member, record.move.number, record.move.slots, source, pace=pace)
+        try:
+            await self._pull(member, record.move.number, record.move.slots, source, pace=pace)
+        except RequestError as error:
+            if is_damage(error):
+                progress.note_damage(source.node)
+            raise
         if fenced:
             progress.ready = source.content
         progress.source = source.node
         progress.is_copied = True
+
+    async def _choose_source(self, record: MoveRecord, progress: CopyProgress, *, fenced: bool) -> MoveSource:
+        group = record.move.source
+        members = self._cluster.state.members_of(NodeId(group))
+        if fenced:
+            nodes = self._sources_behind_fence(progress, progress.damaged_last(members))
+            return await self._find_source(group, nodes, record, fenced=True)
+        if record.move.slots[-1] < SLOT_COUNT:
+            return await self._find_source(group, progress.damaged_last(members), record, fenced=False)
+        # Each move of buckets begins with another member. If one cannot split its files, the next move avoids it.
+        first = record.move.number % max(1, len(members))
+        nodes = progress.damaged_last([*members[first:], *members[:first]])
+        waits = partial(self._is_worth_waiting, progress)
+        return await self._find_source(group, nodes, record, fenced=False, waits=waits)
 
     def _is_worth_waiting(self, progress: CopyProgress, refusal: RequestError) -> bool:
         """True if a source of buckets is cutting its files, or may hear of the move in a moment.

@@ -1,6 +1,6 @@
 """Pulls the files of a move from a node that has them."""
 
-from collections.abc import Awaitable, Callable, KeysView
+from collections.abc import Awaitable, Callable, KeysView, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
@@ -52,7 +52,7 @@ class CopyProgress:
     is_copied: bool = False
     """True once the bulk is here."""
     source: Node | None = None
-    """The node that gave the bulk."""
+    """The node that gave the bulk, unless a later file of it was damaged."""
     copied_at: set[NodeId] = field(default_factory=set)
     """Other members of the target that have the bulk, as far as this leader knows."""
     refused_since_ms: int | None = None
@@ -69,6 +69,29 @@ class CopyProgress:
     """`pulled_bytes` when the current pull started."""
     is_pulling: bool = False
     waits_for_room: bool = False
+    new_bytes: int = 0
+    """All bytes that have arrived for the first time. A file that is pulled again and again adds nothing."""
+    furthest: dict[bytes, int] = field(default_factory=dict)
+    """How far each file has ever been pulled, by its digest."""
+    damaged_sources: list[Node] = field(default_factory=list)
+    """The nodes whose files were damaged. The one that failed most recently is last."""
+
+    def note_chunk(self, file: DataFile, offset: int, length: int) -> None:
+        self.pulled_bytes += length
+        gain = offset + length - self.furthest.get(file.digest, 0)
+        if gain > 0:
+            self.furthest[file.digest] = offset + length
+            self.new_bytes += gain
+
+    def note_damage(self, source: Node) -> None:
+        self.damaged_sources = [*(node for node in self.damaged_sources if node != source), source]
+        if self.source == source:
+            self.source = None
+
+    def damaged_last(self, sources: Sequence[Node]) -> list[Node]:
+        """A damaged source is still asked if no other one responds, because it may be repaired by now."""
+        sound = [node for node in sources if node not in self.damaged_sources]
+        return sound + [node for node in self.damaged_sources if node in sources]
 
     def bytes_per_second(self, now_ms: int) -> int:
         if not self.is_pulling:
@@ -178,7 +201,7 @@ class MoveCopier:
             else:
                 timeout_ms = self.call_timeout_ms
                 chunk = await context.peers.read_file(source.node, source.group, path, offset, PULL_BYTES, timeout_ms)
-            progress.pulled_bytes += len(chunk)
+            progress.note_chunk(file, offset, len(chunk))
             return chunk
 
         if pace is Pace.AT_ONCE:

@@ -1,0 +1,80 @@
+"""A data file is damaged long before the next check of all files, and another node needs a copy of it."""
+
+import pytest
+
+from iotdb_cluster.controllers import repair
+from iotdb_cluster.datagroup.flushing import Flusher
+from iotdb_cluster.datagroup.groups import DataGroups
+from iotdb_cluster.types.identity import GroupId
+from tests.sim.cluster.moving_scene import MovingScene
+from tests.sim.cluster.node import SimNode
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def without_regular_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A compaction verifies its files, too."""
+    monkeypatch.setattr(repair.RepairController, "_checked_blocks", lambda controller: iter(()))
+    monkeypatch.setattr(Flusher, "_compact", lambda flusher: None)
+
+
+def flushed_scene(**knobs: int) -> MovingScene:
+    scene = MovingScene(**knobs).boot()
+    scene.write_everywhere()
+    scene.sql("FLUSH")
+    scene.settle()
+    return scene
+
+
+def damage_all_files(node: SimNode, group: GroupId) -> None:
+    for path in node.disk.files():
+        if path.startswith(f"data/{group}/") and path.endswith(".parquet"):
+            node.disk.flip_somewhere(path)
+            node.damaged.add(path)
+
+
+def add_and_damage_the_headers(scene: MovingScene) -> None:
+    """The damage comes just before the first copy. A move asks the header of its source first."""
+    scene.add()
+    scene.until(lambda: bool(scene.newest_state().moves.records))
+    for node in scene.nodes:
+        damage_all_files(node, GroupId(node.node.context.me.identifier))
+
+
+def test_a_source_that_serves_a_damaged_file_notices_it() -> None:
+    scene = flushed_scene()
+    add_and_damage_the_headers(scene)
+    scene.until(lambda: any(member.store.damage for node in scene.nodes[:3] for member in node.node.groups), 10_000)
+
+
+def test_a_move_takes_another_source_if_one_serves_a_damaged_file_without_noticing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Nodes of 0.3 do not check what they serve."""
+    monkeypatch.setattr(DataGroups, "data_file_at", lambda groups, path: None)
+    scene = flushed_scene()
+    owners = scene.owners()
+    add_and_damage_the_headers(scene)
+    scene.run_until(scene.growing.objection_to_slots, 10_000, "the moves do not end")
+    assert owners != scene.owners()
+
+
+def test_a_follower_gets_a_snapshot_although_the_files_of_its_leader_are_damaged() -> None:
+    scene = flushed_scene(log_keep_entries=2, databases=2)
+    database = scene.space.databases[0]
+    group = scene.owner(database)
+    leader = scene.leader(group)
+    follower = next(node for node in scene.nodes if node is not leader)
+    follower.crash(power_loss=False)
+    behind = scene.member(leader, group).raft.last_id.index
+    while scene.member(leader, group).raft.log.snapshot.index <= behind:
+        scene.write_until_taken(database)
+    scene.run_ms(500)
+    damage_all_files(leader, group)
+
+    follower.start()
+
+    scene.until(lambda: scene.member(follower, group).applied.index > behind + 1, 15_000)
+    scene.heal_everything()
+    scene.check_everything()
