@@ -41,6 +41,13 @@ class DropCheck:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._rounds: dict[GroupId, _Round] = {}
+        self.disputed: frozenset[GroupId] = frozenset()
+        """The groups in which neither history has a majority. Any thread may read it."""
+
+    def forget(self, group: GroupId) -> None:
+        """The replica of this group is dropped, or is needed again."""
+        self._rounds.pop(group, None)
+        self.disputed -= {group}
 
     def allows(self, member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> bool:
         """True once one of `witnesses` has committed everything that this member has. Call it in a turn until then.
@@ -66,8 +73,10 @@ class DropCheck:
         is_disputed = bool(opposing) and not (is_over and len(agreeing) + 1 >= majority)
         is_spare = (has_ended and is_over) or any(answer.commit_index >= own.commit_index for answer in agreeing)
         if is_spare and not is_disputed:
-            del self._rounds[group]
+            self.forget(group)
             return True
+        if is_over:
+            self.disputed = self.disputed | {group} if is_disputed else self.disputed - {group}
         if is_over and context.clock.now_ms() >= current.begun_at_ms + context.settings.heartbeat_interval_ms:
             del self._rounds[group]
         return False

@@ -70,7 +70,7 @@ class ControlLoop:
         self._leadership = LeadershipController(2 * settings.election_timeout_max_ms, settings.election_timeout_min_ms)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
         self._moves = MoveController(context, copies, self._reports, moves)
-        self._purges = PurgeController(context, cluster, groups)
+        self.purges = PurgeController(context, cluster, groups)
         self.notices = RemovalNotices(context, cluster, settings.election_timeout_max_ms)
         self.reachability = Reachability(context)
         self._check_at_ms = 0
@@ -82,7 +82,7 @@ class ControlLoop:
         if now_ms >= self._check_at_ms and not self.stop.has_begun:
             self._check_at_ms = now_ms + (MOVING_CHECK_MS if self._cluster.state.moves.records else CHECK_MS)
             self._check_groups(now_ms)
-        self._purges.after_turn(now_ms)
+        self.purges.after_turn(now_ms)
         if now_ms >= self._idle_check_at_ms:
             self._idle_check_at_ms = now_ms + IDLE_CHECK_MS
             self._readers.expire()

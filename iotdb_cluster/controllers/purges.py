@@ -6,9 +6,11 @@ The entry names its generation, so a repeated or late one does no harm. A new le
 
 from collections.abc import Iterable, Sequence
 from functools import partial
+from typing import NamedTuple
 
 import structlog
 
+from iotdb_cluster.controllers.drop_leftovers import Leftover, leftovers_in
 from iotdb_cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
@@ -21,9 +23,8 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.waiting import Outcome, Proposal
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
-from iotdb_cluster.types.identity import GroupId, Slot, Term
+from iotdb_cluster.types.identity import GroupId, NodeId, Slot, Term
 
 log = structlog.get_logger()
 
@@ -36,8 +37,15 @@ REPEAT_MS = 250
 LEFTOVER_CHECK_MS = 1_000
 
 
+class Purge(NamedTuple):
+    """It has an effect only if the group serves these slots."""
+
+    dropped: Dropped
+    slots: Sequence[Slot]
+
+
 class PurgeController:
-    """Its methods are called in a turn."""
+    """Its methods are called in a turn, unless they say otherwise."""
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups) -> None:
         self._context = context
@@ -49,6 +57,8 @@ class PurgeController:
         """The groups with a proposal that waits, and its term. No other follows, so a stalled log does not grow."""
         self._applied: set[tuple[GroupId, Dropped]] = set()
         """The purges that this node has seen applied, as long as the meta log records them."""
+        self._seen_at_ms: dict[Dropped, int] = {}
+        """When this node first saw each recorded purge. Other threads read it, so it is replaced as a whole."""
         self._checked_state: MetaState | None = None
         self._check_at_ms = 0
         self._leftover_check_at_ms = 0
@@ -58,38 +68,46 @@ class PurgeController:
     def after_turn(self, now_ms: int) -> None:
         """A DROP waits for these steps, so each is taken in the turn that makes it due."""
         state = self._cluster.state
-        has_work = bool(state.generations.purges or self._applied)
+        has_work = bool(state.generations.purges or self._seen_at_ms or self._applied)
         if has_work and (state is not self._checked_state or now_ms >= self._check_at_ms):
             self._checked_state, self._check_at_ms = state, now_ms + CHECK_MS
             self._check_purges(state, now_ms)
         if now_ms >= self._leftover_check_at_ms:
             self._leftover_check_at_ms = now_ms + LEFTOVER_CHECK_MS
-            if supports(state.format, Feature.DATABASE_GENERATIONS):
-                for member in self._led_groups():
-                    self._enter(member, self._deletable_leftovers(state, member), now_ms)
+            for member in self._led_groups():
+                self._enter(member, self._deletable_leftovers(state, member), now_ms)
 
-    def _deletable_leftovers(self, state: MetaState, member: DataGroupMember) -> list[tuple[Dropped, Sequence[Slot]]]:
-        """A leftover stays while a database of the old generation lives above or below it.
+    def waits_ms(self, now_ms: int) -> dict[NodeId, int]:
+        """For each group that owes a purge, how long this node has known of the oldest one. For any thread."""
+        state, seen_at_ms = self._cluster.state, self._seen_at_ms
+        if state.table is None:
+            return {}
+        waits: dict[NodeId, int] = {}
+        for dropped in state.generations.purges:
+            waited_ms = max(0, now_ms - seen_at_ms.get(dropped, now_ms))
+            for header in map(NodeId, state.generations.awaited_groups(dropped, state.table)):
+                waits[header] = max(waits.get(header, 0), waited_ms)
+        return waits
 
-        A write without a generation finds its series by the path alone. So the leftover may hold rows of that database.
-        """
+    def _deletable_leftovers(self, state: MetaState, member: DataGroupMember) -> list[Purge]:
         deletable = []
-        for leftover, slots in _leftovers(state, member):
-            path = leftover.database
-            overlapping = filter(None, (state.claimed_group_of(path), *state.databases_below(path)))
-            living = [each for each in overlapping if state.generation_of(each) == OLD_GENERATION]
-            if not living:
-                deletable.append((leftover, slots))
-            elif (member.group, path) not in self._kept_leftovers:
-                self._kept_leftovers.add((member.group, path))
-                log.warning(
-                    "leftover_kept",
-                    group=member.group,
-                    dropped=path,
-                    living=living,
-                    way_out="backups lack the rows in it: export the living databases, drop them, and import them",
-                )
+        for leftover in leftovers_in(member.store, state):
+            if leftover.is_kept:
+                self._log_kept(member.group, leftover)
+            elif served := member.slots.states.served(leftover.path):
+                deletable.append(Purge(Dropped(leftover.path, OLD_GENERATION), served))
         return deletable
+
+    def _log_kept(self, group: GroupId, leftover: Leftover) -> None:
+        if (group, leftover.path) not in self._kept_leftovers:
+            self._kept_leftovers.add((group, leftover.path))
+            log.warning(
+                "leftover_kept",
+                group=group,
+                dropped=leftover.path,
+                living=list(leftover.living),
+                way_out="backups lack the rows in it: export the living databases, drop them, and import them",
+            )
 
     def _led_groups(self) -> list[DataGroupMember]:
         """None while this node applies its meta log again after a start: the purges in it are long over."""
@@ -101,6 +119,7 @@ class PurgeController:
     def _check_purges(self, state: MetaState, now_ms: int) -> None:
         generations, table = state.generations, self._cluster.ready_table()
         self._applied = {(group, dropped) for group, dropped in self._applied if dropped in generations.purges}
+        self._seen_at_ms = {dropped: self._seen_at_ms.get(dropped, now_ms) for dropped in generations.purges}
         due = generations.due_purges(table.slot_map, state.moves)
         for member in self._led_groups():
             group = member.group
@@ -108,12 +127,13 @@ class PurgeController:
             if applied := tuple(dropped for dropped in awaited if (group, dropped) in self._applied):
                 self._reports.report((group, applied), Purged(group, applied).payload(), now_ms)
             missing = [dropped for dropped in awaited if (group, dropped) not in self._applied]
-            self._enter(member, [(one, dict(table.regions_of(one.database))[group]) for one in missing], now_ms)
+            self._enter(member, [Purge(one, dict(table.regions_of(one.database))[group]) for one in missing], now_ms)
         self._reports.send()
 
-    def _enter(self, member: DataGroupMember, purges: Sequence[tuple[Dropped, Sequence[Slot]]], now_ms: int) -> None:
-        """Propose purges. Each has an effect only if the group serves the slots that come with it."""
-        group, term, dropped = member.group, member.raft.term, tuple(one for one, _ in purges)
+    def _enter(self, member: DataGroupMember, purges: Sequence[Purge], now_ms: int) -> None:
+        """Propose purges, unless an earlier proposal of this group still waits."""
+        group, term = member.group, member.raft.term
+        dropped = tuple(purge.dropped for purge in purges)
         if not purges or self._waiting.get(group) == term or not self._repeats.allows((group, dropped), now_ms):
             return
         self._waiting[group] = term
@@ -134,15 +154,3 @@ class PurgeController:
             if outcome is None or isinstance(outcome, MetadataRefused):
                 self._applied.add((group, one))
         self._check_at_ms = 0
-
-
-def _leftovers(state: MetaState, member: DataGroupMember) -> list[tuple[Dropped, Sequence[Slot]]]:
-    """The databases of a group that a DROP of format 4 has missed, each with the slots that the group serves.
-
-    A cluster of format 5 creates no database of the old generation. So one that its meta log lacks is gone for good.
-    """
-    store, slots = member.store, member.slots.states
-    old = [path for path in store.databases() if store.generation_of(path) == OLD_GENERATION]
-    gone = [Dropped(path, OLD_GENERATION) for path in old if state.generation_of(path) != OLD_GENERATION]
-    unrecorded = [one for one in gone if one not in state.generations.purges]
-    return [(one, served) for one in unrecorded if (served := slots.served(one.database))]

@@ -77,6 +77,11 @@ class ReplicaController:
         self._ending: set[GroupId] = set()
         """Groups whose files are being deleted. They can't be made again yet."""
 
+    @property
+    def disputed_groups(self) -> tuple[NodeId, ...]:
+        """The replicas that cannot be dropped, because no majority decides between two histories. For any thread."""
+        return tuple(sorted(map(NodeId, self._drop_check.disputed)))
+
     def reconcile(self) -> None:
         """Make and drop replicas, once this node has applied what was committed before its start."""
         meta = self._cluster.member
@@ -135,6 +140,7 @@ class ReplicaController:
         """Drop the replica if no majority needs it. False if that is not certain yet, or if it has to wait."""
         record = roster.group(NodeId(member.group))
         if record is not None and belongs(roster, record, self._context.me.identifier):
+            self._drop_check.forget(member.group)
             return True
         # The leader must hand over first, unless the group has ended.
         is_needed = member.raft.is_leader and record is not None

@@ -214,6 +214,8 @@ class ClusterNode:
             is_stopping=self.is_stopping,
             reachability=self._control.reachability,
             is_under_repair=self._repairs.is_damaged,
+            disputed_groups=self._replicas.disputed_groups,
+            purges=self._control.purges,
         )
 
     def _local_member(self, group: GroupId) -> LocalMember | None:

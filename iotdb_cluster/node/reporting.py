@@ -11,8 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from iotdb_cluster.controllers.continuous_queries import lag_seconds
+from iotdb_cluster.controllers.drop_leftovers import kept_leftovers_in
 from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import CopyProgress
+from iotdb_cluster.controllers.purges import PurgeController
 from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.metagroup.introductions import Introductions
@@ -57,6 +59,8 @@ def node_report(
     is_stopping: bool,
     reachability: Reachability,
     is_under_repair: Callable[[GroupId], bool],
+    disputed_groups: tuple[NodeId, ...],
+    purges: PurgeController,
 ) -> Report:
     state, journal = cluster.state, context.runtime.journal
     now_ms = context.clock.now_ms()
@@ -89,6 +93,9 @@ def node_report(
         called_by=called_by,
         foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
         damaged_groups=_damaged_groups(state, groups, is_under_repair),
+        disputed_groups=disputed_groups,
+        leftover_groups=tuple(NodeId(member.group) for member in groups if kept_leftovers_in(member.store, state)),
+        purge_waits_ms=purges.waits_ms(now_ms),
         samples=(
             *context.metrics.samples(),
             *_resources(),

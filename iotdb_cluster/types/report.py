@@ -180,6 +180,12 @@ class Report:
     """The nodes that run, but cannot call this one or cannot be called by it."""
     damaged_groups: tuple[NodeId, ...] = ()
     """The data groups with a damaged file on this node. The name of the file would reveal that of a database."""
+    disputed_groups: tuple[NodeId, ...] = ()
+    """The groups that this node has left, but whose replica it keeps: no majority decides between two histories."""
+    leftover_groups: tuple[NodeId, ...] = ()
+    """The groups whose replica here keeps a dropped database, because it may hold rows of a living one."""
+    purge_waits_ms: dict[NodeId, int] = field(default_factory=dict)
+    """The groups that have not deleted a dropped database yet, with the time since this node learned of the DROP."""
     called_by: tuple[ForeignCaller, ...] = ()
     """The nodes of another cluster that take this address for their member."""
     foreign_members: dict[NodeId, str] = field(default_factory=dict)

@@ -70,6 +70,7 @@ def test_an_idle_cluster_has_no_problem_and_needs_no_second_survey():
         (healthy(3, cut_off_from=(1,)), "partly_cut_off", ["127.0.0.1:9003 and 127.0.0.1:9001 cannot", "firewall"]),
         (healthy(3, disk_free_bytes=99 * MIB, disk_reserve_bytes=100 * MIB), "disk_full", ["99 MB", "is 100"]),
         (healthy(3, disk_free_bytes=100 * MIB, disk_reserve_bytes=100 * MIB), "disk_low", ["100 MB", "Make room"]),
+        (healthy(3, disputed_groups=(2,)), "replica_disputed", ["left data 2", "Start the members", "--from-dir"]),
         (healthy(3, damaged_groups=(2,)), "file_damaged", ["data 2", "from another replica"]),
         (healthy(3, samples=certificate(29)), "certificate_expiring", ["in 29 days", "iotdb-cluster cert"]),
         (healthy(3, samples=certificate(-3)), "certificate_expired", ["3 days ago", "iotdb-cluster cert"]),
@@ -308,6 +309,20 @@ def test_a_replica_that_copies_a_move_late_is_only_a_warning(may_lag_by_move, sl
     assert_only(over_time(lambda _: [healthy(1, slots_to_move=slots_to_move), healthy(2), late], 5), kind, THIRD)
 
 
+def test_a_purge_is_stuck_only_if_the_newest_meta_log_still_records_it():
+    def waiting(ms):
+        return [healthy(me, purge_waits_ms={2: ms}) for me in (1, 2, 3)]
+
+    assert_only(problems(*waiting(180_000)), "purge_stuck", "group data 2", "3 min", "name cannot be used")
+    assert () == problems(*waiting(59_000))
+    assert () == problems(*waiting(180_000)[:2], healthy(3, table_version=99))
+
+
+def test_a_kept_leftover_is_one_warning_for_its_group():
+    found = problems(*(healthy(me, leftover_groups=(2,)) for me in (1, 2, 3)))
+    assert_only(found, "leftover_kept", "group data 2", "Backups lack", "export it, drop it, and import it")
+
+
 # -- moves
 
 
@@ -326,6 +341,12 @@ def test_a_move_is_stuck_if_no_node_sees_progress():
 def test_a_stuck_move_names_the_disk_or_the_node_that_it_waits_for():
     assert_only(problems(*moving("copying", {}, {"lacks_room": True}, {})), "move_stuck", "move 7", "of 127.0.0.1:9002")
     assert "wait for 127.0.0.1:9003" in problems(*moving("moved", {}, {}))[-1].message
+
+
+def test_a_stuck_move_names_a_kept_leftover_of_its_groups():
+    first, *others = moving("copying", {}, {}, {})
+    assert "see 'leftover_kept'" in problems(replace(first, leftover_groups=(2,)), *others)[0].message
+    assert "leftover" not in problems(replace(first, leftover_groups=(3,)), *others)[0].message
 
 
 def test_a_move_that_is_never_discarded_is_stuck():

@@ -117,6 +117,7 @@ class World:
                 staging=lambda move: MoveStaging(disk, "data/1", move),
                 staged_moves=lambda: recorded_moves(disk, "data/1"),
                 prepare_move=lambda move, content: None,
+                databases=list,
             ),
         )
         self.copies = CopyController(self.context, self, self, None, MoveSettings(mb_per_second=UNLIMITED_MB))

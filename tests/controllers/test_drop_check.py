@@ -36,12 +36,12 @@ class Scene:
             address_book=SimpleNamespace(find=lambda identifier: identifier),
             peers=SimpleNamespace(ask_history=lambda node, group, on_done: on_done(self.answers[node])),
         )
-        self._check = DropCheck(context)
+        self.check = DropCheck(context)
 
     def allows(self) -> bool:
         membership = Membership(frozenset({ME, NodeId(0), NodeId(1)}))
         member = SimpleNamespace(group=1, raft=SimpleNamespace(committed_history=SAME, membership=membership))
-        return self._check.allows(member, range(len(self.answers)), has_ended=self._has_ended)
+        return self.check.allows(member, range(len(self.answers)), has_ended=self._has_ended)
 
 
 @pytest.mark.parametrize(
@@ -99,3 +99,13 @@ def test_an_undecided_replica_is_kept_and_its_node_asks_again(answers: list, has
     assert not scene.allows()
     scene.answers = [OTHER] + [SAME] * (len(answers) - 1)
     assert scene.allows()
+    assert set() == scene.check.disputed
+
+
+@pytest.mark.parametrize(
+    ("answers", "disputed"),
+    [([OTHER, None, None], {1}), ([OTHER, BEHIND, BEHIND], set()), ([BEHIND, EMPTY, None], set())],
+)
+def test_a_kept_replica_is_disputed_only_while_neither_history_has_a_majority(answers: list, disputed: set) -> None:
+    scene = Scene(answers)
+    assert (False, disputed) == (scene.allows(), scene.check.disputed)

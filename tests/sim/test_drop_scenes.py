@@ -10,6 +10,9 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.backup.sources import RunningCluster
+from iotdb_cluster.client.admin.health import group_checks
+from iotdb_cluster.client.admin.health.checks import find_problems
+from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.controllers.purges import PurgeController
 from iotdb_cluster.datagroup import entries
@@ -49,6 +52,24 @@ def held(owner, method, is_held):
 
 def held_purges(group):
     return held(PurgeController, "_enter", lambda member: member.group == group)
+
+
+def test_a_purge_that_does_not_advance_is_a_problem_until_it_does(monkeypatch):
+    monkeypatch.setattr(group_checks, "PURGE_STUCK_MS", 1_000)
+    scene = DropScene().begin()
+    home = scene.owner(scene.database)
+
+    def problems():
+        return [(each.kind, each.subject) for each in find_problems(Survey([n.node.report() for n in scene.nodes]))]
+
+    with held_purges(home):
+        begin(scene.dropping, delete(scene.dropping, scene.database))
+        scene.run_ms(500)
+        assert [] == problems()
+        scene.run_ms(1_000)
+        assert [("purge_stuck", f"group data {home}")] == problems()
+    scene.run_ms(500)
+    assert [] == problems()
 
 
 # -- late calls --------------------------------------------------------------------------------------------------------

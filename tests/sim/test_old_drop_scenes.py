@@ -6,6 +6,8 @@ from unittest.mock import patch
 
 import pytest
 
+from iotdb_cluster.client.admin.health.checks import find_problems
+from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.controllers import purges
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import OutcomeUnknown, Unreachable
@@ -17,7 +19,7 @@ from iotdb_cluster.requests import old_drop
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
-from tests.sim.cluster.drop_scene import DURING, NEW, DropScene
+from tests.sim.cluster.drop_scene import DEVICES, DURING, NEW, DropScene
 from tests.sim.drop_steps import begin, delete, finish, orphans, soon
 
 pytestmark = pytest.mark.slow
@@ -144,7 +146,7 @@ def test_what_a_drop_has_missed_is_deleted_after_the_upgrade(below, groups):
         scene.write_all(DURING)
     with scene.without_data_groups():
         assert isinstance(finish(scene, scene.over), OutcomeUnknown)
-    with patch.object(purges, "_leftovers", return_value=[]):
+    with patch.object(purges, "leftovers_in", return_value=[]):
         scene.upgrade()
         assert {scene.database} == orphans(scene)
         scene.create(groups, scene.database + below)
@@ -178,3 +180,39 @@ def test_a_leftover_that_holds_rows_of_a_living_database_stays_until_that_one_is
     assert None is finish(scene, begin(node, delete(node, living)))
     scene.run_ms(3 * purges.LEFTOVER_CHECK_MS)
     assert set() == orphans(scene)
+
+
+@pytest.mark.parametrize("moved", ["line", "new"])
+def test_a_move_waits_until_a_leftover_with_living_rows_is_gone(moved):
+    """The rows of `line` are in the leftover above it. Its own move would leave them, and that of `new` delete them."""
+    scene = OldDrop().begin()
+    home, node = scene.owner(scene.database), scene.dropping
+    names = (f"root.p{number}" for number in count())
+    top = scene.database = next(
+        name for name in names if scene.owner(name) == scene.owner(f"{name}.line") == home != scene.owner(f"{name}.new")
+    )
+    scene.create(1)
+    with scene.before_the_meta_entry():
+        scene.write_all(DURING)
+    with scene.without_data_groups():
+        assert isinstance(finish(scene, scene.over), OutcomeUnknown)
+    scene.create(1, f"{top}.line")
+    for device in (f"{top}.line.d{number}" for number in range(DEVICES)):
+        row = encode_plan(InsertPlan(NEW, device, ("v",), ("1.5",)))
+        write = node.node.parts().writes.plain.execute(PlanKind.INSERT, device, row, soon(node))
+        assert None is finish(scene, begin(node, write))
+    scene.upgrade()
+    scene.create(1, f"{top}.new")
+    scene.sql(f"INSERT INTO {top}.new.d(time, v) VALUES (1, 1.5)")
+
+    scene.sql(f"ALTER DATABASE {top}.{moved} WITH DATA_REGION_GROUP_NUM=3")
+    scene.run_ms(4_000)
+
+    assert NEW in scene.times()
+    problems = find_problems(Survey([each.node.report() for each in scene.nodes]))
+    assert [("leftover_kept", f"group data {home}")] == [(each.kind, each.subject) for each in problems]
+    assert None is finish(scene, begin(node, delete(node, f"{top}.line")))
+    scene.balanced()
+    scene.run_ms(2 * purges.LEFTOVER_CHECK_MS)
+    assert set() == orphans(scene)
+    assert [1] == scene.sql(f"SELECT v FROM {top}.new.d").times.tolist()

@@ -12,6 +12,7 @@ from typing import Any
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.controllers.drop_leftovers import check_install, check_offer
 from iotdb_cluster.controllers.moves.leftovers import MoveLeftovers
 from iotdb_cluster.controllers.moves.move_files import (
     CopyFailures,
@@ -197,6 +198,7 @@ class CopyController:
         """Copy the bulk of a move, or with `fenced` the rest of it."""
         progress = self.progress[record.move.number]
         source = await self._choose_source(record, progress, fenced=fenced)
+        check_install(member.store, self._cluster.state, source.content)
         pace = Pace.AT_ONCE if fenced else Pace.BULK
         try:
             await self._pull(member, record.move.number, record.move.slots, source, pace=pace)
@@ -290,6 +292,7 @@ class CopyController:
                     here = self._groups.get(group)
                     if here is None:
                         continue
+                    check_offer(here.store, self._cluster.state, record.move)
                     deadline = Deadline.after(context.clock, timeout_ms)
                     content, paths = await here.offer_move(record, deadline, fenced=fenced)
                     return MoveSource(node, group, content, paths)

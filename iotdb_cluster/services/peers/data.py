@@ -5,6 +5,7 @@ from contextlib import closing
 from typing import Any
 
 from iotdb_cluster.columns.values import Value
+from iotdb_cluster.controllers.drop_leftovers import check_offer
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import NoReplica, RequestError, Unsupported
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
@@ -120,6 +121,7 @@ class DataService(RaftService):
         elif record is None or record.move.role_of(member.group) is None:
             raise RequestError(f"no move {move} of the data group of header {member.group} is known here")
         else:
+            check_offer(member.store, self._node.cluster.state, record.move)
             content, places = await member.offer_move(record, self._read_deadline(), fenced=fenced)
         return structs.PullMoveAnswer(content=content.encode(), paths=list(places))
 

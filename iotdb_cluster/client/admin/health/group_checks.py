@@ -8,6 +8,9 @@ from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.report import group_name
 
+PURGE_STUCK_MS = 60_000
+"""A purge is one entry in the log of each group, whatever the size of the database."""
+
 
 def not_committing(survey: Survey) -> Iterator[Finding]:
     if survey.lacks_quorum:
@@ -26,6 +29,41 @@ def _why(survey: Survey, group: GroupSurvey) -> str:
         f"{state}, and nothing was committed for {duration_text(survey.stalled_s[group.header])} or longer. "
         f"Check the network, the disks and the logs of {survey.addresses_of(group.voters)}"
     )
+
+
+def purge_stuck(survey: Survey) -> Iterator[Finding]:
+    # Only the newest meta log counts. A node that lags still lists purges that are over.
+    for header, waited_ms in sorted(survey.newest.purge_waits_ms.items()):
+        if waited_ms >= PURGE_STUCK_MS and header in survey.groups:
+            yield about_group(
+                header,
+                f"has not deleted a database that was dropped {duration_text(waited_ms / 1000)} ago or earlier, so its "
+                "name cannot be used again yet. The group must commit, its leader must follow the meta group, and a "
+                "move of the database must end. Solve the other problems first, then check the logs of "
+                f"{survey.addresses_of(survey.groups[header].voters)}.",
+            )
+
+
+def leftover_kept(survey: Survey) -> Iterator[Finding]:
+    for header in sorted(survey.leftover_groups):
+        yield about_group(
+            header,
+            "keeps a database that was dropped before the upgrade to 0.4, because it may hold rows of a living "
+            "database. Backups lack these rows, and moves that would lose them wait. The line 'leftover_kept' in the "
+            "log of the group's leader names the living database: export it, drop it, and import it again.",
+        )
+
+
+def replica_disputed(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.disputed_groups:
+            yield about_node(
+                report.node,
+                f"has left {', '.join(map(group_name, report.disputed_groups))}, but keeps its replica: another node "
+                "has committed other entries, and neither side has a majority. Probably a node was put back to an old "
+                "copy. Start the members that are off. If all run, stop this node and save its entries with "
+                "'iotdb-cluster backup DESTINATION --from-dir DATA_DIR', and then run 'iotdb-cluster rejoin'.",
+            )
 
 
 def replica_behind(survey: Survey) -> Iterator[Finding]:

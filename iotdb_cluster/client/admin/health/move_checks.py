@@ -46,6 +46,8 @@ def _why(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -
     involved = sorted({*_voters(survey, move.source), *_voters(survey, move.target)})
     if silent := [node for node in involved if node not in survey.reports]:
         return f"{effect}It may wait for {survey.addresses_of(silent)}: start or remove what does not respond"
+    if survey.leftover_groups & {move.source, move.target}:
+        return f"{effect}It may wait for a dropped database that one of its groups keeps: see 'leftover_kept'"
     return f"{effect}Check the network, the disks and the logs of {survey.addresses_of(involved)}"
 
 

@@ -132,6 +132,11 @@ class Survey:
         headers = {header for header, slots in self.newest.slots.items() if slots or self.state_of(header) != "leaving"}
         return [group for header, group in self.groups.items() if header is None or header in headers]
 
+    @property
+    def leftover_groups(self) -> set[NodeId]:
+        """The groups that keep a dropped database, because it may hold rows of a living one."""
+        return {header for report in self.reports.values() for header in report.leftover_groups}
+
     def has_lost_majority(self, group: GroupSurvey) -> bool:
         """True if the group has no leader, and too few of its voters respond to elect one."""
         silent = {member.identifier for member in self.silent}.intersection(group.voters)
