@@ -276,8 +276,9 @@ service DataExtension extends cluster.TSDataService {
   list<RunningQuery> runningQueries(1: string user, 2: string id, 3: bool kill)
 
   // Everything a member has applied of its group, up to entry `atLeast` or further, for a member whose files are damaged:
-  // the bytes of `sendSnapshot`, whose files may be read by `readFile`.
-  binary offerStore(1: cluster.Node header, 2: i64 atLeast)
+  // the bytes of `sendSnapshot`, whose files may be read by `readFile`. From format 5 on, `committed` is what the caller
+  // has committed. The member commits that, too, because it may have no leader without the caller.
+  binary offerStore(1: cluster.Node header, 2: i64 atLeast, 3: CommittedHistory committed)
 
   // From format 5 on: what the node's replica has committed, or had when it was dropped.
   CommittedHistory committedHistory(1: cluster.Node header)

@@ -183,8 +183,12 @@ class RepairController:
     async def _repair(self, source: Node, group: GroupId) -> None:
         """Pull and check all files before replacing the damaged ones. After a crash, the repair starts again."""
         context = self._context
-        at_least = _needed_index(await context.runtime.run_in_turn(lambda: self._log(group)))
-        data = await context.peers.offer_store(source, group, at_least)
+        recovered = await context.runtime.run_in_turn(lambda: self._log(group))
+        at_least = _needed_index(recovered)
+        names_commits = supports(context.runtime.journal.format, Feature.COMMITS_FOR_REPAIRS)
+        data = await context.peers.offer_store(
+            source, group, at_least, committed_in(recovered) if names_commits else None
+        )
         image = decode_data_snapshot(data)
         manifest = decode_snapshot(image.extension)
         if manifest.covered != EntryId(image.last_term, image.last_index) or image.last_index < at_least:

@@ -9,6 +9,7 @@ from iotdb_cluster.raft.events import (
     Answered,
     CallFailed,
     ChangeMembership,
+    CommitReported,
     Compact,
     ContextChanged,
     Event,
@@ -158,6 +159,9 @@ class Raft(RaftView):
                     leadership.snapshot_sent(event)
             case SnapshotInstalled(last, membership):
                 self._snapshot_installed(last, membership)
+            case CommitReported(committed):
+                if leadership is None:
+                    self._follower.commit_as_reported(committed)
             case Compact(upto):
                 self._state.compact(upto)
             case ContextChanged():

@@ -3,6 +3,7 @@
 from iotdb_cluster.raft.messages import Answer, Message
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -104,6 +105,13 @@ class SnapshotInstalled:
 
 
 @value
+class CommitReported:
+    """Another member has committed these entries. It needs them from this one, because its own files are damaged."""
+
+    committed: CommittedHistory
+
+
+@value
 class Compact:
     """The state machine holds everything up to `upto` durably, so the log may drop it."""
 
@@ -136,6 +144,7 @@ Event = (
     | PrepareStop
     | SnapshotSent
     | SnapshotInstalled
+    | CommitReported
     | Compact
     | ContextChanged
 )

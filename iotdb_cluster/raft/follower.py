@@ -4,7 +4,7 @@ from iotdb_cluster.errors import EntriesContradicted, EntriesForgotten, Malforme
 from iotdb_cluster.raft.messages import AppendRequest, LogCheck, Verdict
 from iotdb_cluster.raft.state import GroupState
 from iotdb_cluster.types.entries import Entry, EntryKind
-from iotdb_cluster.types.history import contradict
+from iotdb_cluster.types.history import CommittedHistory, contradict
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.membership import Membership
 
@@ -108,6 +108,17 @@ class Follower:
         index = min(self.heard_commit, self.matched, self._state.durable_index)
         if index > self._state.commit_index:
             self._state.commit_to(index)
+
+    def commit_as_reported(self, committed: CommittedHistory) -> None:
+        """Commit the durable entries that another member has committed. This needs no leader.
+
+        A member with damaged files does not vote, so its group may have no majority until it is repaired. But the
+        repair needs the applied entries of this member, which has forgotten its commit index if it has restarted.
+        """
+        state = self._state
+        index = min(committed.commit_index, state.durable_index)
+        if index > state.commit_index and committed.proves(state.log.history, index):
+            state.commit_to(index)
 
 
 def _is_chain(request: AppendRequest) -> bool:

@@ -62,8 +62,13 @@ class Peers(Protocol):
     ) -> bytes:
         """Read a part of an offered file; empty at its end."""
 
-    async def offer_store(self, source: Node, group: GroupId, at_least: LogIndex) -> bytes:
-        """Ask a member to offer all its files of a group, up to entry `at_least` or later."""
+    async def offer_store(
+        self, source: Node, group: GroupId, at_least: LogIndex, committed: CommittedHistory | None = None
+    ) -> bytes:
+        """Ask a member to offer all its files of a group, up to entry `at_least` or later.
+
+        `committed` is what this node has committed there. The member may not know that yet.
+        """
 
     async def pull_move(
         self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool, digest: bytes | None = None

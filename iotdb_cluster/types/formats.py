@@ -51,6 +51,8 @@ class Feature(Enum):
     STORED_COMMIT_INDEX = FORMAT_5, "commit indexes and histories of terms in the log"
     LOG_CHECKS = FORMAT_5, "comparisons of a member's log with the history of its group"
 
+    COMMITS_FOR_REPAIRS = FORMAT_5, "requests for a repair that name the committed entries"
+
     DATABASE_GENERATIONS = FORMAT_5, "databases with a generation"
 
     def __init__(self, first_format: int, description: str) -> None:

@@ -50,6 +50,12 @@ class CommittedHistory:
     def contradicts(self, other: "CommittedHistory") -> bool:
         return contradict(self.history, other.history, min(self.commit_index, other.commit_index))
 
+    def proves(self, history: History, index: LogIndex) -> bool:
+        """True if a log with this history has only committed entries up to `index` (Raft's log matching property)."""
+        term = _term_at(self.history, index)
+        is_same_entry = term is not None and term == _term_at(history, index)
+        return index <= self.commit_index and is_same_entry and not contradict(self.history, history, index)
+
 
 def contradict(one: History, other: History, index: LogIndex) -> bool:
     """True if two logs have different entries at `index`, or if a term has different leaders in them."""

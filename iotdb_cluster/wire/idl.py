@@ -131,7 +131,7 @@ def _type(spec: Any) -> FieldType:
 
 def _method(service: Any, name: str) -> Method:
     """Thrift has no required arguments. Here only a few may be absent: without `header`, the meta group is meant."""
-    optional = ("header", "bucket", "groupLimit", "digest", "condition")
+    optional = ("header", "bucket", "groupLimit", "digest", "committed", "condition")
     args, result = (
         tuple(
             replace(field, required=field.name not in optional) for field in _fields(getattr(service, f"{name}_{part}"))

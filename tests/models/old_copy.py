@@ -16,6 +16,7 @@ RULES = {
     "compares_before_snapshot": "a member compares the terms of its leader with its own before it takes a snapshot",
     "compares_before_drop": "a member compares its terms with those of the group before it drops its replica",
     "tells_leaders_apart": "two leaders of one term differ by a random number",
+    "compares_before_commit": "a member takes the commit index of a damaged one only if their histories agree",
     "needs_majority": "a leader makes a member stop only if the third one accepts its history, too",
     "verifies_notice": "a member that is told that it has forgotten entries looks into its own log",
 }
@@ -63,6 +64,7 @@ class Model:
             yield f"{number} restarts", state.with_member(number, leads=False), None
         for one, other in permutations(living, 2):
             yield from self.electing(state, one, other)
+            yield from self.asking_for_repair(state, one, other)
             if state.members[one].leads and state.members[other].term <= state.members[one].term:
                 yield from self.following(state, one, other)
         if COPIED in living:
@@ -83,6 +85,15 @@ class Model:
             state = state.with_member(voter_number, term=term, leads=False)
             log = (*candidate.log, (term, state.elections))
             yield f"{voter_number} elects {number}", state.with_member(number, term=term, log=log, leads=True), None
+
+    def asking_for_repair(self, state, number, source_number):
+        """A damaged member names what it has committed. Its source commits as much of that as it has."""
+        damaged, source = state.members[number], state.members[source_number]
+        index = min(damaged.commit, len(source.log))
+        agrees = self.identities(damaged.log)[:index] == self.identities(source.log)[:index]
+        if index > source.commit and not source.leads and (agrees or not self.holds["compares_before_commit"]):
+            fault = None if damaged.log[:index] == source.log[:index] else "a member commits what nobody has committed"
+            yield f"{number} asks {source_number} for a repair", state.with_member(source_number, commit=index), fault
 
     def restoring(self, state):
         member = state.members[COPIED]

@@ -5,9 +5,9 @@ import pytest
 from iotdb_cluster.errors import EntriesContradicted, EntriesForgotten, MalformedInput
 from iotdb_cluster.node.unfit import cause_and_remedy
 from iotdb_cluster.raft.effects import PeerDiverged, ReadConfirmed
-from iotdb_cluster.raft.events import SnapshotInstalled
+from iotdb_cluster.raft.events import CommitReported, SnapshotInstalled
 from iotdb_cluster.raft.messages import AppendRequest, Heartbeat, LogCheck, Verdict
-from iotdb_cluster.types.history import HISTORY_MAX_TERMS, TermStart, decode_history, encode_history
+from iotdb_cluster.types.history import HISTORY_MAX_TERMS, CommittedHistory, TermStart, decode_history, encode_history
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, NodeId
 from tests.raft.group import BOOTSTRAP, Group, entry
 
@@ -37,6 +37,24 @@ def test_a_notice_stops_only_the_member_whose_log_confirms_it() -> None:
     assert Verdict.NOT_IN_GROUP is group.receive(3, notice(group, follower=9, forgotten=4)).verdict
     with pytest.raises(EntriesForgotten, match="up to 4, but its log ends at 0"):
         group.receive(3, notice(group, forgotten=4))
+
+
+@pytest.mark.parametrize(("reported", "expected"), [(3, 3), (4, 4), (9, 4)])
+def test_a_restarted_member_commits_what_it_has_of_a_reported_commit(reported: int, expected: int) -> None:
+    group = checked_group()
+    group.restart(3)
+    group.step(3, CommitReported(CommittedHistory(group[1].log.history, reported)))
+    assert expected == group[3].commit_index
+
+
+@pytest.mark.parametrize("change", [{"term": 2}, {"nonce": 77}, {"index": 5}], ids=str)
+def test_a_reported_commit_counts_only_if_its_history_leads_to_the_same_entry(change: dict[str, int]) -> None:
+    group = checked_group()
+    group.restart(3)
+    before, last = group[3].commit_index, group[1].log.history[-1]
+    other = TermStart(**{"term": last.term, "index": last.index, "nonce": last.nonce, **change})
+    group.step(3, CommitReported(CommittedHistory((other,), 9)))
+    assert before == group[3].commit_index < 4
 
 
 def test_a_replica_that_was_made_again_has_forgotten_nothing() -> None:

@@ -78,3 +78,24 @@ def test_a_follower_gets_a_snapshot_although_the_files_of_its_leader_are_damaged
     scene.until(lambda: scene.member(follower, group).applied.index > behind + 1, 15_000)
     scene.heal_everything()
     scene.check_everything()
+
+
+def test_one_of_two_replicas_is_repaired_after_both_have_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The sound replica has the needed entries only in its log, and cannot elect a leader that would commit them."""
+    scene = MovingScene(2, databases=1, log_keep_entries=4).boot()
+    (database,) = scene.space.databases
+    group, (damaged, sound) = scene.owner(database), scene.nodes
+    with monkeypatch.context() as patch:
+        patch.setattr(scene.member(sound, group).flushing, "after_turn", lambda: None)
+        while scene.member(damaged, group).raft.log.snapshot.index < 5:
+            scene.write_until_taken(database)
+        for node in scene.nodes:
+            node.crash(power_loss=True)
+    damage_all_files(damaged, group)
+
+    for node in scene.nodes:
+        node.start()
+
+    assert damaged.node.groups.get(group) is None
+    scene.until(lambda: damaged.node.groups.get(group) is not None, 15_000)
+    scene.check_everything()

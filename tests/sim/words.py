@@ -99,6 +99,8 @@ def of_event(event: ev.Event) -> str:
             return f"has installed a snapshot of {of_id(last)}"
         case ev.SnapshotSent(peer, last, ok):
             return f"sent {peer} a snapshot of {of_id(last)}: {'taken' if ok else 'not taken'}"
+        case ev.CommitReported(committed):
+            return f"hears that a member has committed up to {committed.commit_index}"
         case ev.Compact(upto):
             return f"may forget up to {upto}"
         case ev.TransferLeadership(to):

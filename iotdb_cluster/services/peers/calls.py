@@ -178,8 +178,10 @@ class PeerCalls:
         chunk: bytes = await self.transport.call(source, Port.DATA, "readFile", arguments, timeout_ms)
         return chunk
 
-    async def offer_store(self, source: Node, group: GroupId, at_least: LogIndex) -> bytes:
-        arguments = (self.header_of(group), at_least)
+    async def offer_store(
+        self, source: Node, group: GroupId, at_least: LogIndex, committed: CommittedHistory | None = None
+    ) -> bytes:
+        arguments = (self.header_of(group), at_least, None if committed is None else convert.history_struct(committed))
         timeout_ms = self._settings.snapshot_timeout_ms
         data: bytes = await self.transport.call(source, Port.DATA, "offerStore", arguments, timeout_ms)
         return data

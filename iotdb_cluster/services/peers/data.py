@@ -17,6 +17,7 @@ from iotdb_cluster.query.fragments.series_checks import check_series, check_type
 from iotdb_cluster.query.predicates import time_test
 from iotdb_cluster.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.query.scan.sources import LocalRows
+from iotdb_cluster.raft.events import CommitReported
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.rpc.transport import Port
@@ -103,9 +104,14 @@ class DataService(RaftService):
                 raise Unsupported(f"{path} is spread, so slot {slot_of(path)} lacks its files: use querySingleSeries")
         return structs.PullSnapshotResp(snapshotBytes=snapshots or None)
 
-    async def offer_store(self, header: structs.Node, at_least: int, caller: Caller) -> bytes:
+    async def offer_store(
+        self, header: structs.Node, at_least: int, committed: structs.CommittedHistory | None, caller: Caller
+    ) -> bytes:
         """All data of a group that this member has applied, to repair another member."""
-        return await self._member_here(header).offer_store(at_least, self._read_deadline())
+        member = self._member_here(header)
+        if committed is not None:
+            self._node.context.runtime.post(member.group, CommitReported(convert.history_of(committed)))
+        return await member.offer_store(at_least, self._read_deadline())
 
     async def pull_move(
         self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, caller: Caller
