@@ -58,7 +58,7 @@ RANK = {
     MoveStep.OPEN: 2,
     MoveStep.DISCARD: 2,
 }
-"""Within one move, a step has an effect only if its rank is higher than the last one's. 0: never moved."""
+"""Within one move, a step has an effect only if its rank is higher than the last one's. An unmoved slot has rank 0."""
 
 LAST_RANK = 2
 

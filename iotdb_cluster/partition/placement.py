@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from fractions import Fraction
 
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
@@ -18,6 +19,15 @@ WEIGHED_BYTES = 1 << 20
 
 _EMPTY_BYTES = 1_024
 """The least weight of a bucket. Smaller sizes are not reported precisely."""
+
+_EMPTY_SHARE_DIVISOR = 10
+"""Each bucket also weighs a tenth of the mean size of the buckets of its database."""
+
+_GAP_SHARE = Fraction(3, 4)
+"""A slot moves only if it weighs at most this share of the gap between two groups. A heavier one would reverse it."""
+
+_HEADER_OFFSET = 2**32
+"""Headers have 32 bits and a sign. Less this offset they are negative, and so differ from 0 and from move numbers."""
 
 _TOLERANCE = 20
 """Groups are even if they differ by no more than a 20th of their mean."""
@@ -76,45 +86,63 @@ class Placement:
 
     def bytes_in(self, database: str, slots: Iterable[Slot]) -> int:
         sizes = self.sizes.get(database, {})
-        return sum(sizes.values() if self.awaits_sizes(database) else [sizes.get(slot, 0) for slot in slots])
+        if self.awaits_sizes(database):
+            return sum(sizes.values())
+        return sum([sizes.get(slot, 0) for slot in slots])
 
     def plan(self, table: PartitionTable, staying: Sequence[NodeId], book: MoveBook) -> dict[Slot, NodeId]:
         """The next `wanted`. Whole databases are evened out among all groups, and each spread one among its own."""
         owners, wanted = book.owners_after(table.owners), dict(self.wanted)
+        due_databases = self.due
         if ROOT in self.due:
-            whole: dict[Slot, int] = {}
-            for database in sorted(self.sizes.keys() - self.limits.keys()):
-                whole[slot_of(database)] = whole.get(slot_of(database), 0) + sum(self.sizes[database].values())
-            wanted = evened({slot: size for slot, size in whole.items() if size >= WEIGHED_BYTES}, owners, staying)
+            wanted = evened(self._weights_of_names(), owners, staying)
+            due_databases = frozenset(self.limits)
         homes = balanced(owners[: table.slot_count], staying, wanted)
-        for database in sorted(self.limits if ROOT in self.due else self.due):
-            slots, sizes, home = table.slot_map.slots_of(database), self.sizes.get(database, {}), slot_of(database)
-            # Empty buckets are shared out, too, because new devices go there.
-            least = _EMPTY_BYTES + sum(sizes.values()) // (10 * BUCKETS)
-            weights = {slot: least + sizes.get(slot, 0) for slot in slots}
-            groups = spaced(staying, homes[home], self.limits[database])
-            if self.limits[database] == 1:
-                wanted[home] = homes[home]  # Clients of 2020 look for it there.
+        for database in sorted(due_databases):
+            home, limit = slot_of(database), self.limits[database]
+            weights = self._weights_of_buckets(table, database)
+            groups = spaced(staying, homes[home], limit)
+            if limit == 1:
+                wanted[home] = homes[home]  # Clients of 2020 look for the database at the owner of its name's slot.
             else:
-                held = {header: sum([weights[slot] for slot in slots if owners[slot] == header]) for header in staying}
-                groups = sorted(staying, key=lambda header: (-held[header], header not in groups))[: len(groups)]
+                groups = _fullest_groups(weights, owners, staying, preferred=groups)
             wanted |= evened(weights, owners, groups)
-        return {
-            slot: header
-            for slot, header in wanted.items()
-            if slot < SLOT_COUNT or not header == owners[slot] == table.header_of(slot)
-        }
+
+        def has_arrived(slot: Slot, header: NodeId) -> bool:
+            return slot >= SLOT_COUNT and header == owners[slot] == table.header_of(slot)
+
+        return {slot: header for slot, header in wanted.items() if not has_arrived(slot, header)}
+
+    def _weights_of_names(self) -> dict[Slot, int]:
+        """The bytes of the databases that are not spread, for each slot that has enough of them to be weighed."""
+        found: dict[Slot, int] = {}
+        for database in sorted(self.sizes.keys() - self.limits.keys()):
+            slot = slot_of(database)
+            found[slot] = found.get(slot, 0) + sum(self.sizes[database].values())
+        return {slot: size for slot, size in found.items() if size >= WEIGHED_BYTES}
+
+    def _weights_of_buckets(self, table: PartitionTable, database: str) -> dict[Slot, int]:
+        """Empty buckets have a weight, too, because new devices go there."""
+        sizes = self.sizes.get(database, {})
+        least = _EMPTY_BYTES + sum(sizes.values()) // (_EMPTY_SHARE_DIVISOR * BUCKETS)
+        return {slot: least + sizes.get(slot, 0) for slot in table.slot_map.slots_of(database)}
 
     def splits(self, table: PartitionTable, book: MoveBook) -> dict[GroupId, dict[str, BucketSplit]]:
         """How each group must divide its files, so that every planned move can take whole ones."""
-        # Headers have 32 bits and a sign, so these numbers differ from 0 and from those of moves.
-        ways = {slot: header - 2**32 for slot, header in self.wanted.items() if header != table.header_of(slot)}
-        ways |= {slot: each.move.number for each in book.records if not each.decision for slot in each.move.slots}
+        # Buckets with the same label may share files. The label names the move, or else the planned owner.
+        labels = {
+            slot: header - _HEADER_OFFSET for slot, header in self.wanted.items() if header != table.header_of(slot)
+        }
+        for record in book.records:
+            if record.decision is None:
+                labels |= dict.fromkeys(record.move.slots, record.move.number)
         found: dict[GroupId, dict[str, list[int]]] = {}
-        for slot in (slot for slot in ways if slot >= SLOT_COUNT):
+        for slot, label in labels.items():
+            if slot < SLOT_COUNT:
+                continue
             number, bucket = divmod(slot - SLOT_COUNT, BUCKETS)
             splits = found.setdefault(GroupId(table.header_of(slot)), {})
-            splits.setdefault(table.slot_map.spread[number], [0] * BUCKETS)[bucket] = ways[slot]
+            splits.setdefault(table.slot_map.spread[number], [0] * BUCKETS)[bucket] = label
         return {
             group: {database: tuple(split) for database, split in splits.items()} for group, splits in found.items()
         }
@@ -126,10 +154,19 @@ def spaced(ring: Sequence[NodeId], first: NodeId, limit: int) -> list[NodeId]:
     return [ring[(start + step * len(ring) // count) % len(ring)] for step in range(count)]
 
 
+def _fullest_groups(
+    weights: Mapping[Slot, int], owners: Sequence[NodeId], staying: Sequence[NodeId], preferred: Sequence[NodeId]
+) -> list[NodeId]:
+    """As many groups as `preferred` has. Those that hold most of these slots come first, so that little data moves."""
+    held = {header: sum([weight for slot, weight in weights.items() if owners[slot] == header]) for header in staying}
+    return sorted(staying, key=lambda header: (-held[header], header not in preferred))[: len(preferred)]
+
+
 def evened(weights: Mapping[Slot, int], owners: Sequence[NodeId], groups: Sequence[NodeId]) -> dict[Slot, NodeId]:
     """An owner among `groups` for each weighed slot. A slot leaves one of them only if that makes them clearly even."""
     held: dict[NodeId, list[Slot]] = {header: [] for header in groups}
     loads, mean = dict.fromkeys(groups, 0), sum(weights.values()) // len(groups)
+    # Slots that can stay come first. The others then go to the lightest group, the largest slot first.
     for slot in sorted(weights, key=lambda slot: (owners[slot] not in held, -weights[slot], slot)):
         header = owners[slot] if owners[slot] in held else min(groups, key=loads.__getitem__)
         held[header].append(slot)
@@ -137,13 +174,15 @@ def evened(weights: Mapping[Slot, int], owners: Sequence[NodeId], groups: Sequen
     givers = list(groups)
     while givers:
         heavy, light = max(givers, key=loads.__getitem__), min(groups, key=loads.__getitem__)
-        gap, best = loads[heavy] - loads[light], min(loads[heavy] - mean, mean - loads[light])
-        useful = [slot for slot in held[heavy] if 4 * weights[slot] <= 3 * gap]
+        gap = loads[heavy] - loads[light]
+        ideal_weight, most_weight = min(loads[heavy] - mean, mean - loads[light]), int(_GAP_SHARE * gap)
+        useful = [slot for slot in held[heavy] if weights[slot] <= most_weight]
         if not useful or loads[heavy] <= mean or _TOLERANCE * gap <= mean:
             givers.remove(heavy)
             continue
-        # Any slot that fits. If the largest went first, one group would keep all small buckets and get most devices.
-        slot = min([(max(0, weights[each] - best), each) for each in useful])[1]
+        # Take the lowest slot that is not too heavy, or else the lightest. If the largest went first, one group would
+        # keep all small buckets and get most new devices.
+        _, slot = min([(max(0, weights[each] - ideal_weight), each) for each in useful])
         held[heavy].remove(slot)
         held[light].append(slot)
         loads[heavy] -= weights[slot]

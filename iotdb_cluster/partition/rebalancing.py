@@ -1,7 +1,7 @@
 """Finds the slot moves that carry out the plan for bytes, and give the nodes on the ring equal shares of slots."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 
 from iotdb_cluster.partition.moves import MoveBook
@@ -42,14 +42,17 @@ def next_moves(missing: Iterable[SlotTransfer], book: MoveBook) -> tuple[SlotTra
     """
     owed = book.owed_discards
     undecided = sum(record.decision is None for record in book.records)
-    parts = [
-        (first, number, SlotTransfer(each.source, each.target, each.slots[first : first + SLOTS_PER_MOVE]))
-        for number, each in enumerate(missing)
-        if GroupId(each.target) not in owed
-        for first in range(0, len(each.slots), SLOTS_PER_MOVE)
-    ]
-    parts.sort(key=lambda part: part[:2])
-    return tuple(islice((part for _, _, part in parts), max(0, UNDECIDED_MOVES_MAX - undecided)))
+    possible = [transfer for transfer in missing if GroupId(transfer.target) not in owed]
+    return tuple(islice(_moves_in_turn(possible), max(0, UNDECIDED_MOVES_MAX - undecided)))
+
+
+def _moves_in_turn(possible: Sequence[SlotTransfer]) -> Iterator[SlotTransfer]:
+    """The first move of each transfer, then the second one of each, and so on."""
+    longest = max((len(transfer.slots) for transfer in possible), default=0)
+    for first in range(0, longest, SLOTS_PER_MOVE):
+        for transfer in possible:
+            if first < len(transfer.slots):
+                yield SlotTransfer(transfer.source, transfer.target, transfer.slots[first : first + SLOTS_PER_MOVE])
 
 
 def slots_to_move(
@@ -65,5 +68,8 @@ def slots_to_move(
     pinned = Counter([header for slot, header in wanted.items() if slot < table.slot_count])
     headers = sorted(staying, key=lambda header: (-counts[header], header))
     least, larger_shares = divmod(table.slot_count, len(headers))
-    kept = sum(min(counts[it], max(pinned[it], least + (rank < larger_shares))) for rank, it in enumerate(headers))
+    kept = 0
+    for rank, header in enumerate(headers):
+        share = least + 1 if rank < larger_shares else least
+        kept += min(counts[header], max(pinned[header], share))
     return len(planned) + table.slot_count - kept

@@ -50,7 +50,7 @@ class Roster:
 
     @classmethod
     def bootstrapped(cls, table: PartitionTable) -> "Roster":
-        """The first roster: all nodes of the table are voters and found the groups."""
+        """The first roster: all nodes of the table are voters and bootstrap the groups."""
         return cls(Membership(table.identifiers), table, tuple(_bootstrapped(table, node) for node in table.nodes))
 
     @property
