@@ -20,8 +20,10 @@ def raise_format(meta: MetaGroupMember, introductions: Introductions, caught_up:
     """
     nodes = frozenset(node.identifier for node in meta.state.nodes)
     common = min(map(introductions.newest_format_of, nodes))
-    # With an entry on its way, the same change could be proposed again and again.
-    if common > meta.state.format and nodes <= caught_up | {meta.raft.me} and meta.raft.last_id == meta.applied:
+    all_respond = nodes <= caught_up | {meta.raft.me}
+    # An entry that is not applied yet may be this very change. It must not be proposed again in every turn.
+    has_applied_all = meta.raft.last_id == meta.applied
+    if common > meta.state.format and all_respond and has_applied_all:
         payload = FormatChange(common, VERSION, nodes).payload()
         log.info("cluster_format_proposed", format=common)
         meta.step(Propose(ProposalBatch([Proposal((payload,), (None,))]), (payload,)))

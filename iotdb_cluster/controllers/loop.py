@@ -38,7 +38,7 @@ log = structlog.get_logger()
 
 CHECK_MS = 50
 MOVING_CHECK_MS = 10
-"""The interval while slots move: writers wait for each step behind a fence."""
+"""The interval while slots move. It is short, because a fence blocks writes until the last step of its move."""
 
 IDLE_CHECK_MS = 1_000
 
@@ -94,7 +94,10 @@ class ControlLoop:
         if not supports(state.format, Feature.SPREAD_DATABASES):
             return
         for member in self._groups:
-            if member.raft.is_leader and member.raft.has_committed_own_term and (sizes := changed_sizes(state, member)):
+            if not (member.raft.is_leader and member.raft.has_committed_own_term):
+                continue
+            sizes = changed_sizes(state, member)
+            if sizes:
                 self._reports.report((member.group, "sizes"), placement_payload(SizeReport(sizes)), now_ms)
 
     def _check_groups(self, now_ms: int) -> None:
@@ -171,14 +174,20 @@ class ControlLoop:
         state = self._cluster.state
         if not supports(state.format, Feature.PROBES) or not self.reachability.probe(state.nodes, now_ms):
             return
-        for member in self._members() if self.reachability.is_cut_off else ():
-            full = member.room.is_full if isinstance(member, DataGroupMember) else lambda peer: False
-            able = [
-                peer for peer in self._well_connected(member.raft) if can_lead(member.raft, peer) and not full(peer)
-            ]
-            if able:
-                log.warning("leadership_handed_over", group=member.group, to=able[0], reason="it is partly cut off")
-                member.step(TransferLeadership(able[0]))
+        if not self.reachability.is_cut_off:
+            return
+        for member in self._members():
+            successor = self._connected_successor(member)
+            if successor is not None:
+                log.warning("leadership_handed_over", group=member.group, to=successor, reason="it is partly cut off")
+                member.step(TransferLeadership(successor))
+
+    def _connected_successor(self, member: RaftMember) -> NodeId | None:
+        for peer in self._well_connected(member.raft):
+            is_full = isinstance(member, DataGroupMember) and member.room.is_full(peer)
+            if can_lead(member.raft, peer) and not is_full:
+                return peer
+        return None
 
     def _well_connected(self, raft: Raft) -> list[NodeId]:
         """The members that have answered this leader lately, and that all nodes can call.
@@ -191,7 +200,8 @@ class ControlLoop:
         return steady + [peer for peer in heard if peer not in steady and self.reachability.is_connected(peer, now_ms)]
 
     def _members(self) -> list[RaftMember]:
-        return [*self._groups, *filter(None, [self._cluster.member])]
+        meta = self._cluster.member
+        return [*self._groups] if meta is None else [*self._groups, meta]
 
     def _move_leadership(self, member: DataGroupMember, now_ms: int) -> None:
         """Hand a group over to a member with room on its disk, or back to its header."""

@@ -49,9 +49,8 @@ def _replaces_dead(roster: Roster, node: Node, silent: Nodes) -> bool:
     """
     if len(roster.staying) > roster.table.replica_num or silent.isdisjoint(roster.staying):
         return False
-    initial_members = {
-        initial_member.identifier for initial_member in roster.table.with_node(node).group_of(node.identifier)
-    }
+    new_group = roster.table.with_node(node).group_of(node.identifier)
+    initial_members = {member.identifier for member in new_group}
     return 2 * len(initial_members - silent) > len(initial_members)
 
 

@@ -19,7 +19,7 @@ class OwnNode(Protocol):
         """A caller has introduced itself. It has proved nothing yet."""
 
     def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
-        """Found the cluster with the other seed nodes, which are all known now."""
+        """Bootstrap the cluster with the other seed nodes, which are all known now."""
 
     def regenerate_identifier(self) -> None:
         """Take a new identifier, unless other nodes may know the present one already."""

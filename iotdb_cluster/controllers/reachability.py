@@ -6,6 +6,7 @@ other, and pass on what they found. A node that nobody reaches is simply down, a
 
 from collections.abc import Iterable
 from functools import partial
+from typing import NamedTuple
 
 import structlog
 
@@ -17,10 +18,19 @@ log = structlog.get_logger()
 
 ROUND_MS = 1_000
 """The interval and timeout of probes, unless the election timeout is longer."""
+RECENT_ROUNDS = 2
+"""The links that another node has reported count for so many rounds."""
 CONFIRMING_ROUNDS = 3
 """Probes disagree for a round or two when a node starts or stops."""
 CALM_ROUNDS = 30
 """After a cut, a node gets no group back until its connections have worked for so long."""
+
+
+class HeardLinks(NamedTuple):
+    """The links that another node has reported last."""
+
+    at_ms: int
+    links: Links
 
 
 class Reachability:
@@ -31,7 +41,7 @@ class Reachability:
         self._round_ms = max(ROUND_MS, context.settings.election_timeout_min_ms)
         self._next_round_ms = 0
         self._own = Links()
-        self._heard: dict[NodeId, tuple[int, Links]] = {}
+        self._heard: dict[NodeId, HeardLinks] = {}
         self._has_answered: dict[NodeId, bool] = {}
         self._probing: set[NodeId] = set()
         self._bad_rounds = 0
@@ -44,7 +54,7 @@ class Reachability:
         return self._bad_rounds >= CONFIRMING_ROUNDS
 
     def should_lead(self, peer: NodeId) -> bool:
-        return peer not in self._heard or self._heard[peer][1].should_lead
+        return peer not in self._heard or self._heard[peer].links.should_lead
 
     def is_connected(self, peer: NodeId, now_ms: int) -> bool:
         """True if all links of a node work now, as far as this one has heard. It may have been cut off a moment ago."""
@@ -57,11 +67,11 @@ class Reachability:
     def has_heard(self, peer: NodeId, after_ms: int) -> bool:
         """True if a node has sent or answered a probe after that time. For any thread."""
         heard = self._heard.get(peer)
-        return heard is not None and heard[0] > after_ms
+        return heard is not None and heard.at_ms > after_ms
 
     def exchange(self, peer: NodeId, links: Links) -> Links:
         """Note the links of another node, and return those of this one."""
-        self._heard[peer] = (self._context.clock.now_ms(), links)
+        self._heard[peer] = HeardLinks(self._context.clock.now_ms(), links)
         return self._own
 
     def probe(self, nodes: Iterable[Node], now_ms: int) -> bool:
@@ -70,7 +80,7 @@ class Reachability:
             return False
         self._next_round_ms = now_ms + self._round_ms
         peers = {node.identifier: node for node in nodes if node.identifier != self._context.me.identifier}
-        # A probe that still runs has had its time.
+        # A probe that is still unanswered after a whole round counts as failed.
         answering = frozenset(peer for peer in peers if self._has_answered.get(peer) and peer not in self._probing)
         silent = frozenset(peers.keys() & (self._has_answered.keys() | self._probing)) - answering
         self._judge(self._broken_links(peers, silent, now_ms))
@@ -94,7 +104,8 @@ class Reachability:
 
     def _recent_links(self, peers: Iterable[NodeId], now_ms: int) -> dict[NodeId, Links]:
         heard = {peer: self._heard[peer] for peer in peers if peer in self._heard}
-        return {peer: links for peer, (at_ms, links) in heard.items() if now_ms - at_ms <= 2 * self._round_ms}
+        oldest_ms = now_ms - RECENT_ROUNDS * self._round_ms
+        return {peer: each.links for peer, each in heard.items() if each.at_ms >= oldest_ms}
 
     def _judge(self, broken: list[NodeId]) -> None:
         was_cut_off = self.is_cut_off

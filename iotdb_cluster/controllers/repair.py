@@ -40,8 +40,10 @@ BLOCK_PAUSE_MS = 30
 CHECK_AGAIN_MS = 30 * 24 * 3_600_000
 """How often all files are read. Disks lose sectors that nobody reads for years."""
 
-REPAIR_AGAIN_MS, REPAIR_MAX_MS = 500, 60_000
-"""The pause after a repair has failed. It doubles each time."""
+REPAIR_AGAIN_MS = 500
+"""The pause after a repair has failed. It doubles each time, up to `REPAIR_MAX_MS`."""
+
+REPAIR_MAX_MS = 60_000
 
 IDLE_MS = 5_000
 

@@ -89,7 +89,7 @@ class Progress:
         self.has_refused = False
         """The peer has answered DIVERGED to its last check."""
         self.has_diverged = False
-        """It has, and a majority has accepted the same history since then."""
+        """The peer has refused the history of this leader, and a majority has accepted it since then."""
         self.is_checked = True
         """While false, each heartbeat carries a `LogCheck`, and the peer gets no entries and no snapshot."""
         self.last_contact_ms = now_ms

@@ -1,6 +1,7 @@
 """How a leader appends, follows the answers of its peers, and commits. `sending` decides which calls it makes."""
 
 from collections import deque
+from typing import NamedTuple
 
 from iotdb_cluster.errors import LeaderResumed
 from iotdb_cluster.raft.changes import first_step, last_step
@@ -34,6 +35,13 @@ from iotdb_cluster.types.membership import Membership
 _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
 
 
+class Appended(NamedTuple):
+    """The entries up to `last_index` were appended by `at_ms`."""
+
+    last_index: LogIndex
+    at_ms: int
+
+
 class Leadership:
     """State of a leader during one term.
 
@@ -53,12 +61,12 @@ class Leadership:
         self._next_beat_ms = state.now_ms
         self.first_own_index: LogIndex = 0
         """Index of this term's first entry. Entries and reads before it must wait until it is committed."""
-        # (last index, appended at) of uncommitted entries, oldest first; one pair for each millisecond.
-        self._uncommitted: deque[tuple[LogIndex, int]] = deque()
+        self._uncommitted: deque[Appended] = deque()
+        """Oldest first, and at most one for each millisecond. They show a leader that commits nothing."""
         if state.is_bootstrapped:
             self._append_empty()
         elif state.log.last_index > 0:
-            self._uncommitted.append((state.log.last_index, state.now_ms))
+            self._uncommitted.append(Appended(state.log.last_index, state.now_ms))
         self._sync_progress()
         self._recall_peers()
 
@@ -157,9 +165,9 @@ class Leadership:
             return ()
         state.append(entries)
         self._sender.note_appended(entries)
-        if self._uncommitted and self._uncommitted[-1][1] == now_ms:
+        if self._uncommitted and self._uncommitted[-1].at_ms == now_ms:
             self._uncommitted.pop()
-        self._uncommitted.append((state.log.last_index, now_ms))
+        self._uncommitted.append(Appended(state.log.last_index, now_ms))
         return tuple([EntryId(term, entry.index) for entry in entries])
 
     def _append_empty(self) -> None:
@@ -383,8 +391,7 @@ class Leadership:
         if index <= state.commit_index:
             return
         if not state.is_bootstrapped:
-            # All seed nodes have the first entry, and they all elected this leader. So the entry's term does not
-            # matter.
+            # All seed nodes have the first entry, and all of them elected this leader. So its term does not matter.
             state.commit_to(index)
             self._append_empty()
             return
@@ -393,7 +400,7 @@ class Leadership:
         if state.log.term_at(index) != state.term:
             return
         state.commit_to(index)
-        while self._uncommitted and self._uncommitted[0][0] <= index:
+        while self._uncommitted and self._uncommitted[0].last_index <= index:
             self._uncommitted.popleft()
         self._confirm_reads()
         self._continue_change()
@@ -461,7 +468,7 @@ class Leadership:
         stalled_before = state.now_ms - settings.leader_stall_timeout_ms
         if not self.has_contact(settings.election_timeout_max_ms):
             self._must_step_down = True
-        elif self._uncommitted and self._uncommitted[0][1] < stalled_before:
+        elif self._uncommitted and self._uncommitted[0].at_ms < stalled_before:
             self._must_step_down = True  # a quorum answers, yet nothing is committed: a disk hangs
         for read in self.reads.take_older_than(state.now_ms - settings.election_timeout_max_ms):
             self._refuse(read.token, Refusal.NOT_READY)
@@ -499,4 +506,4 @@ class Leadership:
         assert self._voters == state.membership.all_voters
         for progress in self.progress.values():
             progress.check(state.log.last_index)
-        assert not self._uncommitted or self._uncommitted[-1][0] == state.log.last_index
+        assert not self._uncommitted or self._uncommitted[-1].last_index == state.log.last_index

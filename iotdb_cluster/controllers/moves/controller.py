@@ -4,6 +4,8 @@ The leader of the meta group proposes the intent and the decision. The leaders o
 Each leader only looks at applied entries, so a new leader continues where the last one stopped.
 """
 
+from typing import NamedTuple
+
 import structlog
 
 from iotdb_cluster.controllers.moves.copies import CopyController
@@ -47,6 +49,26 @@ LEAST_BYTES_PER_MS = 1_000
 """A move gets more time for its bulk, as if it were divided and copied at 1 MB/s."""
 
 
+class Stage(NamedTuple):
+    """Whether an undecided move is copied, and when this leader first saw that."""
+
+    is_copied: bool
+    since_ms: int
+
+
+class PlanInputs(NamedTuple):
+    table: PartitionTable
+    leaving: frozenset[NodeId]
+    book: MoveBook
+    placement: Placement
+
+
+class MovePlan(NamedTuple):
+    next_moves: tuple[SlotTransfer, ...] = ()
+    headers: frozenset[NodeId] = frozenset()
+    """The headers that have slots to give or to get, now or in later moves."""
+
+
 class MoveController:
     """Without settings it starts no move."""
 
@@ -58,64 +80,69 @@ class MoveController:
         self._reports = reports
         self._settings = settings
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
-        self._unchanged_since: dict[int, tuple[bool, int]] = {}
-        """For each undecided move: whether it is copied, and when this leader first saw that."""
-        self._planned_for: tuple[PartitionTable, frozenset[NodeId], MoveBook, Placement] | None = None
-        self._plan: tuple[tuple[SlotTransfer, ...], frozenset[NodeId]] = (), frozenset()
+        self._stages: dict[int, Stage] = {}
+        """Of the undecided moves, by number."""
+        self._planned_for: PlanInputs | None = None
+        self._plan = MovePlan()
 
     def moving_headers(self, meta: MetaGroupMember, roster: Roster) -> frozenset[NodeId]:
-        return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state)[1]
+        return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state).headers
 
-    def _current_plan(self, roster: Roster, state: MetaState) -> tuple[tuple[SlotTransfer, ...], frozenset[NodeId]]:
-        """The next moves, and the headers that have slots to give or to get.
-
-        Planning looks at every slot, so the plan is kept until something that it depends on changes.
-        """
+    def _current_plan(self, roster: Roster, state: MetaState) -> MovePlan:
+        """Planning looks at every slot, so the plan is kept until one of its inputs changes."""
         if self._settings is None:
-            return (), frozenset()
+            return MovePlan()
         book, placement = state.moves, state.placement
         if placement.due:
-            return (), roster.table.identifiers
-        if self._planned_for != (roster.table, roster.leaving, book, placement):
-            self._planned_for = (roster.table, roster.leaving, book, placement)
+            return MovePlan(headers=roster.table.identifiers)
+        inputs = PlanInputs(roster.table, roster.leaving, book, placement)
+        if inputs != self._planned_for:
+            self._planned_for = inputs
             transfers = missing_transfers(roster.table, roster.staying, book, placement.wanted)
             headers = frozenset(header for transfer in transfers for header in (transfer.source, transfer.target))
-            self._plan = next_moves(transfers, book), headers
+            self._plan = MovePlan(next_moves(transfers, book), headers)
         return self._plan
 
     def check_meta_group(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> None:
         """As leader of the meta group, plan, start the next moves and abort those that are stuck or useless."""
         book, placement = meta.state.moves, meta.state.placement
-        undecided = {record.move.number: record for record in book.records if record.decision is None}
-        self._unchanged_since = {number: seen for number, seen in self._unchanged_since.items() if number in undecided}
-        for number, record in undecided.items():
-            was_copied, since_ms = self._unchanged_since.get(number, (None, 0))
-            if NodeId(record.move.target) in roster.leaving:
-                # The slots would have to move again, and the removal would wait for both copies.
-                self._abort(number, now_ms)
-            elif was_copied != record.copied:
-                self._unchanged_since[number] = (record.copied, now_ms)
-            elif now_ms - since_ms >= self._timeout_ms(record, placement):
-                log.warning("move_without_progress", move=number)
-                self._abort(number, now_ms)
+        self._abort_stuck_and_useless(meta.state, roster, now_ms)
         if not all(map(roster.is_settled_group, roster.groups)):
             return
         may_plan = placement.due and not any(map(placement.awaits_sizes, placement.due))
         if may_plan and self._repeats.allows(("plan", placement.round), now_ms):
             plan = PlacementPlan(placement.round, placement.plan(roster.table, roster.staying, book))
             self._context.runtime.propose(META_GROUP, Proposal((placement_payload(plan),), (None,)))
-        for transfer in self._current_plan(roster, meta.state)[0]:
+        for transfer in self._current_plan(roster, meta.state).next_moves:
             payload = intend_payload(GroupId(transfer.source), GroupId(transfer.target), transfer.slots)
             self._propose(META_GROUP, ("intend", book.newest, transfer), payload, now_ms)
+
+    def _abort_stuck_and_useless(self, state: MetaState, roster: Roster, now_ms: int) -> None:
+        undecided = {record.move.number: record for record in state.moves.records if record.decision is None}
+        self._stages = {number: stage for number, stage in self._stages.items() if number in undecided}
+        for number, record in undecided.items():
+            stage = self._stages.get(number)
+            if NodeId(record.move.target) in roster.leaving:
+                # The slots would have to move again, and the removal would wait for both copies.
+                self._abort(number, now_ms)
+            elif stage is None or stage.is_copied != record.copied:
+                self._stages[number] = Stage(record.copied, now_ms)
+            elif now_ms - stage.since_ms >= self._timeout_ms(record, state.placement):
+                log.warning("move_without_progress", move=number)
+                self._abort(number, now_ms)
 
     def _abort(self, move: int, now_ms: int) -> None:
         self._propose(META_GROUP, ("abort", move), progress_payload(MetaStep.ABORT, move), now_ms)
 
     def _timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
-        """All files of a database are divided before any of its buckets is copied."""
-        slots = set(() if record.copied else record.move.slots)
+        """How long a move may stay in its stage. The copy of the bulk gets more time for large databases."""
+        timeout_ms = 1_000 * (self._settings or MoveSettings()).timeout_s
+        if record.copied:
+            return timeout_ms
+        # The whole database counts, because all of its files are divided before any of its buckets is copied.
+        slots = set(record.move.slots)
         size = sum(sum(sizes.values()) for sizes in placement.sizes.values() if not slots.isdisjoint(sizes))
-        return 1_000 * (self._settings or MoveSettings()).timeout_s + size // LEAST_BYTES_PER_MS
+        return timeout_ms + size // LEAST_BYTES_PER_MS
 
     def check_data_group(self, meta: MetaGroupMember, member: DataGroupMember, now_ms: int) -> None:
         """As leader of a data group, enter the next step of each of its moves, and report the applied ones."""
@@ -123,8 +150,9 @@ class MoveController:
         if table is None or not member.raft.is_leader or not member.raft.has_committed_own_term:
             return
         known = member.slots.states.slot_map
-        if new := table.slot_map.spread[len(known.spread) :]:
-            # This comes before any step. Otherwise the slot of a name would take a spread database along.
+        new = table.slot_map.spread[len(known.spread) :]
+        if new:
+            # The adoption comes before any step. Otherwise, a move of the name's slot would carry the buckets.
             own = tuple(
                 slot for slot, owner in enumerate(table.owners) if slot >= known.slot_count and GroupId(owner) == group
             )

@@ -56,7 +56,7 @@ SAME_SOURCE_MS = 1_000
 
 IDLE_POLL_MIN_MS = 10
 BUSY_POLL_MS = 20
-"""The interval while slots move: writers wait behind a fence."""
+"""The interval while slots move. It is short, because a fence blocks writes until the last copy ends."""
 
 
 class CopyController:
@@ -152,8 +152,9 @@ class CopyController:
         """Copy urgent files: those of install entries, and those that a fenced move still lacks."""
         for number in sorted(self._wanted_installs):
             # A pull below calls this method again, which may take the later ones.
-            if number not in self._pulling and (wanted := self._wanted_installs.pop(number, None)):
-                await self._attempt(number, self._copy_for_install(*wanted))
+            if number in self._wanted_installs and number not in self._pulling:
+                group, step = self._wanted_installs.pop(number)
+                await self._attempt(number, self._copy_for_install(group, step))
         for record, member in self._incoming():
             progress = self._progress_of(member, record.move.number)
             if record.copied and progress.ready is None and record.move.number not in self._pulling:

@@ -42,7 +42,7 @@ class Pace(Enum):
     LATE = "late"
     """As `BULK`, but it also continues when the move is fenced: an install entry names these files."""
     AT_ONCE = "at once"
-    """Without a limit: writers wait for what was written since the bulk."""
+    """No rate limit: writes are blocked until this last copy ends."""
 
 
 @dataclass(slots=True)
@@ -169,12 +169,8 @@ class MoveCopier:
         if staging.content() != content:
             staging.begin(content)
         missing = set(staging.missing(content))
-        _check_room(
-            member,
-            move,
-            sum(file.size - pulled_bytes(staging.disk, staging.path_of(file)) for file in missing),
-            progress,
-        )
+        needed_bytes = sum(file.size - pulled_bytes(staging.disk, staging.path_of(file)) for file in missing)
+        _check_room(member, move, needed_bytes, progress)
         progress.total_bytes = content.size_bytes
         progress.pulled_bytes = sum(file.size for file in content.files if file not in missing)
         progress.started_ms, progress.started_bytes = self._context.clock.now_ms(), progress.pulled_bytes

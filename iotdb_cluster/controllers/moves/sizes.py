@@ -4,8 +4,10 @@ from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.placement import Sizes
 
-_CHANGE, _LEAST_BYTES = 10, 4_096
-"""A size is reported when it has changed by a tenth, and by so many bytes. So a growing database needs few entries."""
+_CHANGE_DIVISOR = 10
+"""A size is reported only when it has changed by a tenth. So a growing database needs few entries."""
+
+_LEAST_CHANGE_BYTES = 4_096
 
 _POINT_BYTES = 4
 """What a point in memory is assumed to need in a file."""
@@ -22,6 +24,7 @@ def changed_sizes(state: MetaState, member: DataGroupMember) -> Sizes:
         in_files = by_bucket if len(own) > 1 else [sum(by_bucket)]
         sizes = {slot: in_files[slot - own.start] + points * _POINT_BYTES // len(served) for slot in served}
         known = placement.bytes_in(database, served)
-        if placement.awaits_sizes(database) or abs(sum(sizes.values()) - known) > max(known // _CHANGE, _LEAST_BYTES):
+        has_changed = abs(sum(sizes.values()) - known) > max(known // _CHANGE_DIVISOR, _LEAST_CHANGE_BYTES)
+        if has_changed or placement.awaits_sizes(database):
             found[database] = sizes
     return found
