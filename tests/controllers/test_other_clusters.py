@@ -8,6 +8,7 @@ import pytest
 
 from iotdb_cluster.controllers.other_clusters import HINTS_MAX_COUNT, OtherClusters
 from iotdb_cluster.errors import Unreachable
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import Node, NodeId
@@ -26,7 +27,7 @@ def called_back(*nodes: Node, cluster_id: bytes | None = OTHER) -> list[tuple[st
         raise Unreachable("nobody is there")
 
     context: Any = SimpleNamespace(clock=HandClock(), settings=Settings(), peers=SimpleNamespace(introduce=introduce))
-    others = OtherClusters(context, SimpleNamespace(), SimpleNamespace(cluster_id=OWN))
+    others = OtherClusters(context, SimpleNamespace(state=MetaState()), SimpleNamespace(cluster_id=OWN))
     for node in nodes:
         others.note_hello(SimpleNamespace(node=node, cluster_id=cluster_id))
     drive(others.call_back(), context.clock)
