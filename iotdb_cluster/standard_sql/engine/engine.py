@@ -1,0 +1,238 @@
+"""The engine of one connection."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from datetime import UTC, datetime
+from functools import partial
+from typing import NamedTuple, Protocol, Self
+
+import duckdb
+import pyarrow as pa
+from sqlglot import exp
+from sqlglot.errors import SqlglotError
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.standard_sql.engine.duck import Duck, Limits, error_of
+from iotdb_cluster.standard_sql.engine.interruption import Interruption
+from iotdb_cluster.standard_sql.engine.meanings import with_fixed_now
+from iotdb_cluster.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins, with_values
+from iotdb_cluster.standard_sql.engine.parsing import Query, nested_too_deeply
+from iotdb_cluster.standard_sql.engine.pushdown.planner import plan_scans
+from iotdb_cluster.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.standard_sql.engine.relations import named_tables
+from iotdb_cluster.standard_sql.engine.scans import RowScan, Selection
+from iotdb_cluster.standard_sql.engine.schemas import Schemas
+from iotdb_cluster.standard_sql.engine.statement import Statement
+from iotdb_cluster.standard_sql.engine.tables import Table
+from iotdb_cluster.standard_sql.engine.zones import zone_named
+from iotdb_cluster.standard_sql.errors import PgError, SqlState, pg_error_of
+
+BATCH_ROWS = 16_384
+
+_EXPLAIN_SCHEMA = pa.schema([("QUERY PLAN", pa.string())])
+
+
+class Extension(Protocol):
+    """Adds tables and functions to the engine. PostgreSQL's catalog is one."""
+
+    def rewrite(self, tree: exp.Expr) -> exp.Expr:
+        """Change a query before it is translated, or return another one. Its parameters are constants already."""
+
+    def table(self, schema: str | None, name: str) -> pa.Table | None:
+        """The rows of a table, or None to look among the user's tables."""
+
+
+class Description(NamedTuple):
+    parameters: tuple[pa.DataType, ...]
+    schema: pa.Schema
+
+
+class Rows:
+    """The result of a query. It is computed while it is read. No batch is empty, and names of columns may repeat."""
+
+    def __init__(
+        self,
+        schema: pa.Schema,
+        batches: Iterator[pa.RecordBatch],
+        step: Callable[[], AbstractContextManager[None]],
+        resources: ExitStack,
+    ) -> None:
+        self.schema = schema
+        self._batches = batches
+        self._step = step
+        self._resources = resources
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> pa.RecordBatch:
+        batch = None
+        try:
+            with self._step():
+                batch = next(filter(len, self._batches), None)
+        finally:
+            if batch is None:
+                self.close()
+        if batch is None:
+            raise StopIteration
+        return pa.record_batch(batch.columns, schema=self.schema)
+
+    def close(self) -> None:
+        """Stop the query. A second call does nothing."""
+        self._batches = iter(())
+        self._resources.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Engine:
+    """Runs the queries of one connection, for one thread at a time. All methods raise only `PgError`.
+
+    The caller opens and closes the `session`, which must have the current dialect.
+    """
+
+    def __init__(
+        self,
+        session: Session,
+        limits: Limits | None = None,
+        extension: Extension | None = None,
+        *,
+        pushdown: bool = True,
+    ) -> None:
+        self.search_path: list[str] = []
+        self.extension = extension
+        self.pushdown = pushdown
+        """Without pushdown, DuckDB gets all rows and columns of each table. The results are the same."""
+        self._time_zone = "UTC"
+        self._interruption = Interruption()
+        self._reader = NodeReader(session, self._interruption)
+        self._schemas = Schemas(self._reader)
+        self._duck = Duck(limits or Limits())
+        self._is_in_call = False
+
+    @property
+    def time_zone(self) -> str:
+        return self._time_zone
+
+    @time_zone.setter
+    def time_zone(self, name: str) -> None:
+        zone = zone_named(name)
+        try:
+            self._duck.cursor(zone).close()
+        except duckdb.Error:
+            raise PgError(SqlState.INVALID_PARAMETER_VALUE, f'the time zone "{name}" is not supported') from None
+        self._time_zone = zone
+
+    def schemas(self) -> list[str]:
+        """A schema for each database that the user may see."""
+        with self._call():
+            return list(self._schemas.databases())
+
+    def tables(self, schema: str) -> Mapping[str, Table]:
+        with self._call():
+            return self._schemas.tables(schema)
+
+    def find_table(self, schema: str | None, name: str) -> Table:
+        """The table in a schema, or else in the search path."""
+        with self._call():
+            return self._schemas.find(schema, name, self.search_path)
+
+    def describe(self, query: Query, declared: Sequence[pa.DataType | None] = ()) -> Description:
+        """The types of the parameters and the columns of the result. No data is read."""
+        with closing(self._new_statement()) as statement, self._call(statement):
+            types = parameter_types(query.tree, query.parameter_count, declared, partial(self._column_type, query))
+            tree = self._with_sources(statement, query, stand_ins(query.tree, types), pushdown=False)
+            _, schema = statement.bind(tree)
+            return Description(types, _EXPLAIN_SCHEMA if query.is_explain else schema)
+
+    def execute(self, query: Query, parameters: Sequence[Parameter] = ()) -> Rows:
+        """Start a query. Several results may be open at a time."""
+        with ExitStack() as resources:
+            statement = resources.enter_context(closing(self._new_statement()))
+            with self._call(statement):
+                tree = self._with_sources(statement, query, parameters, pushdown=self.pushdown)
+                relation, schema = statement.bind(tree)
+                if query.is_explain:
+                    schema = _EXPLAIN_SCHEMA
+                    batches = iter([pa.record_batch([statement.describe_scans()], schema=schema)])
+                else:
+                    batches = iter(resources.enter_context(relation.to_arrow_reader(BATCH_ROWS)))
+            return Rows(schema, batches, partial(self._call, statement), resources.pop_all())
+
+    def interrupt(self) -> None:
+        """Make the running call raise `PgError`. Any thread may call this, and should repeat it until then."""
+        self._interruption.request()
+
+    def close(self) -> None:
+        self._duck.close()
+
+    def _new_statement(self) -> Statement:
+        with self._call():
+            return Statement(self._duck.cursor(self._time_zone), self._reader)
+
+    def _with_sources(
+        self, statement: Statement, query: Query, parameters: Sequence[Parameter], *, pushdown: bool
+    ) -> exp.Expr:
+        """A copy of the query in which each table is a source of the statement."""
+        tree = with_values(query.tree, parameters)
+        if self.extension is not None:
+            tree = self.extension.rewrite(tree)
+        tree = with_fixed_now(tree, datetime.now(UTC))
+
+        tables: list[tuple[exp.Table, Table]] = []
+        for node in named_tables(tree):
+            found = self._resolve(node)
+            if isinstance(found, Table):
+                tables.append((node, found))
+            else:
+                statement.read_rows(node, found)
+
+        if pushdown:
+            scans = plan_scans(tree, tables, statement, self._time_zone)
+        else:
+            scans = [RowScan(Selection.of_all(table), table.schema.names) for _, table in tables]
+        for (node, _), scan in zip(tables, scans, strict=True):
+            statement.read_scan(node, scan)
+        return tree
+
+    def _resolve(self, node: exp.Table) -> Table | pa.Table:
+        schema = node.db or None
+        rows = None if self.extension is None else self.extension.table(schema, node.name)
+        return self.find_table(schema, node.name) if rows is None else rows
+
+    def _column_type(self, query: Query, name: str) -> pa.DataType | None:
+        for node in named_tables(query.tree):
+            for field in self._resolve(node).schema:
+                if field.name.lower() == name.lower():
+                    return field.type
+        return None
+
+    @contextmanager
+    def _call(self, statement: Statement | None = None) -> Iterator[None]:
+        """Surrounds each public call. The extension calls back, and must see the same tables as its statement."""
+        if self._is_in_call:
+            yield
+            return
+        self._is_in_call = True
+        self._schemas.expire()
+        try:
+            with self._interruption.stoppable(statement.interrupt if statement else lambda: None):
+                yield
+        except ClusterError as error:
+            raise pg_error_of(error) from None
+        except (duckdb.Error, pa.ArrowException, OSError) as error:
+            cause = statement.scan_error if statement else None
+            if isinstance(cause, ClusterError):
+                raise pg_error_of(cause) from None
+            raise error_of(cause or error) from cause or error
+        except SqlglotError as error:
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, str(error)) from None
+        except RecursionError:
+            raise nested_too_deeply() from None
+        finally:
+            self._is_in_call = False

@@ -1,0 +1,94 @@
+"""Asks the nodes for partial aggregates of some devices, in IoTDB's SQL."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.standard_sql.engine.scans import Positions, Selection
+from iotdb_cluster.standard_sql.engine.tables import Field
+from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ, TimeRange
+from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, stored_path
+
+
+class Partial(NamedTuple):
+    """One of IoTDB's aggregate functions of a field. Without a field, `min_time` and `max_time` are those of rows."""
+
+    function: str
+    field: Field | None
+
+    @property
+    def name(self) -> str:
+        return f"{self.function}({self.field.name if self.field else '*'})"
+
+    @property
+    def type(self) -> pa.DataType:
+        if self.field is None:
+            return TIMESTAMPTZ
+        if self.function in ("count", "min_time", "max_time"):
+            return pa.int64()
+        if self.function == "sum":
+            return pa.int64() if pa.types.is_integer(self.field.type) else pa.float64()
+        return self.field.type
+
+
+class Aggregates(NamedTuple):
+    """A row for each device and window, also for empty windows."""
+
+    devices: Positions
+    times: pa.Array
+    """For each row, the first selected time of its window."""
+    columns: dict[str, pa.Array]
+
+    def of_all_series(self, function: str) -> list[pa.Array]:
+        """The columns of `function(*)`."""
+        return [values for label, values in self.columns.items() if label.startswith(f"{function}(")]
+
+
+def item_for(partial: Partial, label: str) -> str:
+    assert partial.field is not None
+    return f"{partial.function}({_quoted(partial.field.measurement)}) AS {label}"
+
+
+def aggregate(reader: NodeReader, selection: Selection, items: Sequence[str], width: int) -> Aggregates:
+    """Compute `items` in windows that begin at the multiples of `width`. The width 0 means one window.
+
+    A measurement must have one type in all selected devices. With a width, the selected times must have both ends.
+    """
+    times, paths = selection.times, selection.paths
+    sources = ", ".join(".".join([ROOT, *map(_quoted, nodes_of(path)[1:])]) for path in paths)
+    sql = f"SELECT {', '.join(items)} FROM {sources}{_where(times)}"
+    if width:
+        sql += (
+            f" GROUP BY ([{times.first - times.first % width}, {times.last + 1}), {width}{selection.table.precision})"
+        )
+    labels, page = reader.query(sql + " ALIGN BY DEVICE")
+    if not len(page):
+        return Aggregates(np.zeros(0, np.int64), pa.array([], pa.int64()), {})
+
+    written, *values = [
+        pa.array(each.values, mask=None if each.valid is None else ~each.valid) for each in page.columns
+    ]
+    encoded = pc.dictionary_encode(written)
+    position_of = dict(zip(paths, selection.devices.tolist(), strict=True))
+    positions = np.array([position_of[stored_path(path)] for path in encoded.dictionary.to_pylist()])
+    # The query tests its bounds again, so the time of a row must lie within them.
+    starts = np.maximum(page.times, times.first) if width else np.full(len(page), min(max(0, times.first), times.last))
+    columns = dict(zip(labels[1:], values, strict=True))
+    return Aggregates(positions[encoded.indices.to_numpy()], pa.array(starts, pa.int64()), columns)
+
+
+def _where(times: TimeRange) -> str:
+    bounds = []
+    if times.has_first:
+        bounds.append(f"time >= {times.first}")
+    if times.has_last:
+        bounds.append(f"time <= {times.last}")
+    return f" WHERE {' AND '.join(bounds)}" if bounds else ""
+
+
+def _quoted(node: str) -> str:
+    return "`" + name_of(node).replace("`", "``") + "`"

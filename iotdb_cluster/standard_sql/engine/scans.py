@@ -1,0 +1,114 @@
+"""Reads rows of a table from the nodes, as Arrow batches."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from iotdb_cluster.columns.arrow_arrays import column_to_arrow
+from iotdb_cluster.standard_sql.engine.column_types import converted, stored_type
+from iotdb_cluster.standard_sql.engine.reader import DeviceBlock, NodeReader
+from iotdb_cluster.standard_sql.engine.tables import TIME, Field, Table
+from iotdb_cluster.standard_sql.engine.times import TimeRange, to_timestamps
+
+Positions = NDArray[np.int64]
+"""Positions in `Table.devices`."""
+
+
+class Scan(Protocol):
+    """What DuckDB reads in place of a table. It may read it several times."""
+
+    @property
+    def schema(self) -> pa.Schema: ...
+
+    def batches(self, reader: NodeReader) -> Iterator[pa.RecordBatch]: ...
+
+    def describe(self) -> str:
+        """A line for EXPLAIN."""
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """Some devices of a table in a range of time."""
+
+    table: Table
+    devices: Positions
+    times: TimeRange
+
+    @classmethod
+    def of_all(cls, table: Table) -> "Selection":
+        return cls(table, np.arange(len(table.devices)), TimeRange())
+
+    def within(self, times: TimeRange) -> "Selection":
+        return Selection(self.table, self.devices, self.times & times)
+
+    @property
+    def is_empty(self) -> bool:
+        return not len(self.devices) or self.times.is_empty
+
+    @property
+    def paths(self) -> list[str]:
+        return [self.table.devices[position].path for position in self.devices.tolist()]
+
+    def describe(self) -> str:
+        table = self.table
+        devices = f"{len(self.devices)} of {len(table.devices)}"
+        return f"{table.schema_name}.{table.name}; devices: {devices}; times: {self.times.describe()}"
+
+
+@dataclass(frozen=True, slots=True)
+class RowScan:
+    """The selected rows, or the newest of them for each device. `columns` are in the order of the table."""
+
+    selection: Selection
+    columns: Sequence[str]
+    only_newest: bool = False
+
+    @property
+    def schema(self) -> pa.Schema:
+        return pa.schema([self.selection.table.schema.field(name) for name in self.columns])
+
+    def batches(self, reader: NodeReader) -> Iterator[pa.RecordBatch]:
+        selection = self.selection
+        if selection.is_empty:
+            return
+        fields = selection.table.fields
+        measurements = sorted({fields[name].measurement for name in self.columns if name in fields})
+        schema = self.schema
+        for block in reader.rows(selection.paths, measurements, selection.times, only_newest=self.only_newest):
+            yield pa.record_batch([self._column(name, block) for name in self.columns], schema=schema)
+
+    def describe(self) -> str:
+        what = "Newest rows" if self.only_newest else "Rows"
+        return f"{what} of {self.selection.describe()}; columns: {', '.join(self.columns)}"
+
+    def _column(self, name: str, block: DeviceBlock) -> pa.Array:
+        table = self.selection.table
+        if name in table.fields:
+            return self._values(table.fields[name], block)
+        if name in table.keys:
+            return table.keys[name].take(self.selection.devices[block.positions].repeat(block.counts))
+        times = pa.array(block.times, pa.int64())
+        return to_timestamps(times, table.precision) if name == TIME else times
+
+    def _values(self, field: Field, block: DeviceBlock) -> pa.Array:
+        table = self.selection.table
+        parts = []
+        for data_type in {stored_type(each) for each in field.series_types}:
+            column = block.columns.get((field.measurement, data_type))
+            if column is None:
+                continue
+            values = column_to_arrow(column, data_type, binary=True)
+            if field.measurement in table.mixed_measurements:
+                # A block has one column for types that are stored alike, such as DATE and INT32.
+                devices = [table.devices[at] for at in self.selection.devices[block.positions].tolist()]
+                belongs = np.array([field.is_in(device.series) for device in devices])
+                values = pc.if_else(belongs.repeat(block.counts), values, None)
+            parts.append(converted(values, field.type, table.precision))
+        if not parts:
+            return pa.nulls(len(block), field.type)
+        return parts[0] if len(parts) == 1 else pc.coalesce(*parts)

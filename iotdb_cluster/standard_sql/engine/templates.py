@@ -1,0 +1,64 @@
+"""Builds and inspects small parts of sqlglot's trees."""
+
+import re
+from functools import lru_cache
+
+import sqlglot
+from sqlglot import exp
+
+UNPARSED = "unparsed__"
+"""The parser puts this before the names of some functions, so that sqlglot leaves their arguments as they are."""
+
+_PLACEHOLDER = re.compile(r"_(\d+)")
+
+
+def filled(template: str, *arguments: exp.Expr) -> exp.Expr:
+    """An expression in DuckDB's dialect, in parentheses. `_0` stands for the first argument, `_1` for the second."""
+
+    def fill(node: exp.Expr) -> exp.Expr:
+        placeholder = _PLACEHOLDER.fullmatch(node.name) if isinstance(node, exp.Column) else None
+        return exp.paren(arguments[int(placeholder[1])]) if placeholder else node
+
+    return exp.paren(_parsed(template).transform(fill), copy=False)
+
+
+def call(name: str, *arguments: exp.Expr) -> exp.Expr:
+    """A call that reaches DuckDB exactly as it is written here."""
+    return exp.Anonymous(this=name, expressions=list(arguments))
+
+
+def cast(value: exp.Expr, type_name: str) -> exp.Expr:
+    """A cast to one of DuckDB's types."""
+    return exp.Cast(this=value, to=_type(type_name).copy())
+
+
+def column(name: str) -> exp.Expr:
+    return exp.Column(this=exp.to_identifier(name, quoted=True))
+
+
+def function_name(node: exp.Expr) -> str:
+    """The name of a called function in lower case. It is empty if the node is no call."""
+    if isinstance(node, exp.Anonymous):
+        return node.name.lower().removeprefix(UNPARSED)
+    return node.sql_name().lower() if isinstance(node, exp.Func) else ""
+
+
+def without_parentheses(node: exp.Expr) -> exp.Expr:
+    while isinstance(node, exp.Paren):
+        node = node.this
+    return node
+
+
+def to_sql(node: exp.Expr) -> str:
+    """DuckDB's SQL. Raises `UnsupportedError` instead of dropping what DuckDB cannot do."""
+    return node.sql("duckdb", comments=False, unsupported_level=sqlglot.ErrorLevel.RAISE)
+
+
+@lru_cache(256)
+def _parsed(template: str) -> exp.Expr:
+    return sqlglot.parse_one(template, "duckdb")
+
+
+@lru_cache(256)
+def _type(name: str) -> exp.DataType:
+    return exp.DataType.build(name, dialect="duckdb")

@@ -1,0 +1,1 @@
+"""A package, so that its shared node stops after its last test."""
