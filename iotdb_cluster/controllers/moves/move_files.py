@@ -16,7 +16,7 @@ from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.transfer.pull import PULL_BYTES, RateLimit, pull_file, pulled_bytes
+from iotdb_cluster.transfer.pull import PULL_BYTES, RateLimit, Read, pull_file, pulled_bytes
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 log = structlog.get_logger()
@@ -193,19 +193,22 @@ class MoveCopier:
 
         async def read(offset: int) -> bytes:
             if source.node.identifier == context.me.identifier:
-                chunk = self._offered_files.read(path, offset, PULL_BYTES)
-            else:
-                timeout_ms = self.call_timeout_ms
-                chunk = await context.peers.read_file(source.node, source.group, path, offset, PULL_BYTES, timeout_ms)
+                return self._offered_files.read(path, offset, PULL_BYTES)
+            timeout_ms = self.call_timeout_ms
+            return await context.peers.read_file(source.node, source.group, path, offset, PULL_BYTES, timeout_ms)
+
+        paced: Read = read
+        give_way = None
+        if pace is not Pace.AT_ONCE:
+            paced = RateLimit(context.clock, self._settings.mb_per_second).applied_to(read)
+            give_way = partial(self._yield_to_urgent, staging.move, pace is Pace.LATE)
+
+        async def counted(offset: int) -> bytes:
+            chunk = await paced(offset)
             progress.note_chunk(file, offset, len(chunk))
             return chunk
 
-        if pace is Pace.AT_ONCE:
-            await pull_file(staging.disk, file, staging.path_of(file), read)
-            return
-        limited = RateLimit(context.clock, self._settings.mb_per_second).applied_to(read)
-        give_way = partial(self._yield_to_urgent, staging.move, pace is Pace.LATE)
-        await pull_file(staging.disk, file, staging.path_of(file), limited, give_way)
+        await pull_file(staging.disk, file, staging.path_of(file), counted, give_way)
 
 
 def _check_room(member: DataGroupMember, move: int, needed: int, progress: CopyProgress) -> None:
