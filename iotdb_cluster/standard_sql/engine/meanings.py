@@ -11,7 +11,14 @@ from typing import Any
 from sqlglot import exp
 
 from iotdb_cluster.standard_sql.engine.array_literals import array_of
-from iotdb_cluster.standard_sql.engine.templates import call, cast, filled, function_name, without_parentheses
+from iotdb_cluster.standard_sql.engine.templates import (
+    call,
+    cast,
+    filled,
+    function_name,
+    rewritten,
+    without_parentheses,
+)
 from iotdb_cluster.standard_sql.engine.time_formats import strftime_format
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 
@@ -72,7 +79,7 @@ _SHORT_UNITS = {
 
 def with_postgres_meanings(tree: exp.Expr) -> exp.Expr:
     """Rewrite a tree in place, and return its new root."""
-    return _rewritten(tree, _meaning_of)
+    return rewritten(tree, _meaning_of)
 
 
 def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
@@ -87,20 +94,7 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
             return cast(instant, "DATE" if name == "current_date" else "TIMESTAMP")
         return node
 
-    return _rewritten(tree, fixed)
-
-
-def _rewritten(tree: exp.Expr, rule: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:
-    holder = exp.Paren(this=tree)
-    for node in reversed(list(tree.walk())):
-        # A rule may make the node a child of its replacement, so its place is noted first.
-        parent, key, index = node.parent, node.arg_key, node.index
-        new = rule(node)
-        if new is not node:
-            assert parent is not None and key is not None
-            parent.set(key, new, index)
-    root: exp.Expr = holder.this.pop()
-    return root
+    return rewritten(tree, fixed)
 
 
 def _meaning_of(node: exp.Expr) -> exp.Expr:

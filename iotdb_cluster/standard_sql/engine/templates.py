@@ -1,6 +1,7 @@
 """Builds and inspects small parts of sqlglot's trees."""
 
 import re
+from collections.abc import Callable
 from functools import lru_cache
 
 import sqlglot
@@ -47,6 +48,20 @@ def without_parentheses(node: exp.Expr) -> exp.Expr:
     while isinstance(node, exp.Paren):
         node = node.this
     return node
+
+
+def rewritten(tree: exp.Expr, rule: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:
+    """Apply a rule to each node, children first, and return the new root. The tree is changed in place."""
+    holder = exp.Paren(this=tree)
+    for node in reversed(list(tree.walk())):
+        # A rule may make the node a child of its replacement, so its place is noted first.
+        parent, key, index = node.parent, node.arg_key, node.index
+        new = rule(node)
+        if new is not node:
+            assert parent is not None and key is not None
+            parent.set(key, new, index)
+    root: exp.Expr = holder.this.pop()
+    return root
 
 
 def to_sql(node: exp.Expr) -> str:
