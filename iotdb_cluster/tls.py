@@ -144,9 +144,9 @@ class CheckedCertificates(Certificates):
         self._authorities: set[object] = set()
 
     def expires_at_s(self) -> float:
-        """When the certificate in use expires, in seconds since 1970."""
+        """When the first certificate of the chain in use expires, in seconds since 1970."""
         self.contexts()
-        return ssl.cert_time_to_seconds(self._expires)
+        return self._expires_at_s
 
     def _load(self) -> Contexts:
         contexts, up, down = super()._load(), ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -164,9 +164,37 @@ class CheckedCertificates(Certificates):
                     side.do_handshake()
         except ssl.SSLError as error:
             raise TlsFailed(f"tls_cert = {self.files[1]}: {cause_of(error)}") from error
-        self._authorities, self._expires = authorities, str((caller.getpeercert() or {})["notAfter"])
-        log.info("certificate_loaded: %s expires %s", self.files[1], self._expires)
+        issuers = [*contexts.caller.get_ca_certs(), *_authorities_in(self.files[1])]
+        first = min(_chain_of(caller.getpeercert() or {}, issuers), key=_end_of)
+        self._authorities, self._expires_at_s = authorities, _end_of(first)
+        log.info("certificate_loaded: %s expires %s", self.files[1], first["notAfter"])
         return contexts
+
+
+def _authorities_in(file: File | None) -> list[dict[str, Any]]:
+    """The intermediate certificates in the file of a chain."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    try:
+        context.load_verify_locations(file)
+    except OSError as error:
+        raise TlsFailed(f"cannot load the certificate {file}: {cause_of(error)}") from error
+    return context.get_ca_certs()
+
+
+def _chain_of(certificate: dict[str, Any], authorities: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """A certificate and its issuers, as far as they are known. Each of them must be valid (RFC 5280, 6.1.3)."""
+    chain = [certificate]
+    while issuers := [each for each in authorities if each["subject"] == chain[-1]["issuer"]]:
+        # A renewed authority keeps its name, and a verifier takes the version that is still valid.
+        issuer = max(issuers, key=_end_of)
+        if issuer in chain:
+            break
+        chain.append(issuer)
+    return chain
+
+
+def _end_of(certificate: dict[str, Any]) -> float:
+    return ssl.cert_time_to_seconds(certificate["notAfter"])
 
 
 def _version_of(file: File) -> tuple[int, int, int] | None:

@@ -123,6 +123,9 @@ def cert(
     Creates the authority if DIR has none. Each node and client gets a directory in DIR. Copy a node's three files to
     conf/tls on its machine; a running node loads them by itself.
 
+    Apple's browsers and systems refuse a node's certificate that is valid for more than 825 days. For them, pass
+    --days 825.
+
     \b
     Example:
       iotdb-cluster cert 10.0.0.1,db1.example.com 10.0.0.2 10.0.0.3 --client grafana

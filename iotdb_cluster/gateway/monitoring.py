@@ -175,7 +175,7 @@ MEANINGS = {
     "peer_round_trip_seconds": "Heartbeats to other nodes.",
     "backup_age_seconds": "Time since the last backup of the running cluster. Missing before the first one.",
     "continuous_query_lag_seconds": "Time since the end of the first due window that was not computed yet.",
-    "certificate_expiry_days": "Days until the node's certificate expires. Missing without TLS.",
+    "certificate_expiry_days": "Days until the node's certificate or one of its issuers expires. Missing without TLS.",
     "log_bytes": "Size of the Raft log on disk.",
     "points_applied_total": "Points that the node's replicas applied from the log. A start applies some again.",
     "process_start_time_seconds": "When the node started, in seconds since 1970.",

@@ -25,7 +25,7 @@ def node_certificates(settings: Settings) -> CheckedCertificates:
 
 
 def expiry_meter(own: CheckedCertificates | None, settings: Settings) -> Callable[[], list[Sample]]:
-    """Measures the days until the first of the node's certificates expires; negative after that."""
+    """Measures the days until the first certificate in the node's chains expires; negative after that."""
     # It is its own authority here: we do not know that of the HTTP clients.
     files = (settings.http_tls_cert, settings.http_tls_cert, settings.http_tls_key)
     http = CheckedCertificates(*files, host=None) if settings.http_tls_cert else None

@@ -1,11 +1,14 @@
 """A node with TLS: its own certificate, those of its callers, and our clients."""
 
+import os
 import subprocess
 from contextlib import closing
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 import iotdb_cluster
 from iotdb_cluster import Session
@@ -17,7 +20,7 @@ from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.rpc.caller import ThriftClient
 from iotdb_cluster.rpc.handshake import Greeting
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.tls import Certificates, Tls
+from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from tests.certificates import as_settings, days_left, issued
 from tests.nodes.rig import ALONE, IP, new_nodes, running
 
@@ -127,6 +130,49 @@ def test_the_days_left_are_those_of_the_certificate_that_expires_first(tmp_path,
     assert [days] == [round(sample.value) for sample in expiry_meter(own, settings)()]
     Path(cert).write_text("nonsense")
     assert [100] * settings.has_tls == [round(sample.value) for sample in expiry_meter(own, settings)()]
+
+
+@pytest.mark.parametrize(("root_days", "plant_days", "days"), [(400, 2, 2), (3, 400, 3), (400, 400, 90)])
+def test_the_days_left_are_those_of_the_first_certificate_in_the_chain_that_expires(
+    tmp_path, root_days, plant_days, days
+):
+    leaf = f"-addext subjectAltName=IP:{IP} -addext basicConstraints=CA:FALSE"
+    for name, more in (
+        ("unused", "-days 1"),
+        ("root", f"-days {root_days}"),
+        ("plant", f"-days {plant_days} -CA root.pem -CAkey root.key"),
+        ("node", f"-days 90 -CA plant.pem -CAkey plant.key {leaf}"),
+    ):
+        key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
+        line = f"openssl req -x509 {key} -subj /CN={name} -out {name}.pem {more}"
+        subprocess.run(line.split(), cwd=tmp_path, check=True, capture_output=True)
+    for file, names in (("trusted", ("unused", "root")), ("chain", ("node", "plant"))):
+        (tmp_path / file).write_text("".join((tmp_path / f"{name}.pem").read_text() for name in names))
+    ca, cert, key = (str(tmp_path / name) for name in ("trusted", "chain", "node.key"))
+    assert days == days_left(node_certificates(Settings(tls_ca=ca, tls_cert=cert, tls_key=key, client_tls="require")))
+    (of_http,) = expiry_meter(None, Settings(http_tls_cert=cert, http_tls_key=key))()
+    assert min(plant_days, 90) == round(of_http.value)
+
+
+def test_a_certificate_of_825_days_is_short_enough_for_apple(tmp_path):
+    certificate = x509.load_pem_x509_certificate(Path(issued(tmp_path, "a", IP, days=825)["cert_file"]).read_bytes())
+    assert (
+        timedelta(days=824) < certificate.not_valid_after_utc - certificate.not_valid_before_utc < timedelta(days=825)
+    )
+
+
+@pytest.mark.parametrize("host", ["db1.example.com", "db1.example.com."])
+def test_a_certificate_for_a_name_with_a_final_dot_fits_both_spellings(tmp_path, host):
+    files = issued(tmp_path, "a", "db1.example.com.").values()
+    assert 100 == days_left(CheckedCertificates(*files, host=host))
+
+
+def test_the_key_of_a_new_authority_is_synced_with_its_directories(tmp_path, monkeypatch):
+    synced = set()
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))
+    key = tmp_path / "new" / "authority" / "ca.key"
+    Authority(key.parent)
+    assert {path.stat().st_ino for path in (key, *key.parents[:3])} <= synced
 
 
 def test_the_certificates_of_a_company(tmp_path):

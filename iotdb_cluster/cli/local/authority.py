@@ -20,6 +20,9 @@ AUTHORITY_DAYS = 7_300
 CLOCK_SKEW = timedelta(days=1)
 """A certificate is valid for so long before it was issued, because the clocks of machines differ."""
 
+APPLE_MAX_DAYS = 825
+"""Apple's systems refuse a server's certificate that is valid for longer."""
+
 _PEM = serialization.Encoding.PEM
 
 
@@ -54,13 +57,17 @@ class Authority:
 
     def issue(self, directory: Path, *, hosts: Sequence[str] = (), client: str = "", days: int = VALID_DAYS) -> str:
         """Write the files for a node with these addresses and names, or for a client. Returns a line for the user."""
-        usages = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if hosts else [])]
+        usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
+        if hosts:
+            usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
         extensions: list[x509.ExtensionType] = [x509.ExtendedKeyUsage(usages)]
         if hosts:
-            extensions.append(x509.SubjectAlternativeName([_alternative_name(host) for host in hosts]))
-        ends = min(self._ends, datetime.now(UTC) + timedelta(days=days))
+            # Verifiers compare names exactly, and most clients leave out the final dot of an absolute name.
+            names = dict.fromkeys(name for host in hosts for name in (host.rstrip("."), host))
+            extensions.append(x509.SubjectAlternativeName([_alternative_name(name) for name in names]))
+        ends = min(self._ends, datetime.now(UTC) + _time_left(days))
         kind = "node" if hosts else "client"
-        write_file(directory / "ca.pem", self.ca_file.read_bytes(), 0o644)
+        write_file(directory / "ca.pem", self.ca_file.read_bytes(), 0o644, is_durable=True)
         self._create(directory / f"{kind}.pem", _name(client or hosts[0]), _new_key(), ends, extensions)
         return f"wrote ca.pem, {kind}.pem and {kind}.key in {directory}, valid until {ends:%Y-%m-%d}"
 
@@ -90,8 +97,16 @@ class Authority:
             builder = builder.add_extension(extension, critical=False)
         certificate = builder.sign(self._key, hashes.SHA256()).public_bytes(_PEM)
         private = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        write_file(file.with_suffix(".key"), private, 0o600)
-        write_file(file, certificate, 0o644)
+        write_file(file.with_suffix(".key"), private, 0o600, is_durable=True)
+        write_file(file, certificate, 0o644, is_durable=True)
+
+
+def _time_left(days: int) -> timedelta:
+    """How long a new certificate is valid from now on."""
+    if days > APPLE_MAX_DAYS:
+        return timedelta(days=days)
+    # Apple counts from the start of the validity, which lies in the past. A minute is spared for rounding.
+    return min(timedelta(days=days), timedelta(days=APPLE_MAX_DAYS, minutes=-1) - CLOCK_SKEW)
 
 
 def _new_key() -> ec.EllipticCurvePrivateKey:
