@@ -109,6 +109,16 @@ def test_systemd_accepts_the_unit(tmp_path):
     assert [] == [line for line in done.stderr.splitlines() if "iotdb-cluster" in line]
 
 
+@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
+def test_the_unit_is_hardened(tmp_path):
+    path = tmp_path / "iotdb-cluster.service"
+    path.write_text(systemd_unit())
+    # The threshold is an exposure of 2.0 on systemd's scale up to 10.
+    command = ["systemd-analyze", "security", "--offline=true", "--threshold=20", path]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert 0 == done.returncode, done.stdout + done.stderr
+
+
 def test_examples_keeps_files_that_were_edited(tmp_path):
     run("examples")
     names = {file.name for file in (tmp_path / "examples").iterdir()}
