@@ -12,6 +12,7 @@ from structlog.typing import Processor
 
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.text_log import text_renderers
 
 
 def set_up_logging(settings: Settings, stream: TextIO = sys.stderr) -> None:
@@ -51,9 +52,7 @@ def set_up_logging(settings: Settings, stream: TextIO = sys.stderr) -> None:
 
 def _renderers(as_text: bool, stream: TextIO) -> list[Processor]:
     if as_text:
-        # The default traceback shows local variables. That is slow, and would log passwords.
-        traceback = structlog.dev.plain_traceback
-        return [structlog.dev.ConsoleRenderer(colors=stream.isatty(), exception_formatter=traceback)]
+        return text_renderers(colors=stream.isatty())
     return [structlog.processors.format_exc_info, structlog.processors.JSONRenderer(default=str)]
 
 

@@ -117,3 +117,15 @@ def test_a_log_file_that_cannot_be_written_stops_the_start(tmp_path):
     (tmp_path / "log").write_text("a file, not a directory")
     with pytest.raises(StartRefused, match="log_file = 'log/node.log': cannot be written"):
         set_up_logging(Settings(data_dir=str(tmp_path), log_file="log/node.log"))
+
+
+@pytest.mark.parametrize("log_format", ["text", "json"])
+def test_control_characters_are_escaped(log_format):
+    stream, name = io.StringIO(), "a\x1b[2J\x07\x7f\x9b\u2028\u202e\rb\nforged"
+    set_up_logging(Settings(log_format=log_format), stream)
+    structlog.get_logger().warning(name, user=name, objects=[name], short="\x1b[2J")
+    logging.getLogger("library").warning("%s", name)
+    assert 2 == stream.getvalue().count("\n")
+    structlog.get_logger().error("failed", exc_info=ValueError(name))
+    lines = stream.getvalue().split("\n")
+    assert all(line.isprintable() and not line.startswith("forged") for line in lines)
