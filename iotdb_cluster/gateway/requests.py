@@ -22,6 +22,7 @@ from starlette.types import Receive, Scope, Send
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy, RequestError
+from iotdb_cluster.gateway.login_queue import LoginQueue
 from iotdb_cluster.gateway.sessions import Account, Sessions
 from iotdb_cluster.gateway.settings import GatewaySettings
 from iotdb_cluster.types.report import SECONDS
@@ -84,7 +85,7 @@ class Call:
             return {}
         return dict(parse_qsl(self.body.decode(errors="replace")))
 
-    @property
+    @cached_property
     def account(self) -> Account:
         """The login that the request contains; raises `HttpRefused` 401 if there is none."""
         headers = self.request.headers
@@ -93,6 +94,14 @@ class Call:
             refuse_names_of_others(self.request)
         return account._replace(time_zone=headers.get("time-zone"))
 
+    @property
+    def claimed_account(self) -> Account | None:
+        """Like `account`, but None if there is none. Some routes need no login."""
+        try:
+            return self.account
+        except HttpRefused:
+            return None
+
     def session(self, *, timeout_ms: int | None = None, for_user_sql: bool = False) -> AbstractContextManager[Session]:
         """A session of the request's account. It logs in before the block runs, so a wrong password costs no work.
 
@@ -100,15 +109,15 @@ class Call:
         """
         account = self.account._replace(todays_sql=for_user_sql and self.request.headers.get("sql") != "2020")
         timeout_ms = timeout_ms or self.gateway.settings.query_timeout_ms
-        return self.gateway.sessions.of(account, timeout_ms, self._client)
+        return self.gateway.sessions.of(account, timeout_ms, self.client)
 
     def session_for_rows(self) -> AbstractContextManager[Session]:
         """A session for a request that only writes rows."""
         timeout_ms = self.gateway.settings.write_timeout_ms
-        return self.gateway.sessions.of(self.account, timeout_ms, self._client, is_audited=False)
+        return self.gateway.sessions.of(self.account, timeout_ms, self.client, is_audited=False)
 
     @property
-    def _client(self) -> str:
+    def client(self) -> str:
         """The address of the connection. Headers do not count, because a client can write anything there."""
         return self.request.client.host if self.request.client else ""
 
@@ -123,6 +132,7 @@ class Gateway:
     def __init__(self, settings: GatewaySettings) -> None:
         self.settings = settings
         self.sessions = Sessions(settings.nodes, settings.sessions_max_count, settings.key)
+        self._logins = LoginQueue(self.sessions.was_accepted)
         self.registry = CollectorRegistry()
         self._requests = Histogram(
             "iotdb_http_request_seconds",
@@ -156,7 +166,8 @@ class Gateway:
         try:
             refuse_other_sites(request)
             call = Call(request, await self._body(request, hold), self, hold)
-            response = await self.in_thread(partial(handler, call))
+            async with self._logins.turn(call.client, call.claimed_account):
+                response = await self.in_thread(partial(handler, call))
         except (HttpRefused, RequestError) as error:
             response = answer_error(error)
         except ClientDisconnect:

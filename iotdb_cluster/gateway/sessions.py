@@ -10,6 +10,7 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import FETCH_ROWS, Session, first_words
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.gateway_proof import forwarded_for
 
 IDLE_S = 60.0
@@ -17,6 +18,7 @@ LOGIN_MAX_S = 30.0
 """Sessions log in again after this time, so that an old password stops working."""
 AGE_MAX_S = 300.0
 """New sessions begin at the first node again. Older ones stay where they are, because the first may be dead."""
+ACCEPTED_MAX_COUNT = 10_000
 
 
 class Account(NamedTuple):
@@ -29,6 +31,11 @@ class Account(NamedTuple):
     todays_sql: bool = False
 
 
+def _login_key(account: Account) -> int:
+    """Stands for a user and a password, so that the password need not outlive its sessions."""
+    return hash((account.user, account.password))
+
+
 class _PooledSession(Session):
     created_at_s = logged_in_at_s = used_at_s = 0.0
     client: str | None = None
@@ -39,6 +46,9 @@ class _PooledSession(Session):
         # SET may change the time zone or the consistency of the session. Other requests must not get it then.
         self.is_reusable &= first_words(sql)[0] != "SET"
         return super().execute(sql, fetch_size=fetch_size)
+
+    def has_expired(self, now_s: float) -> bool:
+        return now_s - self.used_at_s >= IDLE_S or now_s - self.created_at_s >= AGE_MAX_S
 
     def log_in_for(self, client: str, key: str) -> None:
         self._account.configuration = forwarded_for(client, key) if key else {}
@@ -58,10 +68,15 @@ class Sessions:
         self._guard = threading.Lock()
         self._idle: dict[tuple[Account, int], list[_PooledSession]] = {}
         self._in_use = 0
+        self._accepted: BoundedCache[int, bool] = BoundedCache(ACCEPTED_MAX_COUNT)
 
     def __len__(self) -> int:
         with self._guard:
             return sum(map(len, self._idle.values()))
+
+    def was_accepted(self, account: Account) -> bool:
+        """True if the last login with this user and password succeeded. This is a hint, and never replaces a login."""
+        return self._accepted.get(_login_key(account), False)
 
     @contextmanager
     def of(self, account: Account, timeout_ms: int, client: str = "", *, is_audited: bool = True) -> Iterator[Session]:
@@ -79,12 +94,15 @@ class Sessions:
             elif taken.client != client:
                 taken.client = None
             taken.log_in_for(client, self._key)
+            self._accepted.put(_login_key(account), True)
             is_open = True
             yield taken
             is_usable = True
         except ClusterError as error:
             # Strangers could fill the pool with wrong passwords.
             is_refused = isinstance(error, RequestError) and error.code == StatusCode.WRONG_LOGIN_PASSWORD_ERROR
+            if is_refused and self.was_accepted(account):
+                self._accepted.put(_login_key(account), False)
             is_usable = is_open and not is_refused
             raise
         finally:
@@ -123,7 +141,7 @@ class Sessions:
     def _drop_expired(self, now_s: float) -> None:
         """End sessions that were idle for too long or are too old. A session ends with its connection."""
         for key, sessions in list(self._idle.items()):
-            for each in [s for s in sessions if now_s - s.used_at_s >= IDLE_S or now_s - s.created_at_s >= AGE_MAX_S]:
+            for each in [session for session in sessions if session.has_expired(now_s)]:
                 sessions.remove(each)
                 each.drop()
             if not sessions:
