@@ -1,8 +1,9 @@
 """The log lines that say who has changed accounts, members or TTLs, and who has deleted or copied data."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import fields
+from itertools import zip_longest
 
 import structlog
 
@@ -11,7 +12,8 @@ from iotdb_cluster.sql.statements import Statement
 
 log = structlog.get_logger()
 
-DETAILS_MAX_CHARACTERS = 2_000
+PART_MAX_CHARACTERS = 2_000
+"""Of the details, and of the objects, in one line. Journals and collectors of logs cut or split much longer lines."""
 
 _RELEASED_SPELLING = {
     "CreateDatabase": "SetStorageGroup",
@@ -22,11 +24,13 @@ _RELEASED_SPELLING = {
 """Programs read the audit log. So classes and fields that were renamed after a release keep their old names there."""
 
 
-def audited_statement(statement: Statement, user: str, address: str) -> AbstractContextManager[None]:
+def audited_statement(
+    statement: Statement, user: str, address: str, objects: Sequence[str]
+) -> AbstractContextManager[None]:
     """Like `audited`, with the class of the statement as the action, and its fields as the details."""
     action = _released(type(statement).__name__)
     shown = [f"{_released(each.name)}={getattr(statement, each.name)!r}" for each in fields(statement) if each.repr]
-    return audited(action, f"{action}({', '.join(shown)})", user, address)
+    return audited(action, f"{action}({', '.join(shown)})", user, address, objects)
 
 
 def _released(name: str) -> str:
@@ -34,15 +38,59 @@ def _released(name: str) -> str:
 
 
 @contextmanager
-def audited(action: str, details: object, user: str | None, address: str) -> Iterator[None]:
-    """Log one line when the block ends. `details` must not show a password. Cluster ports have no `user`."""
+def audited(
+    action: str, details: object, user: str | None, address: str, objects: Sequence[str] = ()
+) -> Iterator[None]:
+    """Log an `audit` line when the block ends, and `audit_continued` lines for what does not fit into it.
+
+    `details` must not show a password. Cluster ports have no `user`. `objects` names what the request affects, if the
+    details do not. It is read at the end, so the block can add to it when it has resolved a pattern.
+    """
     outcome, reason = "unknown", {}
     try:
         yield
         outcome = "done"
     except RequestError as error:
-        outcome, reason = "unknown" if isinstance(error, OutcomeUnknown) else "refused", {"reason": error.message}
+        outcome = "unknown" if isinstance(error, OutcomeUnknown) else "refused"
+        reason = {"reason": error.message[:PART_MAX_CHARACTERS]}
         raise
     finally:
-        text = str(details)[:DETAILS_MAX_CHARACTERS]
-        log.info("audit", action=action, details=text, user=user, address=address, outcome=outcome, **reason)
+        text = str(details)
+        if outcome == "refused":
+            # Anybody with a login can send long statements that are refused. They must not fill the disk.
+            text = text[:PART_MAX_CHARACTERS]
+        texts = [text[start : start + PART_MAX_CHARACTERS] for start in range(0, len(text), PART_MAX_CHARACTERS)]
+        (first_text, first_names), *rest = zip_longest(texts or [""], _in_parts(objects))
+        log.info(
+            "audit",
+            action=action,
+            details=first_text,
+            objects=first_names,
+            user=user,
+            address=address,
+            outcome=outcome,
+            **reason,
+        )
+        for more_text, more_names in rest:
+            log.info(
+                "audit_continued",
+                action=action,
+                details=more_text or "",
+                objects=more_names or [],
+                user=user,
+                address=address,
+                outcome=outcome,
+            )
+
+
+def _in_parts(names: Sequence[str]) -> list[list[str]]:
+    """The names for each line. No name is cut, and there is always a first part."""
+    parts: list[list[str]] = [[]]
+    characters = 0
+    for name in dict.fromkeys(names):
+        if parts[-1] and characters + len(name) > PART_MAX_CHARACTERS:
+            parts.append([])
+            characters = 0
+        parts[-1].append(name)
+        characters += len(name)
+    return parts

@@ -94,6 +94,8 @@ class UpdateExecutor:
         self._deadline = node.context.write_deadline()
         self._series: set[str] = set()
         """The results of `_targets` that mean one series."""
+        self._affected: list[str] = []
+        """For the audit log: the paths that the patterns of the running statement have matched."""
         self.has_begun = False
         """False while the statement is checked. Clients of 2020 get no id with such a refusal."""
         self.warning = ""
@@ -117,12 +119,14 @@ class UpdateExecutor:
         with self._audit(statement):
             self._permissions.check(statement)
             series = await self._finder.spread_series(patterns)
+            self._affected += patterns
             await self._writes.delete_points(patterns, last, self._deadline, series=series)
 
     def _audit(self, statement: sql.Statement) -> AbstractContextManager[None]:
         if not isinstance(statement, _AUDITED):
             return nullcontext()
-        return audited_statement(statement, self._session.user, self._session.login.address)
+        self._affected = []
+        return audited_statement(statement, self._session.user, self._session.login.address, self._affected)
 
     async def _execute(self, statement: sql.Statement) -> None:
         match statement:
@@ -227,6 +231,7 @@ class UpdateExecutor:
         targets = [target for each in statement.patterns for target in await self._targets(each)]
         if targets:
             first, last = statement.first, statement.last
+            self._affected += targets
             await self._writes.delete_points(targets, last, self._deadline, first=first, series=self._series)
         elif self._rules.needs_match:
             raise PathNotFound(f"{statement.patterns[0]} matches no time series")
@@ -244,6 +249,7 @@ class UpdateExecutor:
             raise PathNotFound(
                 f"Timeseries [{', '.join(patterns)}] does not exist or is represented by device template"
             )
+        self._affected += distinct
         await self._writes.delete_series(distinct, self._deadline, self._series)
 
     async def _targets(self, pattern: str) -> Sequence[str]:
@@ -275,6 +281,7 @@ class UpdateExecutor:
             found = [path for path in known if any(each.matches(path) for each in wanted)]
             if not found:
                 raise PathNotFound(f"Path [{', '.join(patterns)}] does not exist")
+        self._affected += found
         await self._writes.databases.drop(found, self._deadline)
 
     # ---- databases
