@@ -29,6 +29,8 @@ def pytest_configure(config: pytest.Config) -> None:
     # No test finds the settings of whoever runs it.
     for name in [name for name in os.environ if name.startswith("IOTDB_")]:
         del os.environ[name]
+    # Tests log in thousands of times. Their nodes, also those in other processes, make the cheapest hashes.
+    os.environ["IOTDB_PASSWORD_HASH_ROUNDS"] = "1"
     # Sessions are in the time zone of the machine, and tests expect the same answers on all machines.
     os.environ["TZ"] = "UTC"
 

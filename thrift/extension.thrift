@@ -248,6 +248,9 @@ service MetaExtension extends cluster.TSMetaService {
   // How many members each data group should have, from 1 to the number of nodes. Answered when it is in the meta log; the
   // groups follow. Who may call removeNode may call it.
   void setReplicas(1: i32 count)
+
+  // Gives the main account a new password, and returns its name. Only for callers that know the cluster's secret.
+  string resetPassword(1: string password)
 }
 
 // Served on the data port; the methods of MetaExtension, and what queries ask of a data group.
@@ -349,6 +352,9 @@ service ClientExtension extends rpc.TSIService {
   // leader of the meta group to confirm that it leads, which takes a majority.
   NodeReport health(1: bool confirm)
 
+  // Whether `root` can log in with the password `root`. Needs no session, and does not count as a failed login.
+  bool hasDefaultPassword()
+
   // As executeQueryStatement; saves the call that finds out that a short answer was all.
   QueryAnswer query(1: rpc.TSExecuteStatementReq request)
 
@@ -362,7 +368,7 @@ service ClientExtension extends rpc.TSIService {
   // claim is new, so a gateway can check its cache before each write.
   ClaimedTagKeys claimTagKeys(1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion)
 
-  // For backup, restore and publish; only for the administrator. Each one may be repeated. See services/backups.py.
+  // For backup, restore and publish. Each one may be repeated. services/backups.py says who may call them.
   // `bucket` and `groupLimit` are for spread databases, and may be absent.
   CatalogAnswer backupCatalog(1: i64 sessionId)
   OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket)

@@ -1,6 +1,7 @@
 """The commands that show or change a running cluster, through the meta port of one node."""
 
 import json
+import secrets
 from typing import Annotated
 
 import typer
@@ -9,11 +10,16 @@ from rich.console import Console
 from iotdb_cluster.cli.options import MetaOption, TimeoutOption, say
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
+from iotdb_cluster.client.admin.calls import MetaClient
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.node_changes import Removal, ReplicaChange
 from iotdb_cluster.client.admin.status import ask_cluster, examine_cluster
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import CommandRefused, RemoteError
 from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.wire.codec import ApplicationError
+
+RESET_TIMEOUT_MS = 30_000
+PASSWORD_BYTES = 12
 
 
 def status(
@@ -22,7 +28,7 @@ def status(
     check: Annotated[bool, typer.Option("--check", help="Exit with status 1 if there is a fault.")] = False,
     strict: Annotated[bool, typer.Option("--strict", help="Like --check, but also for a warning.")] = False,
 ) -> None:
-    """Show nodes, groups, leaders, replication progress and problems.
+    """Show nodes, groups, leaders, replication and problems.
 
     Without --check and --strict, the exit status is 0 only if a majority responds and every group has a leader.
 
@@ -88,3 +94,20 @@ def replicas(
     else:
         warn_without_quorum(asked)
         ReplicaChange(count, cluster.live_addresses, say).run(timeout_s)
+
+
+def reset_password(meta: MetaOption = None) -> None:
+    """Replace a lost password of root by a random one.
+
+    The command prints the new password. It needs the cluster secret instead of a login, so run it on a node's machine.
+    """
+    asked, password = meta_node(meta), secrets.token_hex(PASSWORD_BYTES)
+    with MetaClient(asked, timeout_ms=RESET_TIMEOUT_MS) as client:
+        warn_without_quorum(asked)
+        try:
+            user = client.reset_password(password)
+        except RemoteError as error:
+            if error.type == ApplicationError.UNKNOWN_METHOD:
+                raise CommandRefused("this node runs a release before 0.4.0: upgrade it, or pass --meta") from error
+            raise
+    say(f"the password of {user} is now {password}")

@@ -7,7 +7,6 @@ import structlog
 
 from iotdb_cluster.metagroup.accounts import AccountChange, Change
 from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.metagroup.passwords import newly_hashed
 from iotdb_cluster.raft.events import Propose
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.waiting import Proposal, ProposalBatch
@@ -28,7 +27,8 @@ def has_first_password(context: Context, meta: MetaGroupMember) -> bool:
     # With nothing else on its way, this entry can't replace the password of an ALTER USER.
     if meta.raft.last_id == meta.applied:
         settings = context.settings
-        secret = newly_hashed(settings.password, context.draw)
+        # A new cluster has not raised its format yet, so this hash has the old cost. The first login renews it.
+        secret = context.hasher.new_secret(settings.password, meta.state.format)
         change = AccountChange(Change.SET_MAIN_PASSWORD, settings.username, secret=secret)
         payload = Payload(EntryKind.ACCOUNT, change.encode())
         log.info("first_password_entered", user=settings.username)

@@ -6,7 +6,7 @@ from starlette.applications import Starlette
 from starlette.routing import Mount, Route
 
 from iotdb_cluster.gateway import monitoring
-from iotdb_cluster.gateway.console import cluster, statements, tree
+from iotdb_cluster.gateway.console import cluster, login, statements, tree
 from iotdb_cluster.gateway.console.files import Console
 from iotdb_cluster.gateway.console.imports import Imports
 from iotdb_cluster.gateway.console.uploads import Uploads
@@ -40,6 +40,7 @@ def application(gateway: Gateway) -> Starlette:
         "POST /grafana/v1/query/expression": grafana.expression,
         "POST /grafana/v1/node": grafana.node,
         "POST /grafana/v1/variable": grafana.variable,
+        "GET /api/login": login.is_needed,
         "GET /api/cluster": partial(cluster.overview, surveyor),
         "GET /api/tree": tree.children,
         "GET /api/search": tree.search,

@@ -8,9 +8,10 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.metagroup.passwords import has_parameters, salt_of
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, text
 from iotdb_cluster.types.format_1 import respelled
+from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.passwords import has_parameters, salt_of
 from iotdb_cluster.types.paths import is_prefix
 
 NAME_MIN_CHARACTERS = 4
@@ -40,7 +41,10 @@ They are granted on patterns such as `root.a.**`.
 GRANT_OPTIONS = {privilege: f"GRANT_{privilege}" for privilege in CURRENT_PRIVILEGES}
 """WITH GRANT OPTION: for each privilege of current clients, the privilege to grant it to others and to revoke it."""
 
-ALL_PRIVILEGES = (*PRIVILEGES, *CURRENT_PRIVILEGES, *GRANT_OPTIONS.values())
+BACKUP = "BACKUP"
+"""Allows `backup` and `publish`. A backup holds all points and password hashes, so ALL does not include it."""
+
+ALL_PRIVILEGES = (*PRIVILEGES, *CURRENT_PRIVILEGES, *GRANT_OPTIONS.values(), BACKUP)
 
 Grant = tuple[str, str]
 """A path and a privilege. The privilege holds at that path and below it."""
@@ -65,13 +69,15 @@ class Change(IntEnum):
     GRANT_ROLE = 10
     REVOKE_ROLE = 11
     SET_MAIN_PASSWORD = 12
+    RENEW_SECRET = 13
+    """Since format 5: a login replaces the secret in `other` by a stronger hash of the same password."""
 
 
 @dataclass(frozen=True, slots=True)
 class AccountChange:
     """The body of an ACCOUNT entry: `i32 change | name | other | secret | privilege[]`.
 
-    `other` is a role or a path. `secret` is a password hash (`metagroup.passwords.hashed`).
+    `other` is a role, a path or a former secret. `secret` is a password hash (`types.passwords.hashed`).
     """
 
     change: Change
@@ -120,11 +126,7 @@ class Account:
 
     def places(self, privilege: str) -> list[str]:
         """The paths at and below which the account has a privilege."""
-        return [
-            _below(pattern)
-            for pattern, granted in self.grants
-            if granted in (privilege, "ALL") or privilege in CURRENT_PRIVILEGES.get(granted, ())
-        ]
+        return [_below(pattern) for pattern, granted in self.grants if _includes(granted, privilege)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +140,16 @@ class Accounts:
     @property
     def is_empty(self) -> bool:
         return self == Accounts()
+
+    @property
+    def features(self) -> list[Feature]:
+        """What the format of a cluster must support before it stores these accounts."""
+        found = []
+        if any(has_parameters(user.secret) for user in self.users) or has_parameters(self.main_secret):
+            found.append(Feature.HASH_PARAMETERS)
+        if any(account.places(BACKUP) for account in (*self.users, *self.roles)):
+            found.append(Feature.BACKUP_PRIVILEGE)
+        return found
 
     def user(self, name: str) -> Account | None:
         return next((user for user in self.users if user.name == name), None)
@@ -173,6 +185,13 @@ class Accounts:
                 users[name] = users[name].with_secret(change.secret)
             case Change.SET_MAIN_PASSWORD:
                 return replace(self, main_secret=change.secret)
+            case Change.RENEW_SECRET if self.main_secret == change.other:
+                return replace(self, main_secret=change.secret)
+            case Change.RENEW_SECRET:
+                # Otherwise, a late renewal would bring back an old password.
+                if users[name].secret != change.other:
+                    raise AccountRefused(f"the password of {name} was changed or renewed meanwhile")
+                users[name] = users[name].with_secret(change.secret)
             case Change.CREATE_ROLE:
                 roles.add(Account(name))
             case Change.DROP_ROLE:
@@ -250,6 +269,12 @@ def _regranted(account: Account, change: AccountChange) -> Account:
         raise AccountRefused(f"{account.name} does not have {missing[0]} on {path}")
     gone = {*change.privileges, *[GRANT_OPTIONS.get(privilege) for privilege in change.privileges]}
     return replace(account, grants=tuple([each for each in account.grants if each not in held or each[1] not in gone]))
+
+
+def _includes(granted: str, privilege: str) -> bool:
+    if granted == "ALL":
+        return privilege != BACKUP
+    return granted == privilege or privilege in CURRENT_PRIVILEGES.get(granted, ())
 
 
 def _below(pattern: str) -> str:

@@ -34,7 +34,6 @@ from iotdb_cluster.logstore.identity import Identity, IdentityStore, LocalAddres
 from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.metagroup.passwords import matches_secret
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.metrics import Metrics
@@ -66,6 +65,7 @@ from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature, release_too_old, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.passwords import Hasher, matches_secret
 from iotdb_cluster.types.plans import PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
@@ -92,6 +92,7 @@ class ClusterNode:
         runtime: Runtime,
         transport: Transport,
         draw: Callable[[int, int], int],
+        hasher: Hasher,
         submit: Submit,
         removed: Callable[[str], None],
         store_settings: StoreSettings,
@@ -108,7 +109,7 @@ class ClusterNode:
         nobody = Node(settings.local_ip, settings.local_meta_port, NodeId(0), settings.local_data_port)
         self.peers = PeerCalls(transport, settings, lambda: self.context.me, self.find)
         self.context = Context(
-            nobody, settings, clock, runtime, self.peers, disk, self, draw, submit, metrics or Metrics()
+            nobody, settings, clock, runtime, self.peers, disk, self, draw, submit, metrics or Metrics(), hasher
         )
         self.cluster = ClusterView()
         self._creations = CreationIndexes()

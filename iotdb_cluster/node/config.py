@@ -15,10 +15,14 @@ from typing import Any
 from iotdb_cluster.errors import Fault, StartRefused
 from iotdb_cluster.node.config_formats import settings_in
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
+from iotdb_cluster.types.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
 
 YAML_NAME = "iotdb-cluster.yaml"
 PROPERTIES_NAME = "iotdb-cluster.properties"
 ANY_NAME = (YAML_NAME, "iotdb-cluster.yml", PROPERTIES_NAME)
+
+HASH_ROUNDS_VARIABLE = "IOTDB_PASSWORD_HASH_ROUNDS"
+"""Replaces the `p` of scrypt for new password hashes. A test suite that starts many nodes sets it to 1."""
 
 PID_FILE = "node.pid"
 """In the data directory while the node serves."""
@@ -78,6 +82,14 @@ def _secret(values: Mapping[str, object], directory: Path) -> dict[str, str]:
         return {"cluster_secret": file.read_text(encoding="utf-8").strip()}
     except (OSError, UnicodeDecodeError) as error:
         raise StartRefused(f"cluster_secret_file = {name}: cannot be read: {error}") from error
+
+
+def password_cost() -> Cost:
+    """The cost of the password hashes that this node makes; raises `StartRefused`."""
+    rounds = os.environ.get(HASH_ROUNDS_VARIABLE) or str(DEFAULT_COST.p)
+    if not rounds.isdecimal() or not 1 <= int(rounds) <= ROUNDS_MAX_COUNT:
+        raise StartRefused(f"{HASH_ROUNDS_VARIABLE} = {rounds!r}: must be a number from 1 to {ROUNDS_MAX_COUNT}")
+    return DEFAULT_COST._replace(p=int(rounds))
 
 
 def check_secret(settings: Settings) -> None:

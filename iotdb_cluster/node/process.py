@@ -2,6 +2,7 @@
 
 import gc
 import random
+import secrets
 import signal
 import threading
 import time
@@ -21,6 +22,7 @@ from iotdb_cluster.logstore.settings import JournalSettings
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
+from iotdb_cluster.node.config import password_cost
 from iotdb_cluster.node.gateway import GatewaySupervisor
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
 from iotdb_cluster.node.peer_connection import Connector
@@ -42,6 +44,7 @@ from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import MIB, Settings, new_secret
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.passwords import Hasher
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
 
@@ -113,6 +116,7 @@ class NodeProcess:
             runtime=Runtime(clock=self._clock, journal=journal, wake=self._turns.wake),
             transport=self._transport,
             draw=draw,
+            hasher=Hasher(password_cost(), secrets.token_bytes),
             submit=self._background.submit,
             removed=self._end.removed,
             store_settings=store_settings(settings),

@@ -11,6 +11,7 @@ from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.passwords import Hasher
 
 
 class AddressBook(Protocol):
@@ -50,6 +51,7 @@ class Context:
     """Returns a random number between two bounds, both included."""
     submit: Submit
     metrics: Metrics
+    hasher: Hasher
     is_closing: bool = False
     """True in the last moments of a stop. No call looks for a leader any more."""
 

@@ -42,7 +42,7 @@ class Clients:
             idle_ms=settings.session_idle_ms,
         )
         self.statements = Statements(node, writes, self.sessions)
-        self._logins = Logins(node.context, node.cluster)
+        self._logins = Logins(node.context, node.cluster, node.group_client)
         self._knows_accounts = False
         """True once this node has caught up with the meta group. Before, it may not know a new password."""
 
@@ -55,6 +55,16 @@ class Clients:
         dialect: ClientProtocol,
     ) -> Session:
         """Open a session; raises `WrongLogin`."""
+        await self._learn_accounts()
+        address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
+        return self.sessions.open(caller, await self._logins.check(address, username or "", password or ""), dialect)
+
+    async def has_default_password(self, caller: Caller) -> bool:
+        """True if `root` can log in with the password `root`."""
+        await self._learn_accounts()
+        return self._logins.has_default_password(host_of(caller.name))
+
+    async def _learn_accounts(self) -> None:
         cluster = self.node.cluster
         if not self._knows_accounts:
             if cluster.state.table is None and self._own.waits_for:
@@ -63,8 +73,6 @@ class Clients:
             cluster.ready_state()
             await cluster.catch_up(self.node.context.write_deadline())
             self._knows_accounts = True
-        address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
-        return self.sessions.open(caller, await self._logins.check(address, username or "", password or ""), dialect)
 
     async def insert_rows(self, rows: RowBlocks, session: Session) -> dict[int, RequestError]:
         """Write the rows that the user may write. Returns the errors of the others, and of values that did not fit."""

@@ -7,7 +7,7 @@ import numpy as np
 from iotdb_cluster.columns.block_rows import chosen_rows
 from iotdb_cluster.columns.blocks import ENDS, present_of
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.metagroup.accounts import CURRENT_PRIVILEGES, GRANT_OPTIONS, Accounts
+from iotdb_cluster.metagroup.accounts import BACKUP, CURRENT_PRIVILEGES, GRANT_OPTIONS, Accounts
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.sessions import NotLoggedIn, Session
@@ -24,6 +24,7 @@ DELETE_TIMESERIES = "DELETE_TIMESERIES"
 READ_TIMESERIES = "READ_TIMESERIES"
 INSERT_TIMESERIES = "INSERT_TIMESERIES"
 WRITE_DATA = "WRITE_DATA"
+WRITE_SCHEMA = "WRITE_SCHEMA"
 MAINTAIN = "MAINTAIN"
 SHOW_SCHEMA = ("READ_SCHEMA", INSERT_TIMESERIES, CREATE_TIMESERIES, DELETE_TIMESERIES, SET_STORAGE_GROUP)
 """Users who may change series also see them: imports and the question before a delete depend on that."""
@@ -75,7 +76,9 @@ class Permissions:
         if not self._is_current:
             return NotPermitted(f"user {self._user} lacks {privilege} on {lacking[0]}")
         needed = next((name for name, contained in CURRENT_PRIVILEGES.items() if privilege in contained), privilege)
-        shown = [*map(current_path_text, lacking[:_MOST_SHOWN]), *["..."] * (len(lacking) > _MOST_SHOWN)]
+        shown = [current_path_text(path) for path in lacking[:_MOST_SHOWN]]
+        if len(lacking) > _MOST_SHOWN:
+            shown.append("...")
         return NotPermitted(f"{_REFUSED} {needed} on [{', '.join(shown)}]")
 
     def _checked_accounts(self) -> Accounts:
@@ -115,6 +118,15 @@ class Permissions:
             raise NotPermitted("Only the admin user can perform this operation")
         raise NotPermitted(f"user {self._user} may not do this: only {self._node.context.settings.username} may")
 
+    def require_backup(self) -> None:
+        """Raise `NotPermitted` unless the user may read everything that a backup holds."""
+        if not self.is_unlimited and not self.on_paths(BACKUP)(ROOT):
+            main = self._node.context.settings.username
+            raise NotPermitted(
+                f"user {self._user} may not do this: only {main} may, and users with the privilege {BACKUP}. "
+                f"As {main}, run GRANT {BACKUP} ON root.** TO USER {self._user}"
+            )
+
     def check(self, statement: sql.Statement) -> None:
         """Raise `NotPermitted` if the user may not run this statement."""
         match statement:
@@ -125,8 +137,11 @@ class Permissions:
                 self.require(DELETE_TIMESERIES, [each for each in patterns if not may_write(each)])
             case sql.DeleteTimeseries(patterns):
                 self.require(DELETE_TIMESERIES, patterns)
-            case sql.CreateDatabase(path) | sql.AlterDatabase(path) | sql.SetTtl(path) | sql.UnsetTtl(path):
+            case sql.CreateDatabase(path) | sql.AlterDatabase(path):
                 self.require(SET_STORAGE_GROUP, [path])
+            case sql.SetTtl(path) | sql.UnsetTtl(path):
+                if not self.on_paths(SET_STORAGE_GROUP)(path) and not self.on_paths(WRITE_SCHEMA)(path):
+                    self.require(WRITE_SCHEMA if self._is_current else SET_STORAGE_GROUP, [path])
             case sql.DropDatabases(databases):
                 self.require(SET_STORAGE_GROUP, databases)
             case sql.AlterTimeseries(path):
@@ -145,6 +160,8 @@ class Permissions:
                 return
             if statement.user == self._node.context.settings.username:
                 self.require_all()
+        if isinstance(statement, account_sql.GrantPrivileges) and BACKUP in statement.privileges:
+            self.require_all()
         if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
             options = [GRANT_OPTIONS.get(privilege) for privilege in statement.privileges]
             if all(option is not None and self.on_paths(option)(statement.path) for option in options):

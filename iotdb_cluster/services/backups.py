@@ -1,5 +1,6 @@
-"""The calls of `iotdb-cluster backup`, `restore` and `publish`. Only the administrator may make them.
+"""The calls of `iotdb-cluster backup`, `restore` and `publish`.
 
+The privilege BACKUP allows those that read. Only the main account may restore.
 The called node passes them on to the members of the data groups, so the command needs only one client port.
 """
 
@@ -20,7 +21,15 @@ from iotdb_cluster.errors import (
     RowsNotWritten,
     Unsupported,
 )
-from iotdb_cluster.metagroup.backups import BackupMade, BackupStep, Restore, RestoreBegun, decode_step, encode_step
+from iotdb_cluster.metagroup.backups import (
+    AccountsRestored,
+    BackupMade,
+    BackupStep,
+    Restore,
+    RestoreBegun,
+    decode_step,
+    encode_step,
+)
 from iotdb_cluster.metagroup.continuous_queries import RULES_ADDED, RulesAdded, read_continuous_query_step
 from iotdb_cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.partition.table import PartitionTable
@@ -49,9 +58,13 @@ class BackupService:
         self._node = parts.node
         self._context = parts.node.context
 
-    def _admitted(self, session: Session) -> Deadline:
+    def _admitted(self, session: Session, *, restores: bool = False) -> Deadline:
         """The deadline of a call; raises `NotPermitted`."""
-        Permissions(self._node, session).require_all()
+        permissions = Permissions(self._node, session)
+        if restores:
+            permissions.require_all()
+        else:
+            permissions.require_backup()
         return Deadline.after(self._context.clock, self._context.settings.connection_time_out_ms)
 
     async def catalog(self, session_id: int, session: Session) -> structs.CatalogAnswer:
@@ -61,6 +74,9 @@ class BackupService:
         # Between two turns, the indexes belong to the state.
         both = self._context.runtime.run_in_turn(lambda: (cluster.ready_state(), dict(self._parts.creations.by_path)))
         state, created_at = await both.within(deadline)
+        if not Permissions(self._node, session).is_unlimited:
+            # With this hash, the user could guess the main account's password offline. No restore needs it.
+            state = replace(state, accounts=replace(state.accounts, main_secret=""))
         ports = [(node.ip, self._context.address_book.client_port_of(node.identifier)) for node in state.nodes]
         nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
         return structs.CatalogAnswer(state=state.to_snapshot(), nodes=nodes, createdAt=created_at)
@@ -131,8 +147,10 @@ class BackupService:
             if is_rules
             else decode_step(body)
         )
-        with audited(type(step).__name__, getattr(step, "path", ""), session.user, session.login.address):
-            await self._enter(step, limit, self._admitted(session))
+        with audited(
+            type(step).__name__, getattr(step, "path", ""), session.user, session.login.address, _names_in(step)
+        ):
+            await self._enter(step, limit, self._admitted(session, restores=not isinstance(step, BackupMade)))
 
     async def _enter(self, step: BackupStep | RulesAdded, limit: int | None, deadline: Deadline) -> None:
         await self._node.cluster.catch_up(deadline)
@@ -149,6 +167,9 @@ class BackupService:
         if isinstance(step, BackupMade):
             # The age is measured by the clocks of the nodes.
             step = BackupMade(self._context.clock.wall_ns() // 1_000_000)
+        if isinstance(step, AccountsRestored):
+            for feature in step.accounts.features:
+                state.require(feature)
         if isinstance(step, RestoreBegun):
             paths.check_database(step.path)
             await self._parts.writes.databases.begin_restore(step, limit, deadline)
@@ -157,7 +178,7 @@ class BackupService:
 
     async def restore(self, session_id: int, source: str, plans: Sequence[bytes], session: Session) -> None:
         """Write series and points to a database that is being restored from `source`. It may be repeated."""
-        deadline = self._admitted(session)
+        deadline = self._admitted(session, restores=True)
         await self._node.cluster.catch_up(deadline)
         kinds, databases = zip(*map(target_of, plans), strict=True) if plans else ((), ())
         if len(set(databases)) != 1 or not set(kinds) <= {PlanKind.CREATE_SERIES, PlanKind.BLOCK}:
@@ -181,6 +202,15 @@ class BackupService:
                     raise error
 
         await self._node.group_client.retry_while_moving(attempt, deadline)
+
+
+def _names_in(step: BackupStep | RulesAdded) -> list[str]:
+    """For the audit log: the users, roles, continuous queries and TTL rules that a step adds if they are missing."""
+    if isinstance(step, AccountsRestored):
+        return [account.name for account in (*step.accounts.users, *step.accounts.roles)]
+    if isinstance(step, RulesAdded):
+        return [*(query.name for query in step.queries), *(rule for rule, _ in step.ttls)]
+    return []
 
 
 def _by_region(

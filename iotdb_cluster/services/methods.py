@@ -26,6 +26,9 @@ from iotdb_cluster.wire.codec import Call
 
 ANYONE, SESSION, NODE, MIRRORED = Access
 
+_OPERATOR_METHODS = ("report", "setReplicas", "resetPassword")
+"""The methods for callers with the secret that also accept the certificate of a client."""
+
 NO_SESSION_ID = -1
 UNKNOWN_ZONE = "Unknown time zone"
 
@@ -61,6 +64,7 @@ def meta_service(parts: ClusterPorts) -> Service:
         "addNode": Method(service.add_node, MIRRORED),
         "removeNode": Method(service.remove_node, MIRRORED),
         "setReplicas": Method(service.set_replicas, NODE),
+        "resetPassword": Method(service.reset_password, NODE),
         "queryNodeStatus": Method(service.query_node_status, ANYONE),
         "checkAlive": Method(service.check_alive, ANYONE),
     }
@@ -128,6 +132,7 @@ def client_service(service: ClientService, backups: BackupService) -> Service:
         "query": Method(service.query, SESSION, _no_query),
         "report": Method(service.report, SESSION),
         "health": Method(service.health, ANYONE),
+        "hasDefaultPassword": Method(service.has_default_password, ANYONE),
         "insertBlocks": Method(service.insert_blocks, SESSION, _in_answer(structs.InsertBlocksAnswer, refused=[])),
         "tagKeys": Method(service.tag_keys, SESSION, _in_answer(structs.TagKeysAnswer, found=[])),
         "claimTagKeys": Method(
@@ -213,7 +218,7 @@ _TEMPLATE_CALLS = (
 
 def _admit_to_cluster(parts: ClusterPorts, access: Access, call: Call, caller: Caller) -> Caller:
     """Raise `NotAuthenticated` for a caller that must know the secret and has not proved it."""
-    if access is NODE and caller.certificate and not caller.peer and call.method not in ("report", "setReplicas"):
+    if access is NODE and caller.certificate and not caller.peer and call.method not in _OPERATOR_METHODS:
         raise NotAuthenticated(f"{call.method} is served only to a node whose certificate has its name")
     is_open = not caller.is_proven and parts.node.context.settings.are_cluster_ports_open
     if caller.is_proven or access is ANYONE or (access is MIRRORED and is_open):

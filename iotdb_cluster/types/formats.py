@@ -55,6 +55,9 @@ class Feature(Enum):
 
     DATABASE_GENERATIONS = FORMAT_5, "databases with a generation"
 
+    HASH_PARAMETERS = FORMAT_5, "password hashes with their parameters"
+    BACKUP_PRIVILEGE = FORMAT_5, "grants of BACKUP"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -144,6 +144,17 @@ def test_only_the_gateway_of_the_node_can_name_the_address_of_a_client(node):
     assert [(HERE,)] * 5 == events(logs, "login_failed", "address")
 
 
+def test_the_console_learns_without_a_failed_login_whether_it_needs_one(http, root):
+    with capture_logs() as logs:
+        assert {"is_needed": False} == http.get("/api/login", headers={}).json
+        root.execute("ALTER USER root SET PASSWORD 'chosen'")
+        try:
+            assert {"is_needed": True} == http.get("/api/login", headers={}).json
+        finally:
+            root.execute("ALTER USER root SET PASSWORD 'root'")
+    assert [] == events(logs, "login_failed")
+
+
 # -- grants ------------------------------------------------------------------------------------------------------------
 
 
@@ -205,6 +216,38 @@ def test_a_user_can_only_choose_tag_keys_that_fit_a_grant(new_user, database):
 def test_a_grant_with_a_wildcard_that_would_cover_nothing_is_refused(root, new_user):
     with pytest.raises(RequestError, match=r"root.\*.press.*end with .\*\*"):
         root.execute(f"GRANT READ ON root.*.press TO USER {new_user().name}")
+
+
+def test_write_schema_allows_a_ttl_on_its_own_paths(root, new_user, database):
+    path = f"root.{database}"
+    root.insert_row(f"{path}.own.d", 2**50, ["v"], [1])
+    user, writer = new_user(f"WRITE_SCHEMA ON {path}.own.**"), new_user(f"WRITE_DATA ON {path}.**")
+    user.own.execute(f"SET TTL TO {path}.own.** 5000000")
+    assert f"{path}.own.**" in column(root, "SHOW ALL TTL")
+    for session, rule in ((user.own, path), (user.own, "root.**"), (writer.own, f"{path}.own.**")):
+        for statement in (f"SET TTL TO {rule} 5000000", f"UNSET TTL TO {rule}"):
+            with pytest.raises(StatusError, match="add privilege WRITE_SCHEMA"):
+                session.execute(statement)
+    user.own.execute(f"UNSET TTL TO {path}.own.**")
+    assert f"{path}.own.**" not in column(root, "SHOW ALL TTL")
+
+
+def test_the_collector_of_the_manual_writes_but_neither_reads_nor_deletes(http, root, new_user, database):
+    user, path = new_user(), f"root.{database}"
+    root.execute(f"GRANT USER {user.name} PRIVILEGES INSERT_TIMESERIES ON {path}")
+    assert 204 == http.post("/write", "press,line=a t=1.5 1", headers=user.headers, db=database, precision="ms").status
+    series = f"{path}.press.a.t"
+    for sql in (
+        f"DELETE FROM {series}",
+        f"DELETE TIMESERIES {series}",
+        f"DROP DATABASE {path}",
+        f"SET TTL TO {path} 1",
+    ):
+        with pytest.raises(StatusError, match="No permissions"):
+            user.own.execute(sql)
+    assert 602 == code(user.plain.delete(1, series))
+    assert [] == list(user.own.query(f"SELECT t FROM {path}.press.a"))
+    assert [(1, 1.5)] == list(root.query(f"SELECT t FROM {path}.press.a"))
 
 
 # -- the schema --------------------------------------------------------------------------------------------------------
@@ -316,6 +359,39 @@ def test_changes_leave_one_line_with_user_and_address(http, root, new_user, data
     assert expected == events(logs, "audit", "action", "user", "address", "outcome")
     assert all(database in details for (details,) in events(logs, "audit", "details"))
     assert "not for the log" not in str(logs)
+
+
+def audit_lines(logs):
+    return [each for each in logs if each["event"] in ("audit", "audit_continued")]
+
+
+def test_a_long_statement_hides_nothing(root, database):
+    root.set_storage_group(f"root.{database}")
+    unknown = ", ".join(f"root.nothing{number}" for number in range(150))
+    with capture_logs() as logs:
+        root.execute(f"DROP DATABASE {unknown}, root.{database}")
+    first, second = audit_lines(logs)
+    assert ("audit", [f"root.{database}"], "audit_continued") == (first["event"], first["objects"], second["event"])
+    assert (first["details"] + second["details"]).endswith(f"'root.nothing149', 'root.{database}'))")
+
+
+def test_the_lines_name_each_object_that_a_pattern_has_matched(root, database):
+    names = [f"doomed_{number}" for number in range(200)]
+    root.insert_row(f"root.{database}.d", 1, [*names, "kept"], [1] * 201)
+    for statement in ("DELETE FROM", "DELETE TIMESERIES"):
+        with capture_logs() as logs:
+            root.execute(f"{statement} root.{database}.d.doomed*")
+        found = [path for line in audit_lines(logs) for path in line["objects"]]
+        assert sorted(f"root.{database}.d.{name}" for name in names) == sorted(found)
+        assert all(len(str(line)) < 4_000 for line in audit_lines(logs))
+
+
+def test_a_long_statement_that_is_refused_leaves_one_short_line(new_user):
+    user = new_user()
+    with capture_logs() as logs:
+        user.current.run("DROP DATABASE " + ", ".join(f"root.nothing{number}" for number in range(900)))
+    (line,) = audit_lines(logs)
+    assert ("refused", 2_000) == (line["outcome"], len(line["details"]))
 
 
 def test_refused_changes_are_logged_too(new_user):

@@ -3,8 +3,7 @@
 import pytest
 
 from iotdb_cluster.errors import UnknownVersion, UnreadableEntry
-from iotdb_cluster.metagroup.accounts import AccountChange, AccountRefused, Accounts, Change
-from iotdb_cluster.metagroup.passwords import hashed, matches_secret
+from iotdb_cluster.metagroup.accounts import Account, AccountChange, AccountRefused, Accounts, Change
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.payloads.reader import i32, text
 from iotdb_cluster.types.entries import Entry, EntryKind
@@ -106,15 +105,6 @@ def test_an_entry_that_cannot_be_read_is_not_skipped(body: bytes) -> None:
         story.state.apply(Entry(1, story.state.applied + 1, EntryKind.ACCOUNT, body))
 
 
-def test_a_password_is_known_by_its_hash_alone() -> None:
-    secret = hashed("wörd", SALT)
-    assert "wörd" not in secret
-    assert matches_secret("wörd", secret)
-    assert not matches_secret("Wörd", secret)
-    assert not matches_secret("wörd", secret.replace("scrypt", "other"))
-    assert secret != hashed("wörd", SALT[::-1])
-
-
 OLD_SECRET = f"scrypt${SALT.hex()}$00"
 NEW_SECRET = f"scrypt$n=8192,r=8,p=10${SALT[::-1].hex()}$00"
 OLD_ANNA = AccountChange(Change.CREATE_USER, "anna", secret=OLD_SECRET)
@@ -138,3 +128,10 @@ def test_accounts_with_old_hashes_are_stored_as_format_4_stores_them() -> None:
     stored = i32(1) + text("anna") + text(other_salt) + i32(0) + i32(0) + i32(0) + text("")
     assert stored == accounts.encode()
     assert Accounts.decode(stored).has_user("anna", b"\xab")
+
+
+def test_a_late_renewal_of_a_hash_does_not_bring_back_an_old_password() -> None:
+    renewal = AccountChange(Change.RENEW_SECRET, "anna", other=OLD_SECRET, secret=NEW_SECRET)
+    assert (Account("anna", NEW_SECRET, identity=SALT),) == after(OLD_ANNA, renewal).users
+    with pytest.raises(AccountRefused, match="meanwhile"):
+        after(OLD_ANNA, AccountChange(Change.SET_PASSWORD, "anna", secret=NEW_SECRET + "11"), renewal)

@@ -5,10 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from iotdb_cluster.metagroup import passwords
-from iotdb_cluster.metagroup.accounts import Account, Accounts
-from iotdb_cluster.requests.logins import FORGIVEN_AFTER_MS, WAITING_MAX_COUNT, Logins, WrongLogin
+from iotdb_cluster.errors import NoLeader
+from iotdb_cluster.metagroup.accounts import Account, AccountChange, Accounts
+from iotdb_cluster.requests.logins import FORGIVEN_AFTER_MS, RENEWAL_RETRY_MS, WAITING_MAX_COUNT, Logins, WrongLogin
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types import passwords
+from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from tests.nodes.clocks import HandClock
 
 
@@ -17,15 +19,30 @@ class Rig:
 
     def __init__(self):
         self.clock, self.hashes = HandClock(), 0
-        state = SimpleNamespace(accounts=Accounts((Account("anna", "scrypt$00$" + b"right".hex()),)))
-        cluster = SimpleNamespace(state=state, catch_up=self.catch_up)
-        self.logins = Logins(SimpleNamespace(settings=Settings(password="right"), clock=self.clock), cluster)
+        self.rounds, self.proposals, self.has_majority = 0, 0, True
+        anna = Account("anna", "scrypt$00$" + b"right".hex(), identity=b"\x00")
+        self.state = SimpleNamespace(accounts=Accounts((anna,)), format=FORMAT_4)
+        context = SimpleNamespace(
+            settings=Settings(password="right"),
+            clock=self.clock,
+            hasher=passwords.Hasher(passwords.DEFAULT_COST, bytes),
+            write_deadline=lambda: None,
+        )
+        cluster = SimpleNamespace(state=self.state, catch_up=self.catch_up)
+        self.logins = Logins(context, cluster, SimpleNamespace(one=self.propose))
+
+    async def propose(self, group, plan, deadline):
+        self.proposals += 1
+        if not self.has_majority:
+            raise NoLeader("no majority")
+        self.state.accounts = self.state.accounts.after(AccountChange.decode(plan[2:]))
 
     async def catch_up(self, deadline):
         pass
 
-    def hash(self, password, salt):
+    def hash(self, password, salt, cost):
         self.hashes += 1
+        self.rounds += cost.p
         return password.encode() or b"empty"
 
     def log_in(self, address, user, password):
@@ -86,3 +103,40 @@ def test_waiting_logins_cannot_take_all_threads(rig):
             login.send(None)
         assert [0] == rig.guess(1)
     assert [1_000] == rig.guess(1)
+
+
+@pytest.mark.parametrize("user", ["anna", "root", "nobody"])
+def test_with_format_5_a_guess_has_the_full_cost_also_for_an_old_hash(rig, user):
+    rig.state.format = FORMAT_5
+    rig.guess(1, user)
+    assert 10 == rig.rounds
+
+
+@pytest.mark.parametrize(("user", "password"), [("anna", "right"), ("anna", "wrong"), ("nobody", "wrong")])
+def test_a_client_that_logs_in_with_each_request_costs_one_hash(rig, user, password):
+    assert {password == "right"} == {rig.log_in("here", user, password)[0] for _ in range(20)}
+    assert 1 == rig.hashes
+
+
+def test_a_guess_for_one_unknown_user_does_not_speed_up_that_for_another(rig):
+    rig.guess(1, "nobody")
+    rig.guess(1, "nobody else")
+    assert 2 == rig.hashes
+
+
+def test_a_login_renews_an_old_hash_once_the_cluster_has_format_5(rig):
+    rig.log_in("here", "anna", "right")
+    assert 0 == rig.proposals
+    rig.state.format = FORMAT_5
+    assert [(True, 0)] * 3 == [rig.log_in("here", "anna", "right") for _ in range(3)]
+    assert passwords.DEFAULT_COST == passwords.cost_of(rig.state.accounts.user("anna").secret)
+    assert (1, 2) == (rig.proposals, rig.hashes)
+
+
+def test_a_failed_renewal_does_not_fail_the_login_and_is_repeated_much_later(rig):
+    rig.state.format, rig.has_majority = FORMAT_5, False
+    assert [(True, 0)] * 3 == [rig.log_in("here", "anna", "right") for _ in range(3)]
+    assert 1 == rig.proposals
+    rig.clock.advance(RENEWAL_RETRY_MS)
+    rig.log_in("here", "anna", "right")
+    assert 2 == rig.proposals

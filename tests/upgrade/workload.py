@@ -122,6 +122,12 @@ def from_format_5(session, turn):
         session.insert_rows([(device, time, ["v"], [[1, "text", 0.5][turn % 3]]) for device in devices])
 
 
+def accounts_of_format_5(session, turn):
+    """A user whose salt is no longer its identity, and the privilege that format 5 adds."""
+    session.execute(f"ALTER USER user{turn} SET PASSWORD 'secret{turn}'")
+    session.execute(f"GRANT BACKUP ON root.** TO USER user{turn}")
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     with Session(address) as session:
@@ -135,3 +141,4 @@ if __name__ == "__main__":
                 from_format_4(session, turn)
             if number >= 5:
                 from_format_5(session, turn)
+                accounts_of_format_5(session, turn)

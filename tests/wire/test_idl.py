@@ -126,7 +126,7 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
     for name, mirrored in (("MetaExtension", "TSMetaService"), ("DataExtension", "TSDataService")):
         service = described_service(getattr(EXTENSION, name))
         assert mirrored == service["extends"]
-        added = shared | (queries if name == "DataExtension" else {"setReplicas"})
+        added = shared | (queries if name == "DataExtension" else {"setReplicas", "resetPassword"})
         assert added == set(service["methods"])
         assert added | set(SERVICES[mirrored].methods) == set(SERVICES[name].methods)
         described_methods[name] = {method: service["methods"][method] for method in shared}
@@ -135,9 +135,16 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
 
 def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() -> None:
     for_backups = {"backupCatalog", "backupOffer", "backupRead", "backupStep", "restorePlans"}
-    assert {"report", "health", "query", "insertBlocks", "tagKeys", "claimTagKeys", *for_backups} == set(
-        described_service(EXTENSION.ClientExtension)["methods"]
-    )
+    assert {
+        "report",
+        "health",
+        "hasDefaultPassword",
+        "query",
+        "insertBlocks",
+        "tagKeys",
+        "claimTagKeys",
+        *for_backups,
+    } == set(described_service(EXTENSION.ClientExtension)["methods"])
 
 
 def test_a_header_is_the_only_argument_that_may_be_absent() -> None:

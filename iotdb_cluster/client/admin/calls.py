@@ -1,5 +1,6 @@
 """The calls of operators and tools to the meta port of a node."""
 
+from collections.abc import Sequence
 from contextlib import closing
 from time import perf_counter
 from typing import Any
@@ -76,6 +77,10 @@ class MetaClient(NodeClient):
         """Change how many members each data group should have. Asking again is safe."""
         self.ask("setReplicas", count)
 
+    def reset_password(self, password: str) -> str:
+        """Give the main account a new password. Returns the name of that account."""
+        return str(self.ask("resetPassword", password))
+
 
 def ask_health(address: Address, *, confirm: bool, timeout_ms: int = 3_000) -> Report:
     """The report of the node at this client port. Needs no login; raises `RequestError`.
@@ -84,6 +89,27 @@ def ask_health(address: Address, *, confirm: bool, timeout_ms: int = 3_000) -> R
     """
     with ThriftClient(address, CLIENT_SERVICE, connect_timeout_ms=timeout_ms, tls=tls_for(address)) as client:
         return Report.from_json(client.call("health", (confirm,), timeout_ms).json)
+
+
+def ask_has_default_password(addresses: Sequence[Address], *, timeout_ms: int = 5_000) -> bool:
+    """Whether `root` has the password `root`, by one of these client ports. Needs no login; raises `RequestError`.
+
+    Nodes before 0.4.0 do not tell. The result is true for them, so that the caller tries that password.
+    """
+
+    def connect(address: Address, left_ms: int) -> ThriftClient:
+        return ThriftClient(address, CLIENT_SERVICE, connect_timeout_ms=left_ms, tls=tls_for(address))
+
+    def attempt(client: ThriftClient, left_ms: int) -> bool:
+        try:
+            return bool(client.call("hasDefaultPassword", (), left_ms))
+        except RemoteError as error:
+            if error.type == ApplicationError.UNKNOWN_METHOD:
+                return True
+            raise
+
+    with closing(Failover(addresses, connect, timeout_ms)) as nodes:
+        return nodes.run(attempt, repeatable=True)
 
 
 def ask_quorum(address: Address, *, timeout_ms: int = 2_000) -> float | None:

@@ -16,6 +16,7 @@ let perMs = Number(sessionStorage.getItem("perMs") ?? 1);
 
 export const user = () => (account ? new TextDecoder().decode(Uint8Array.from(atob(account), (c) => c.charCodeAt(0))).split(":")[0] : null);
 export const checkLogin = () => request("GET", LOGIN);
+export const isLoginNeeded = async () => (await request("GET", "/api/login")).is_needed;
 
 export async function logIn(name, password) {
   const before = account;

@@ -1,7 +1,7 @@
 // The frame of the console: login, pages, theme.
 
 import { pageName } from "./address.js";
-import { checkLogin, logIn, logOut, user } from "./api.js";
+import { checkLogin, isLoginNeeded, logIn, logOut, user } from "./api.js";
 import { clusterPage, watchCluster } from "./cluster.js";
 import { dataPage } from "./data.js";
 import { h, icon, loading } from "./dom.js";
@@ -119,5 +119,8 @@ if (user()) {
   checkLogin().then(showFrame, (error) => (error.status === 401 ? showLogin() : showFrame()));
 } else {
   // A new installation still has the default password. Then the console opens without the login form.
-  logIn("root", "root").then(showFrame, (error) => showLogin(error.status === 401 ? "" : error.message));
+  // The console asks before it tries that password, because each wrong try would count as a failed login.
+  isLoginNeeded()
+    .then((isNeeded) => (isNeeded ? showLogin() : logIn("root", "root").then(showFrame)))
+    .catch((error) => showLogin(error.status === 401 ? "" : error.message));
 }

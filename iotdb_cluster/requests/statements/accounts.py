@@ -7,6 +7,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import RequestError, StatusCode, Unsupported
 from iotdb_cluster.metagroup.accounts import (
     ALL_PRIVILEGES,
+    BACKUP,
     CURRENT_PRIVILEGES,
     GRANT_OPTIONS,
     NAME_MIN_CHARACTERS,
@@ -19,7 +20,6 @@ from iotdb_cluster.metagroup.accounts import (
     covers,
 )
 from iotdb_cluster.metagroup.member import plan_of
-from iotdb_cluster.metagroup.passwords import hashed, newly_hashed
 from iotdb_cluster.query.answer import Answer, table_answer
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.sql import account_statements as account_sql
@@ -27,7 +27,9 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.passwords import hashed
 from iotdb_cluster.types.patterns import NodePattern
 from iotdb_cluster.types.schema import DataType
 
@@ -62,9 +64,9 @@ class AccountStatements:
             case account_sql.ListRoles():
                 return _column("LIST_ROLE", "role", [role.name for role in accounts.roles])
             case account_sql.ListPrivileges(account_sql.Grantee.USER, name, path):
+                user = self._user(accounts, name)
                 rows = [
                     ("" if holder is user else holder.name, line)
-                    for user in [self._user(accounts, name)]
                     for holder in accounts.holders(user)
                     for line in _granted(holder, path)
                 ]
@@ -88,9 +90,10 @@ class AccountStatements:
                 if name == self._node.context.settings.username:
                     all_there = (*CURRENT_PRIVILEGES, *GRANT_OPTIONS.values())
                     holder = Account(name, grants=tuple((EVERYWHERE, privilege) for privilege in all_there))
+                holders = accounts.holders(holder) if is_user else [holder]
                 rows = [
                     ("" if each is holder and is_user else each.name, *line)
-                    for each in (accounts.holders(holder) if is_user else [holder])
+                    for each in holders
                     for line in _current_lines(each)
                 ]
                 columns = [("Role", TEXT), ("Path", TEXT), ("Privileges", TEXT), ("GrantOption", DataType.BOOLEAN)]
@@ -105,9 +108,12 @@ class AccountStatements:
         is_user = statement.grantee is account_sql.Grantee.USER
         holder = self._user(accounts, statement.name) if is_user else _role(accounts, statement.name)
         held = {privilege for path, privilege in holder.grants if covers(statement.path, path)}
-        return replace(
-            statement, privileges=tuple(filter(held.__contains__, statement.privileges)) or statement.privileges
-        )
+        revoked = statement.privileges
+        if set(revoked) >= CURRENT_PRIVILEGES.keys():
+            # GRANT ALL does not grant BACKUP, but REVOKE ALL must leave nothing.
+            revoked = (*revoked, BACKUP)
+        narrowed = tuple(privilege for privilege in revoked if privilege in held)
+        return replace(statement, privileges=narrowed or statement.privileges)
 
     def _change(self, statement: sql.Statement) -> AccountChange:
         match statement:
@@ -130,6 +136,8 @@ class AccountStatements:
             case account_sql.DropRole(role):
                 return AccountChange(Change.DROP_ROLE, role)
             case account_sql.GrantPrivileges(grantee, name, privileges, path, with_option):
+                if BACKUP in privileges:
+                    self._check_backup_grant(statement)
                 if with_option:
                     privileges = (*privileges, *[GRANT_OPTIONS[privilege] for privilege in privileges])
                 is_user = self._check_grantee(grantee, name, path)
@@ -146,6 +154,13 @@ class AccountStatements:
                 self._check_limited(user)
                 return AccountChange(Change.REVOKE_ROLE, user, role)
         raise Unsupported(f"{type(statement).__name__} is not supported")
+
+    def _check_backup_grant(self, statement: account_sql.GrantPrivileges) -> None:
+        self._node.cluster.state.require(Feature.BACKUP_PRIVILEGE)
+        if statement.path not in (paths.ROOT, EVERYWHERE):
+            raise AccountRefused(f"a backup holds all databases: grant {BACKUP} on {EVERYWHERE}, not {statement.path}")
+        if statement.with_option:
+            raise AccountRefused(f"only the main account grants {BACKUP}: leave out WITH GRANT OPTION")
 
     def _check_grantee(self, grantee: account_sql.Grantee, name: str, path: str) -> bool:
         """True for a user; raises for a path that nothing can be granted on."""
@@ -169,7 +184,11 @@ class AccountStatements:
 
     def _secret(self, password: str, user: Account | None = None) -> str:
         _check_length(password, "a password")
-        return hashed(password, user.identity) if user else newly_hashed(password, self._node.context.draw)
+        format_number = self._node.cluster.state.format
+        if user is not None and not supports(format_number, Feature.HASH_PARAMETERS):
+            # Nodes of format 4 take the salt for the user's identity, so it must stay.
+            return hashed(password, user.identity)
+        return self._node.context.hasher.new_secret(password, format_number)
 
 
 def check_privileges(names: Sequence[str]) -> None:

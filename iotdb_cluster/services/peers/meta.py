@@ -1,10 +1,13 @@
 """`TSMetaService`: the calls of the meta port besides Raft (interface page CLUSTER)."""
 
 from iotdb_cluster.payloads.tables import encode_table, layout_of
+from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.node_changes import NodeChanges
+from iotdb_cluster.requests.statements.accounts import AccountStatements
 from iotdb_cluster.rpc.nodes import node_of, node_struct
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
+from iotdb_cluster.sql.account_statements import AlterUser
 from iotdb_cluster.types.identity import NodeId, host_of
 from iotdb_cluster.wire import structs
 
@@ -29,6 +32,16 @@ class MetaService(RaftService):
 
     async def set_replicas(self, count: int, caller: Caller) -> None:
         await self._changes.set_replicas(count, host_of(caller.name))
+
+    async def reset_password(self, password: str, caller: Caller) -> str:
+        """Give the main account a new password, as ALTER USER would. Returns the name of that account."""
+        node = self._node
+        user, deadline = node.context.settings.username, node.context.write_deadline()
+        with audited("ResetPassword", user, None, host_of(caller.name)):
+            node.cluster.ready_state()
+            await node.cluster.catch_up(deadline)
+            await AccountStatements(node).carry_out(AlterUser(user, password), deadline)
+        return user
 
     def query_node_status(self, caller: Caller) -> structs.TNodeStatus:
         return structs.TNodeStatus()

@@ -79,6 +79,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
             configuration=None if precision is Precision.MS else {"timestamp_precision": precision.value},
         )
 
+    async def has_default_password(self, connection: Caller) -> bool:
+        return await self._clients.has_default_password(connection)
+
     def get_properties(self, connection: Caller) -> structs.ServerProperties:
         return structs.ServerProperties(
             version=INTERFACE_VERSION,

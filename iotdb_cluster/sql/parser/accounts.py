@@ -12,6 +12,8 @@ _OF_SERVER = (
     "MANAGE_DATABASE", "MAINTAIN",
 )  # fmt: skip
 """Privileges that can only be granted on `root.**`."""
+_BACKUP = "BACKUP"
+"""Our own privilege, which ALL does not include. The executor checks its path."""
 _GROUPS = {"READ": ("READ_DATA", "READ_SCHEMA"), "WRITE": ("WRITE_DATA", "WRITE_SCHEMA")}
 
 
@@ -59,7 +61,7 @@ def _any_privilege(reader: Reader) -> str:
 
 
 def _privileges(reader: Reader, preposition: str, *, is_grant: bool) -> Statement:
-    names = reader.list_of(lambda reader: reader.expect_one_of("ALL", *_GROUPS, *_OF_SERIES, *_OF_SERVER))
+    names = reader.list_of(lambda reader: reader.expect_one_of("ALL", *_GROUPS, *_OF_SERIES, *_OF_SERVER, _BACKUP))
     reader.expect("ON")
     patterns = reader.patterns()
     reader.expect(preposition)

@@ -5,6 +5,8 @@ from dataclasses import replace
 import pytest
 from structlog.testing import capture_logs
 
+from iotdb_cluster.client import cluster_secrets
+from tests.backup.conftest import command
 from tests.nodes.asking import ask, do, request
 from tests.nodes.rig import ALONE, RunningNode, code, logged_in, new_nodes, one_node, running, wait_for
 
@@ -66,6 +68,23 @@ def test_the_setting_no_longer_counts_after_the_bootstrap(tmp_path):
     with capture_logs() as said, running([RunningNode(replace(node.settings, password="changed"))]):
         assert [200, 600] == [login(node, password) for password in ("initial", "changed")]
     assert 1 == [each["event"] for each in said].count("password_ignored")
+
+
+def test_whoever_has_the_cluster_secret_can_replace_a_lost_password(tmp_path, monkeypatch):
+    secret = "known to the operator"
+    with one_node(tmp_path, password="forgotten", cluster_secret=secret, open_cluster_ports="true") as node:
+        reset = ("reset-password", "--meta", "{}:{}".format(*node.meta_address))
+        monkeypatch.setattr(cluster_secrets, "_known", {})
+        assert 1 == command(*reset).status
+        assert 200 == login(node, "forgotten")
+        monkeypatch.setenv("IOTDB_CLUSTER_SECRET", secret)
+        with capture_logs() as logs:
+            done = command(*reset)
+        said, _, password = done.out.strip().rpartition(" ")
+        assert (0, "the password of root is now") == (done.status, said)
+        assert [200, 600] == [login(node, each) for each in (password, "forgotten")]
+    assert [("ResetPassword", "done")] == [(each["action"], each["outcome"]) for each in logs if "action" in each]
+    assert password not in str(logs)
 
 
 def test_nobody_else_changes_it(node, session):

@@ -4,8 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from iotdb_cluster.metagroup.passwords import matches_secret
 from iotdb_cluster.requests import clients, logins
+from iotdb_cluster.types.passwords import matches_secret
 from tests.nodes.rig import RPC, code, logged_in, said, stock, wait_for
 
 NO_SUCH_SESSION = 987_654_321
@@ -146,11 +146,11 @@ def test_only_a_few_passwords_are_checked_at_a_time(node, session, monkeypatch):
     execute("CREATE USER guessed 'secret'")
     running, most = [], []
 
-    def check(password, secret):
+    def check(password, *more):
         running.append(password)
         most.append(len(running))
         try:
-            return matches_secret(password, secret)
+            return matches_secret(password, *more)
         finally:
             running.pop()
 

@@ -24,6 +24,7 @@ from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.passwords import OLD_COST, Hasher
 from iotdb_cluster.wire.codec import Codec
 from tests.sim.cluster.calls import Caller, Endpoint
 from tests.sim.cluster.knobs import Knobs
@@ -150,6 +151,7 @@ class Process:
             runtime=WatchedRuntime(owner, journal),
             transport=self.transport,
             draw=owner.draws.randint,
+            hasher=Hasher(OLD_COST, lambda count: bytes(owner.draws.randint(0, 255) for _ in range(count))),
             submit=Background(owner).submit,
             removed=owner.was_removed,
             store_settings=StoreSettings(
