@@ -49,7 +49,7 @@ def test_make_targets_exist():
 @each_page
 def test_commands_and_their_options_exist(page):
     known = commands()
-    for name, rest in re.findall(r"(?m)(?:`|^ *|\$ |iotdb )iotdb-cluster ([a-z]+)([^`#|\n]*)", page.read_text()):
+    for name, rest in re.findall(r"(?m)(?:`|^ *|\$ |iotdb )iotdb-cluster ([a-z][a-z-]*)([^`#|\n]*)", page.read_text()):
         assert name in known, name
         options = {flag for each in known[name].params for flag in (*each.opts, *each.secondary_opts)}
         assert set(re.findall(r" (--?[a-zA-Z][\w-]*)", re.sub(r'".*?"', "", rest))) <= options | {"--help"}, rest
