@@ -147,9 +147,8 @@ class BackupService:
             if is_rules
             else decode_step(body)
         )
-        with audited(
-            type(step).__name__, getattr(step, "path", ""), session.user, session.login.address, _names_in(step)
-        ):
+        action, path = type(step).__name__, getattr(step, "path", "")
+        with audited(action, path, session.user, session.login.address, _names_in(step)):
             await self._enter(step, limit, self._admitted(session, restores=not isinstance(step, BackupMade)))
 
     async def _enter(self, step: BackupStep | RulesAdded, limit: int | None, deadline: Deadline) -> None:

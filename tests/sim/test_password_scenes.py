@@ -2,7 +2,7 @@
 
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.requests.logins import Logins
-from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT, Feature
 from iotdb_cluster.types.passwords import OLD_COST, cost_of, has_parameters, matches_secret, salt_of
 from tests.sim.cluster.moving_scene import MovingScene
 
@@ -56,6 +56,7 @@ def test_hashes_keep_their_old_form_until_the_upgrade_is_complete_and_users_keep
     new = accounts_of(scene)
     anna, bert = new.users
     assert has_parameters(anna.secret)
+    assert [Feature.HASH_PARAMETERS, Feature.BACKUP_PRIVILEGE] == new.features
     assert (STRONGER, STRONGER) == (cost_of(bert.secret), cost_of(new.main_secret))
     assert all(map(matches_secret, ("third", "first", "root"), (anna.secret, bert.secret, new.main_secret)))
     assert all(user.identity != salt_of(user.secret) for user in new.users)
