@@ -5,19 +5,17 @@ No function has a Python loop over rows or devices.
 
 from collections.abc import Iterator, Sequence
 from itertools import chain
-from operator import attrgetter
 
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.blocks import ENDS, Ends, Positions, counts_of, packed, present_of, text_buffers
+from iotdb_cluster.columns.blocks import ENDS, Ends, Positions, counts_of, packed, present_of, table_of, text_buffers
 from iotdb_cluster.columns.frames import ranges
 from iotdb_cluster.columns.texts import joined_parts
-from iotdb_cluster.types.block import Block, BlockColumn, Packed
+from iotdb_cluster.types.block import Block, BlockColumn, NumberColumns, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES
 
 _TIME_BYTES = 8
-_HEAD_OF = attrgetter("name", "data_type", "props")
 
 Selection = tuple[Block, Positions]
 """A new block, and for each of its rows the position that it had before."""
@@ -27,12 +25,12 @@ def chosen_rows(block: Block, rows: Positions) -> Block:
     """Select rows of a block by their ascending positions."""
     ends = np.searchsorted(rows, np.frombuffer(block.row_ends, ENDS)).astype(ENDS)
     (places,) = counts_of(ends).nonzero()
-    return _RowSource((block,)).block(_devices_at(block, places), ends[places], rows)
+    return _source_of((block,)).block(_devices_at(block, places), ends[places], rows)
 
 
 def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Selection]:
     """A block for each share. A share has the ascending positions of some devices."""
-    source, ends = _RowSource((block,)), np.frombuffer(block.row_ends, ENDS)
+    source, ends = _source_of((block,)), np.frombuffer(block.row_ends, ENDS)
     for places in shares:
         rows, own_ends = _rows_of_devices(ends, places)
         yield source.block(_devices_at(block, places), own_ends, rows), rows
@@ -40,7 +38,7 @@ def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Sel
 
 def kind_of(block: Block) -> object:
     """Blocks can be merged if this value is equal: they have the same columns and rules."""
-    return block.rules, tuple(map(_HEAD_OF, block.columns))
+    return block.rules, block.heads
 
 
 def merged_blocks(blocks: Sequence[Block]) -> Selection:
@@ -55,7 +53,7 @@ def merged_blocks(blocks: Sequence[Block]) -> Selection:
     # A device of several blocks comes several times in a row. The dictionary keeps its last end.
     end_by_device = dict(zip(map(names.__getitem__, order), ends.tolist(), strict=True))
     ends = np.fromiter(end_by_device.values(), ENDS, len(end_by_device))
-    return _RowSource(blocks).block(tuple(end_by_device), ends, rows), rows
+    return _source_of(blocks).block(tuple(end_by_device), ends, rows), rows
 
 
 def _devices_at(block: Block, places: Positions) -> tuple[str, ...]:
@@ -69,6 +67,25 @@ def _rows_of_devices(ends: Ends, places: Positions) -> tuple[Positions, Ends]:
         return places, np.arange(1, len(places) + 1, dtype=ENDS)
     counts = counts_of(ends)[places].astype(np.int64)
     return ranges(ends[places] - counts, counts), counts.cumsum(dtype=ENDS)
+
+
+def _source_of(blocks: Sequence[Block]) -> "_NumberSource | _RowSource":
+    numbers = [block.columns for block in blocks if type(block.columns) is NumberColumns]
+    return _NumberSource(blocks, numbers) if len(numbers) == len(blocks) else _RowSource(blocks)
+
+
+class _NumberSource:
+    """Like `_RowSource`, for blocks of `NumberColumns`."""
+
+    def __init__(self, blocks: Sequence[Block], columns: Sequence[NumberColumns]) -> None:
+        self._rules, self._heads = blocks[0].rules, columns[0].heads
+        self._times = np.frombuffer(b"".join([block.times for block in blocks]), np.int64)
+        tables = list(map(table_of, columns))
+        self._table = tables[0] if len(tables) == 1 else np.concatenate(tables, axis=1)
+
+    def block(self, devices: tuple[str, ...], ends: Ends, rows: Positions) -> Block:
+        columns = NumberColumns(self._heads, packed(self._table.take(rows, axis=1).reshape(-1)))
+        return Block(devices, packed(ends), packed(self._times[rows]), columns, self._rules)
 
 
 class _RowSource:

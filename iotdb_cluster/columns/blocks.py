@@ -7,15 +7,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import pairwise
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.frames import COLUMN_BYTES, Column, Mask
 from iotdb_cluster.columns.sparse import SparseColumns, cells_of, is_sparse
 from iotdb_cluster.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
-from iotdb_cluster.types.block import Block, BlockColumn, Packed
+from iotdb_cluster.types.block import Block, BlockColumn, NumberColumns, Packed
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
@@ -33,6 +33,43 @@ _BLOCK_BYTES = 1000
 _LAYOUT_OF = attrgetter("dtype", "strides")
 _JOINED_AT_ONCE = 1 << 20
 """Copying so many values keeps other threads waiting for a few milliseconds."""
+
+KEY_OF_HEAD = itemgetter(0, 1)
+
+
+class NumberArrays(Mapping[ColumnKey, Column]):
+    """The arrays of `NumberColumns`. The first reader makes them, so applying an entry needs no work for a column."""
+
+    def __init__(self, source: NumberColumns) -> None:
+        self.source = source
+
+    @property
+    def size_bytes(self) -> int:
+        """This counts the arrays from the start, because memory is not counted again after a read."""
+        return COLUMN_BYTES * len(self.source.heads) + len(self.source.values)
+
+    @cached_property
+    def arrays(self) -> Mapping[ColumnKey, Column]:
+        return _typed_columns(self, table_of(self.source))
+
+    def __getitem__(self, key: ColumnKey) -> Column:
+        return self.arrays[key]
+
+    def __iter__(self) -> Iterator[ColumnKey]:
+        return map(KEY_OF_HEAD, self.source.heads)
+
+    def __len__(self) -> int:
+        return len(self.source.heads)
+
+
+def table_of(columns: NumberColumns) -> NDArray[np.int64]:
+    """The bits of all values, without a copy. The shape is (columns, rows)."""
+    return np.frombuffer(columns.values, np.int64).reshape(len(columns.heads), -1)
+
+
+def _typed_columns(keys: Iterable[ColumnKey], table: NDArray[np.int64]) -> dict[ColumnKey, Column]:
+    by_type = {DataType.INT64: table, DataType.DOUBLE: table.view(np.float64)}
+    return {key: Column(by_type[key[1]][at]) for at, key in enumerate(keys)}
 
 
 @value
@@ -54,6 +91,8 @@ class DeviceRows:
     @property
     def points(self) -> int:
         """The number of values."""
+        if type(self.columns) is NumberArrays:
+            return len(self.columns.source.values) // 8
         if isinstance(self.columns, SparseColumns):
             return self.columns.points
         masks = [column.valid for column in self.columns.values() if column.valid is not None]
@@ -62,7 +101,10 @@ class DeviceRows:
     @property
     def size_bytes(self) -> int:
         own = self.columns
-        values = own.size_bytes if isinstance(own, SparseColumns) else sum([each.size_bytes for each in own.values()])
+        if isinstance(own, (NumberArrays, SparseColumns)):
+            values = own.size_bytes
+        else:
+            values = sum([each.size_bytes for each in own.values()])
         return _BLOCK_BYTES + 8 * len(self) + values
 
     @property
@@ -135,6 +177,11 @@ def rows_by_device(ends: Ends, rows: Positions) -> Iterator[tuple[int, Positions
 
 def rows_of(block: Block) -> DeviceRows:
     """Convert a block whose columns all have a type. The arrays share its memory, except for TEXT and BOOLEAN."""
+    columns = NumberArrays(block.columns) if type(block.columns) is NumberColumns else _arrays_of(block)
+    return DeviceRows(block.devices, np.frombuffer(block.row_ends, ENDS), np.frombuffer(block.times, TIME), columns)
+
+
+def _arrays_of(block: Block) -> dict[ColumnKey, Column]:
     rows = block.rows
     columns: dict[ColumnKey, Column] = {}
     for column in block.columns:
@@ -147,7 +194,7 @@ def rows_of(block: Block) -> DeviceRows:
         else:
             values = np.frombuffer(column.values, np.uint8) == 1
         columns[column.name, data_type] = Column(values, None if column.present is None else present_of(column, rows))
-    return DeviceRows(block.devices, np.frombuffer(block.row_ends, ENDS), np.frombuffer(block.times, TIME), columns)
+    return columns
 
 
 def block_of(
@@ -204,7 +251,7 @@ def present_of(column: BlockColumn, rows: int) -> Mask | None:
 def joined(parts: Sequence[DeviceRows]) -> DeviceRows:
     """Merge parts into rows sorted by device and time. At equal times, the last value of each column counts."""
     order = MergedOrder(parts)
-    return order.rows(0, len(order)) if len(order) else DeviceRows((), np.empty(0, ENDS), np.empty(0, TIME), {})
+    return order.all_rows() if len(order) else DeviceRows((), np.empty(0, ENDS), np.empty(0, TIME), {})
 
 
 class MergedOrder:
@@ -262,6 +309,18 @@ class MergedOrder:
     def _part_of(self) -> NDArray[np.int32]:
         return np.repeat(np.arange(len(self._parts), dtype=np.int32), np.diff(self._starts))
 
+    def all_rows(self) -> DeviceRows:
+        """Like `rows` for all of them. Parts of equal `NumberArrays` are joined without a step for each column."""
+        sources = [part.columns.source for part in self._parts if type(part.columns) is NumberArrays]
+        if len(sources) < len(self._parts) or any(each.heads != sources[0].heads for each in sources):
+            return self.rows(0, len(self))
+        table = np.concatenate(list(map(table_of, sources)), axis=1)
+        if self._order is not None:
+            # These columns have no gaps, so the last row of a time replaces the others as a whole.
+            table = table.take(self._order if self._last is None else self._order[self._last], axis=1)
+        columns = _typed_columns(self._parts[0].columns, table)
+        return DeviceRows(self.devices, self.ends, self.times, {key: columns[key] for key in sorted(columns)})
+
     def rows(self, low: int, high: int, keys: Iterable[ColumnKey] | None = None) -> DeviceRows:
         """Rows `low` to `high`, at least one. With `keys`, other columns have no value and may be left out."""
         first, last = np.searchsorted(self.ends, (low, high - 1), "right").tolist()
@@ -301,6 +360,8 @@ class MergedOrder:
         pieces: list[_Piece] = []
         for at in np.flatnonzero(ends > begins).tolist():
             columns, start = self._parts[at].columns, self._starts[at]
+            if type(columns) is NumberArrays:
+                columns = columns.arrays  # Each column of each piece is looked up, which is fastest in a dictionary.
             low, high = int(begins[at] - start), int(ends[at] - start)
             is_cut = self.is_sparse or isinstance(columns, SparseColumns)
             pieces.append((_sliced(columns, low, high), 0, high - low) if is_cut else (columns, low, high))

@@ -10,7 +10,7 @@ from iotdb_cluster.columns.values import TIME, Times, Value, Values, python_valu
 
 Mask = NDArray[np.bool_]
 
-_COLUMN_BYTES = 300
+COLUMN_BYTES = 300
 _TEXT_BYTES = 90
 """A `bytes` object without its content, and the list slots that refer to it."""
 
@@ -56,7 +56,7 @@ class Column:
 
     @property
     def size_bytes(self) -> int:
-        size = _COLUMN_BYTES + self.values.nbytes + (0 if self.valid is None else len(self.valid))
+        size = COLUMN_BYTES + self.values.nbytes + (0 if self.valid is None else len(self.valid))
         if self.values.dtype.hasobject:
             size += sum(map(len, self.values)) + _TEXT_BYTES * len(self.values)
         return size

@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Sequence
+from itertools import repeat
 from typing import NamedTuple, cast
 
 import numpy as np
@@ -9,9 +10,10 @@ import numpy as np
 from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.columns.values import unpacked_column
 from iotdb_cluster.errors import MalformedInput, ValueRefused
-from iotdb_cluster.types.block import Block, BlockColumn, Packed
+from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, ColumnHead, NumberColumns, Packed
 from iotdb_cluster.types.plans import InsertPlan, TabletPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 _LENGTH = struct.Struct(">i")
 _NUMBERS = {data_type: np.dtype(f"u{width}") for data_type, width in WIDTH_BYTES.items()}
@@ -72,6 +74,17 @@ def block_values(column: Packed, data_type: DataType, rows: int) -> Packed:
     return memoryview(numbers)
 
 
+def number_block(
+    device: str, heads: tuple[ColumnHead, ...], times: Packed, columns: Sequence[Packed], rules: WriteRules
+) -> Block:
+    """Convert a tablet whose columns all hold `WIDE_NUMBERS` without gaps. All its bytes are swapped at once."""
+    numbers = bytearray().join((times, *columns))
+    np.frombuffer(numbers, np.uint64).byteswap(inplace=True)
+    view, rows = memoryview(numbers), len(times) // 8
+    values = NumberColumns(heads, view[len(times) :])
+    return Block((device,), rows.to_bytes(4, "little"), view[: len(times)], values, rules)
+
+
 def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
     """The device and measurements of a plan of 2020, in which any name may be null. Raises `ValueRefused`."""
     if not plan.device:
@@ -84,6 +97,9 @@ def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
 def block_of_tablet(plan: TabletPlan) -> Block:
     """Convert a tablet of 2020. If a measurement comes twice, its last column counts. Raises `ValueRefused`."""
     (device, names), rows = names_of(plan), plan.rows
+    if WIDE_NUMBERS.issuperset(plan.data_types) and len(set(names)) == len(names):
+        heads = tuple(zip(names, plan.data_types, repeat(())))
+        return number_block(device, heads, plan.times, plan.columns, V2020_WRITES)
     columns: dict[str, BlockColumn] = {}
     for name, data_type, column in zip(names, plan.data_types, plan.columns, strict=True):
         if name in columns and columns[name].data_type is not data_type:

@@ -10,6 +10,7 @@ from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.generations import Named, named
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.plans import (
+    BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
     CreateSeriesPlan,
@@ -49,9 +50,10 @@ def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
     match plan:
         case InsertPlan() | TabletPlan():
             return (slots.owner(plan.device or "") or "",)
-        case BlockPlan() if plan.database == ROOT:
-            return [owner for owner, _, _ in database_runs(plan.block.devices, slots.owner) if owner]
-        case BlockPlan() | CreateSeriesPlan():
+        case BlockPlan() | BlockListPlan() if plan.database == ROOT:
+            runs = (run for block in plan.blocks for run in database_runs(block.devices, slots.owner))
+            return {owner for owner, _, _ in runs if owner}
+        case BlockPlan() | BlockListPlan() | CreateSeriesPlan():
             return (plan.database,)
         case DeletePlan() | DeleteTimeseriesPlan():
             return slots.databases_met(plan.path)

@@ -14,6 +14,7 @@ from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import ROOT, nodes_of
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import (
+    BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
     CreateSeriesPlan,
@@ -77,10 +78,11 @@ class HeldSlots:
             case InsertPlan() | TabletPlan():
                 if plan.device:
                     self._check_owner(plan.device, named)
-            case BlockPlan() if plan.database == ROOT:
-                for _, low, _ in database_runs(plan.block.devices, self.owner):
-                    self._check_owner(plan.block.devices[low], named)
-            case BlockPlan() | CreateSeriesPlan():
+            case BlockPlan() | BlockListPlan() if plan.database == ROOT:
+                for block in plan.blocks:
+                    for _, low, _ in database_runs(block.devices, self.owner):
+                        self._check_owner(block.devices[low], named)
+            case BlockPlan() | BlockListPlan() | CreateSeriesPlan():
                 self.check_database(plan.database, named)
             case SetStorageGroupPlan():
                 self.check_database(plan.path, named)

@@ -6,7 +6,7 @@ the log alone.
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import cast
+from typing import TypeVar, cast
 
 from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of
@@ -35,6 +35,7 @@ from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.plans import (
+    BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
     CreateSeriesPlan,
@@ -51,6 +52,8 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
     TakeChangesPlan,
 )
+
+_Blocks = TypeVar("_Blocks", BlockPlan, BlockListPlan)
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.INSERT: paths.check_device,
@@ -69,6 +72,7 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.EXPIRE_DEVICES: paths.check_database,
     PlanKind.TAKE_CHANGES: paths.check_database,
     PlanKind.BLOCK: paths.check_database,
+    PlanKind.BLOCK_LIST: paths.check_database,
 }
 
 
@@ -108,10 +112,17 @@ class Prepared:
     def encode(self, plan: Plan) -> bytes:
         return of_generations(self.generations, encode_plan(plan))
 
-    def in_own_bytes(self, plan: BlockPlan) -> tuple[BlockPlan, bytes]:
-        """Encode a block. The plan that comes with it refers to these bytes, so memory holds its values only once."""
+    def in_own_bytes(self, plan: _Blocks) -> tuple[_Blocks, bytes]:
+        """Encode blocks. The plan that comes with them refers to these bytes, so memory holds the values only once."""
         data = self.encode(plan)
-        return cast(BlockPlan, decode_plan(data, named_generations(data)[1])), data
+        return cast(_Blocks, decode_plan(data, named_generations(data)[1])), data
+
+    def check_undivided(self, data: bytes, feature: Feature) -> None:
+        """Ask the sender to divide a plan that the log cannot take: it lacks the format, or the plan is too large."""
+        # The slots come before the plan, and count towards the size of the entry.
+        size = len(in_slots(self.slots, b"")) + len(data)
+        if not supports(PLAN_FORMATS[self.plan_kind], feature) or size > self.entry_max_bytes:
+            raise must_be_divided()
 
     def add(self, plan: Plan, data: bytes | None = None) -> int:
         """Add a payload and return its position. Raise `RequestError` if it is too large.
@@ -192,6 +203,9 @@ class Planner:
                 if isinstance(plan, BlockPlan):
                     prepared.results.append(self._add_block(plan, data, prepared))
                     continue
+                if isinstance(plan, BlockListPlan):
+                    prepared.results.append(self._add_block_list(plan, data, prepared))
+                    continue
                 if isinstance(plan, TabletPlan):
                     prepared.results.append(self._add_tablet(plan, prepared))
                     continue
@@ -212,24 +226,46 @@ class Planner:
 
     def _add_block(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PlannedBlock:
         """Add a block after the entries that create its series."""
-        found = PreparedBlock(plan, False, (), None, ())
-        is_spanning = plan.database == paths.ROOT
-        if not self.has_series(plan):
-            if not is_spanning:
-                self._open_database(plan.database, prepared)
-            known = self.known_series(plan.block.devices)
-            with turn_of(data):
-                found = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
+        found = self._prepare_block(plan, data, prepared)
         if found.is_changed and found.plan is not None:
             # `found.plan` would keep the whole request in memory until the next flush.
             plan, data = prepared.in_own_bytes(found.plan)
-        has_format = supports(PLAN_FORMATS[prepared.plan_kind], Feature.MULTI_DATABASE_BLOCKS)
-        may_span = has_format and len(data) <= self.entry_max_bytes
-        if is_spanning and (found.creations or found.refusals or not may_span):
-            raise must_be_divided()
+        if plan.database == paths.ROOT:
+            if found.creations or found.refusals:
+                raise must_be_divided()
+            prepared.check_undivided(data, Feature.MULTI_DATABASE_BLOCKS)
         for creation in found.creations:
             prepared.add(creation)
         return PlannedBlock(None if found.plan is None else prepared.add(plan, data), found)
+
+    def _add_block_list(self, plan: BlockListPlan, data: bytes, prepared: Prepared) -> int:
+        """Add a list of blocks after the entries that create its series. It must be divided if a row is refused."""
+        blocks: list[Block] = []
+        creations: list[CreateSeriesPlan] = []
+        is_changed = False
+        for block in plan.blocks:
+            found = self._prepare_block(BlockPlan(plan.database, block), data, prepared)
+            if found.plan is None or found.refusals or (found.creations and plan.database == paths.ROOT):
+                raise must_be_divided()
+            blocks.append(found.plan.block)
+            creations += found.creations
+            is_changed |= found.is_changed
+        if is_changed:
+            plan, data = prepared.in_own_bytes(BlockListPlan(plan.database, tuple(blocks)))
+        prepared.check_undivided(data, Feature.BLOCK_LISTS)
+        for creation in creations:
+            prepared.add(creation)
+        return prepared.add(plan, data)
+
+    def _prepare_block(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PreparedBlock:
+        """Convert the values of a block and find its missing series. `data` is the plan in which it came."""
+        if self.has_series(plan):
+            return PreparedBlock(plan, False, (), None, ())
+        if plan.database != paths.ROOT:
+            self._open_database(plan.database, prepared)
+        known = self.known_series(plan.block.devices)
+        with turn_of(data):
+            return BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
 
     def _add_tablet(self, tablet: TabletPlan, prepared: Prepared) -> int:
         """Add a tablet of 2020 as a block.

@@ -28,7 +28,9 @@ CHECK_INTERVAL_MS = 1_000
 REPORT_VALID_MS = 3_000
 """How long a member counts as nearly full after its last report."""
 
-_INSERTS = frozenset(bytes((kind,)) for kind in (PlanKind.INSERT, PlanKind.BATCHINSERT, PlanKind.BLOCK))
+_INSERTS = frozenset(
+    bytes((kind,)) for kind in (PlanKind.INSERT, PlanKind.BATCHINSERT, PlanKind.BLOCK, PlanKind.BLOCK_LIST)
+)
 
 
 def _is_insert(entry: Entry) -> bool:

@@ -1,31 +1,35 @@
-"""The bytes of a block plan (interface page "Block").
+"""The bytes of blocks (docs/internals/wire/payloads.md, "Block").
 
-Most clients send the same devices and measurements in every interval. One part of the plan, the layout, contains them.
-So a repeated layout is found in a cache and need not be decoded again.
+One part of a block, the layout, names its devices and columns. Many clients repeat it in every interval, and nearly all
+repeat its columns. So each of the two is found in a cache, and need not be decoded again.
 """
 
 import struct
 from collections.abc import Sequence
-from itertools import pairwise
+from operator import lt
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.payloads.reader import PayloadReader, i32, text
-from iotdb_cluster.types.block import Block, BlockColumn, Packed, are_inside
+from iotdb_cluster.payloads.reader import PayloadReader, blob, i32, text
+from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, ColumnHead, NumberColumns, Packed, are_inside
 from iotdb_cluster.types.bounded_cache import BoundedCache
-from iotdb_cluster.types.plans import BlockPlan, PlanKind
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, PlanKind
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, EXACT_TEXT_WRITES, V2020_WRITES, WriteRules
 
 _WHAT = "block"
-_KIND = PlanKind.BLOCK.to_bytes()
+_BLOCK = PlanKind.BLOCK.to_bytes()
+_BLOCK_LIST = PlanKind.BLOCK_LIST.to_bytes()
 _UNTYPED = 255
 _RULES = (V2020_WRITES, CURRENT_WRITES, EXACT_TEXT_WRITES)
 _ENDS = np.dtype("<i4")
 _AFTER_NAME = struct.Struct(">B?i")
 """The head of a column goes on with its type, whether it has `present` bits, and the number of properties."""
+_COUNTS = struct.Struct(">ii")
+"""A layout begins with the numbers of rows and of devices."""
+_LEAST_BLOCK_BYTES = 32
 _ALIGNMENT = 8
 """Numbers are read in place. That is fastest if their offset is a multiple of their width."""
 
@@ -33,6 +37,13 @@ _KEPT_BYTES = 16 * 1024 * 1024
 """The memory of all cached layouts. It holds 150 layouts of 1,000 devices, or 6,000 of one device with 10 columns."""
 _KEPT_LAYOUT_BYTES = 256 * 1024
 """Larger layouts are not cached."""
+_KEPT_HEADS_BYTES = 8 * 1024 * 1024
+"""The memory of the cached heads of columns, in each direction. It holds about 3,000 lists of 10 columns."""
+_OBJECT_BYTES = 64
+"""About what a small object takes in a cache, without its characters."""
+
+_ONE_ROW_EACH = np.arange(1, 16_385, dtype=_ENDS).tobytes()
+"""The row ends of a block with one row for each device begin like this."""
 
 
 class _ColumnHead(NamedTuple):
@@ -45,45 +56,97 @@ class _ColumnHead(NamedTuple):
     """The bytes of each value; None for texts."""
 
 
+class _Heads(NamedTuple):
+    """The end of a layout, which does not depend on the devices."""
+
+    columns: tuple[_ColumnHead, ...]
+    rules: WriteRules
+    numbers: tuple[ColumnHead, ...] | None
+    """The heads of `NumberColumns`, or None if some columns have gaps or other types."""
+    size_bytes: int
+
+
 class _Layout(NamedTuple):
     """The parts of a block that often repeat: devices, the rows of each, and columns."""
 
     rows: int
     devices: tuple[str, ...]
     row_ends: bytes
-    columns: tuple[_ColumnHead, ...]
-    rules: WriteRules
+    heads: _Heads
+
+
+_LAYOUTS: BoundedCache[bytes, _Layout] = BoundedCache(_KEPT_BYTES)
+_DECODED_HEADS: BoundedCache[bytes, _Heads] = BoundedCache(_KEPT_HEADS_BYTES)
+_ENCODED_HEADS: BoundedCache[object, bytes] = BoundedCache(_KEPT_HEADS_BYTES)
 
 
 def encode_block(plan: BlockPlan) -> bytes:
     """Encode a block plan for `planBytes` and for a log entry."""
-    block = plan.block
-    layout = _encode_layout(block)
-    parts: list[Packed] = [_KIND, text(plan.database), i32(len(layout)), layout]
-    size = sum(map(len, parts))
-    values = [block.times]
-    for column in block.columns:
-        values.append(column.values)
-        if column.present is not None:
-            values.append(column.present)
-    for each in values:
-        if padding := -size % _ALIGNMENT:
-            parts.append(bytes(padding))
-        parts.append(each)
-        size += padding + len(each)
+    return _encode_blocks(_BLOCK + text(plan.database), (plan.block,))
+
+
+def encode_block_list(plan: BlockListPlan) -> bytes:
+    return _encode_blocks(_BLOCK_LIST + text(plan.database) + i32(len(plan.blocks)), plan.blocks)
+
+
+def _encode_blocks(head: bytes, blocks: Sequence[Block]) -> bytes:
+    parts: list[Packed] = [head]
+    size = len(head)
+    for block in blocks:
+        layout = blob(_encode_layout(block))
+        parts.append(layout)
+        size += len(layout)
+        for each in _arrays_of(block):
+            if padding := -size % _ALIGNMENT:
+                parts.append(bytes(padding))
+            parts.append(each)
+            size += padding + len(each)
     return b"".join(parts)
+
+
+def _arrays_of(block: Block) -> list[Packed]:
+    """The parts of a block after its layout. Each is aligned."""
+    if type(block.columns) is NumberColumns:
+        return [block.times, block.columns.values]
+    arrays = [block.times]
+    for column in block.columns:
+        arrays.append(column.values)
+        if column.present is not None:
+            arrays.append(column.present)
+    return arrays
 
 
 def _encode_layout(block: Block) -> bytes:
-    parts: list[Packed] = [i32(block.rows), i32(len(block.devices)), block.row_ends, text("\n".join(block.devices))]
-    parts.append(i32(len(block.columns)))
-    for column in block.columns:
-        name, kind = column.name.encode(), _UNTYPED if column.data_type is None else column.data_type
-        parts += (len(name).to_bytes(4), name, _AFTER_NAME.pack(kind, column.present is not None, len(column.props)))
+    counts = _COUNTS.pack(block.rows, len(block.devices))
+    return b"".join((counts, block.row_ends, text("\n".join(block.devices)), _encoded_heads(block)))
+
+
+def _encoded_heads(block: Block) -> bytes:
+    """Encode the heads of the columns and the rules, or find them in the cache."""
+    if type(block.columns) is NumberColumns:
+        have_gaps = bytes(len(block.columns.heads))
+    else:
+        have_gaps = bytes([column.present is not None for column in block.columns])
+    key = block.rules, block.heads, have_gaps
+    found = _ENCODED_HEADS.get(key)
+    if found is not None:
+        return found
+    parts = [i32(len(block.columns))]
+    for column, has_gaps in zip(block.columns, have_gaps, strict=True):
+        kind = _UNTYPED if column.data_type is None else column.data_type
+        parts += (text(column.name), _AFTER_NAME.pack(kind, has_gaps, len(column.props)))
         for pair in column.props:
             parts += map(text, pair)
     parts.append(bytes((_RULES.index(block.rules),)))
-    return b"".join(parts)
+    found = b"".join(parts)
+    if len(found) <= _KEPT_LAYOUT_BYTES:
+        _ENCODED_HEADS.put(key, found, _size_in_cache(found, block.columns))
+    return found
+
+
+def _size_in_cache(encoded: bytes, columns: Sequence[BlockColumn | _ColumnHead]) -> int:
+    """A cache holds the names of columns both encoded and decoded."""
+    return 2 * len(encoded) + _OBJECT_BYTES * (4 + sum([4 + 3 * len(column.props) for column in columns]))
 
 
 def encode_positions(rows: Sequence[int]) -> bytes:
@@ -102,16 +165,33 @@ def decode_positions(data: bytes) -> list[int]:
 def read_block(reader: PayloadReader) -> BlockPlan:
     """Read a block plan after its kind; raises `MalformedInput`."""
     database = reader.text()
-    layout = _layout_of(reader.take(reader.i32()))
+    return BlockPlan(database, _read_block(reader, database))
+
+
+def read_block_list(reader: PayloadReader) -> BlockListPlan:
+    """Read a list of blocks after its kind; raises `MalformedInput`."""
+    database = reader.text()
+    blocks = reader.each(lambda: _read_block(reader, database), _LEAST_BLOCK_BYTES)
+    if not blocks:
+        raise MalformedInput("a list of blocks that is empty")
+    return BlockListPlan(database, blocks)
+
+
+def _read_block(reader: PayloadReader, database: str) -> Block:
+    layout = _layout_of(reader.blob())
     if not are_inside(layout.devices, database):
         raise MalformedInput(f"{_WHAT}: a device that does not lie in {database}")
     rows, data = layout.rows, memoryview(reader.data)
     begin = reader.at + -reader.at % _ALIGNMENT
     end = begin + 8 * rows
     times = data[begin:end]
+    if layout.heads.numbers:
+        reader.view(end - reader.at)
+        numbers = NumberColumns(layout.heads.numbers, reader.view(8 * rows * len(layout.heads.numbers)))
+        return Block(layout.devices, layout.row_ends, times, numbers, layout.heads.rules)
     columns: list[BlockColumn] = []
     # A slice beyond the end is only too short. So one check after the last column is enough.
-    for name, data_type, has_present, props, width in layout.columns:
+    for name, data_type, has_present, props, width in layout.heads.columns:
         begin = end + -end % _ALIGNMENT
         end = _end_of_texts(data, begin, name, rows) if width is None else begin + width * rows
         values, present = data[begin:end], None
@@ -121,8 +201,7 @@ def read_block(reader: PayloadReader) -> BlockPlan:
             present = data[begin:end]
         columns.append(BlockColumn(name, data_type, values, present, props))
     reader.view(end - reader.at)
-    block = Block(layout.devices, layout.row_ends, times, tuple(columns), layout.rules)
-    return BlockPlan(database, block)
+    return Block(layout.devices, layout.row_ends, times, tuple(columns), layout.heads.rules)
 
 
 def _end_of_texts(data: memoryview, begin: int, name: str, rows: int) -> int:
@@ -136,19 +215,15 @@ def _end_of_texts(data: memoryview, begin: int, name: str, rows: int) -> int:
     return end + int(ends[-1])
 
 
-_KEPT: BoundedCache[bytes, _Layout] = BoundedCache(_KEPT_BYTES)
-
-
 def _layout_of(data: bytes) -> _Layout:
     """Decode a layout, or find it in the cache."""
     if len(data) > _KEPT_LAYOUT_BYTES:
         return _decode_layout(data)
-    layout = _KEPT.get(data)
+    layout = _LAYOUTS.get(data)
     if layout is None:
         layout = _decode_layout(data)
-        # The cache holds the names encoded and decoded. Each object takes about 64 bytes more.
-        objects = 6 + len(layout.devices) + sum([3 + 3 * len(column.props) for column in layout.columns])
-        _KEPT.put(data, layout, 2 * len(data) + 64 * objects)
+        # The columns count, too: a layout keeps them in memory after their own cache has forgotten them.
+        _LAYOUTS.put(data, layout, 2 * len(data) + _OBJECT_BYTES * (6 + len(layout.devices)) + layout.heads.size_bytes)
     return layout
 
 
@@ -157,19 +232,31 @@ def _decode_layout(data: bytes) -> _Layout:
     rows, count = reader.i32(), reader.i32()
     row_ends = reader.take(4 * count)
     devices = tuple(reader.text().split("\n"))
-    if len(devices) != count or any(a >= b for a, b in pairwise(devices)):
+    if len(devices) != count or not all(map(lt, devices, devices[1:])):
         raise MalformedInput(f"{_WHAT}: {len(devices)} devices, {count} are expected, sorted and each once")
-    ends = np.frombuffer(row_ends, _ENDS)
-    if not 0 < ends[0] <= ends[-1] == rows or (ends[1:] <= ends[:-1]).any():
-        raise MalformedInput(f"{_WHAT}: the rows of the devices do not add up to {rows}")
-    columns = tuple(_read_head(reader) for _ in range(reader.count(10)))
+    if rows != count or not _ONE_ROW_EACH.startswith(row_ends):
+        ends = np.frombuffer(row_ends, _ENDS)
+        if not 0 < ends[0] <= ends[-1] == rows or (ends[1:] <= ends[:-1]).any():
+            raise MalformedInput(f"{_WHAT}: the rows of the devices do not add up to {rows}")
+    encoded_heads = reader.rest()
+    return _Layout(rows, devices, row_ends, _DECODED_HEADS.get(encoded_heads) or _decode_heads(encoded_heads))
+
+
+def _decode_heads(data: bytes) -> _Heads:
+    reader = PayloadReader(data, _WHAT)
+    columns = reader.each(lambda: _read_head(reader), 10)
     number = reader.u8()
     if number >= len(_RULES) or not (_RULES[number].rounds_texts or all(each.data_type is None for each in columns)):
         raise MalformedInput(f"{_WHAT}: the rules {number} do not exist for these columns")
     reader.expect_end()
     if not columns or len({(column.name, column.data_type) for column in columns}) < len(columns):
         raise MalformedInput(f"{_WHAT}: no columns, or the same one twice")
-    return _Layout(rows, devices, row_ends, columns, _RULES[number])
+    are_numbers = all(each.data_type in WIDE_NUMBERS and not each.has_present for each in columns)
+    numbers = tuple([(each.name, each.data_type, each.props) for each in columns]) if are_numbers else None
+    heads = _Heads(columns, _RULES[number], numbers, _size_in_cache(data, columns))
+    if len(data) <= _KEPT_LAYOUT_BYTES:
+        _DECODED_HEADS.put(data, heads, heads.size_bytes)
+    return heads
 
 
 def _read_head(reader: PayloadReader) -> _ColumnHead:

@@ -6,12 +6,13 @@ from dataclasses import replace
 
 from iotdb_cluster.columns.tablets import split_columns
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.payloads.blocks import encode_block, read_block
+from iotdb_cluster.payloads.blocks import encode_block, encode_block_list, read_block, read_block_list
 from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, nullable_text, text
 from iotdb_cluster.types.paths import stored_node, stored_path
 from iotdb_cluster.types.plans import (
     LEAST_TIME,
+    BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
     CreateSeriesPlan,
@@ -43,6 +44,8 @@ def encode_plan(plan: Plan) -> bytes:
             return _encode_tablet(plan)
         case BlockPlan():
             return encode_block(plan)
+        case BlockListPlan():
+            return encode_block_list(plan)
         case CreateSeriesPlan():
             return _encode_create_series(plan)
         case DeletePlan():
@@ -116,7 +119,7 @@ def with_stored_names(plan: Plan, convert_path: Callable[[str], str]) -> Plan:
         measurements = tuple([None if name is None else stored_node(name) for name in plan.measurements])
         is_stored = (device, measurements) == (plan.device, plan.measurements)
         return plan if is_stored else replace(plan, device=device, measurements=measurements)
-    if isinstance(plan, BlockPlan | CreateSeriesPlan):
+    if isinstance(plan, BlockPlan | BlockListPlan | CreateSeriesPlan):
         return plan  # they never had other names
     path = convert_path(plan.path)
     return plan if path == plan.path else replace(plan, path=path)
@@ -241,6 +244,7 @@ _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.EXPIRE_DEVICES: lambda reader: ExpirePlan(reader.text(), reader.i64(), read_path_times(reader)),
     PlanKind.TAKE_CHANGES: lambda reader: TakeChangesPlan(reader.text(), reader.i64()),
     PlanKind.BLOCK: read_block,
+    PlanKind.BLOCK_LIST: read_block_list,
     PlanKind.CREATE_SERIES: _read_create_series,
     PlanKind.COPY_SERIES: lambda reader: replace(_read_create_series(reader), is_copy=True),
     PlanKind.DELETE_BETWEEN: _read_delete_between,

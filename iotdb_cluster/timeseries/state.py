@@ -1,14 +1,14 @@
 """The state of a data group in memory: schema, memory tables, files and deletions. Applies plans."""
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from threading import Lock
 from typing import assert_never
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import DeviceRows, joined, rows_of
+from iotdb_cluster.columns.blocks import KEY_OF_HEAD, DeviceRows, joined, rows_of
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.errors import (
     MetadataRefused,
@@ -49,6 +49,7 @@ from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.paths import ROOT, check_device, check_measurement, is_prefix, nodes_of, split_series
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.plans import (
+    BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
     CreateSeriesPlan,
@@ -125,8 +126,10 @@ class StoreState:
                 for owner in self._delete(plan, buckets):
                     owner.changes = owner.changes.after_change(Span(plan.first, plan.time, plan.path))
                 self.deletes += 1
-            case BlockPlan():
+            case BlockPlan() if plan.database != ROOT:
                 self._insert_block(plan)
+            case BlockPlan() | BlockListPlan():
+                self._insert_whole(plan.blocks)
             case CreateTimeseriesPlan():
                 group = self.schema.check_new_series(plan)
                 device, name = split_series(plan.path)
@@ -296,10 +299,11 @@ class StoreState:
         """
         if isinstance(plan, BlockPlan):
             block = plan.block
-            if None in [column.data_type for column in block.columns]:
-                return False
             layout = self._checked(block)
-            return not layout.missing or next(rows_without_series(self.schema, block, layout), None) is None
+            if not layout.missing:
+                return True
+            is_typed = None not in [column.data_type for column in block.columns]
+            return is_typed and not any(rows_without_series(self.schema, block, layout))
         device = self.schema.devices.get(plan.device or "")
         if device is None:
             return False
@@ -308,7 +312,7 @@ class StoreState:
         return is_cached or all(name in known for name in plan.measurements)
 
     def _checked(self, block: Block) -> CheckedLayout:
-        return self.schema.checked(block.devices, tuple([(each.name, each.data_type) for each in block.columns]))
+        return self.schema.checked(block.devices, tuple(map(KEY_OF_HEAD, block.heads)))
 
     def _group(self, path: str) -> Database:
         if path not in self.groups:
@@ -352,35 +356,60 @@ class StoreState:
 
     def _insert_block(self, plan: BlockPlan) -> None:
         """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
-        for column in plan.block.columns:
-            if column.data_type is None:
-                raise ValueRefused(f"{column.name}: texts that the leader did not convert")
-        rows, layout = rows_of(plan.block), self._checked(plan.block)
-        rows = DeviceRows(layout.devices, rows.ends, rows.times, rows.columns)
-        refusals = list(rows_without_series(self.schema, plan.block, layout))
-        if plan.database == ROOT:
-            if refusals or not all(map(self.schema.devices.__contains__, rows.devices)):
-                raise must_be_divided()
-            runs = database_runs(rows.devices, lambda device: self.schema.devices[device].database)
-            starts = [0, *rows.ends.tolist()]
-            parts = [(self.groups[path or ""], rows.slice(starts[low], starts[high])) for path, low, high in runs]
-            if any(_expired_rows(*part) for part in parts):
-                raise must_be_divided()
-        else:
-            group = self._group(plan.database)
-            if refusals := refusals + _expired_rows(group, rows):
-                keep = np.ones(len(rows), np.bool_)
-                keep[np.concatenate([positions for _, positions in refusals])] = False
-                rows = rows.where(keep)
-            parts = [(group, rows)] if len(rows) else []
-        for group, written in parts:
-            self.applied_points += written.points
-            if group.changes.is_recording:
-                group.changes = group.changes.after_rows(written.times)
-            with self.lock:
-                self.active_bytes += group.active.add(written, self.next_deletion - 1)
+        rows, layout = self._typed_rows(plan.block)
+        database = self._group(plan.database)
+        refusals = _expired_rows(database, rows)
+        if layout.missing:
+            refusals = [*rows_without_series(self.schema, plan.block, layout), *refusals]
+        if refusals:
+            keep = np.ones(len(rows), np.bool_)
+            keep[np.concatenate([positions for _, positions in refusals])] = False
+            rows = rows.where(keep)
+        if len(rows):
+            self._add_rows(database, rows)
         if refusals:
             raise RowsNotWritten([(error, positions.tolist()) for error, positions in refusals])
+
+    def _insert_whole(self, blocks: Sequence[Block]) -> None:
+        """Write blocks of any databases. If a row cannot be written, write none and raise `BlockMustBeSplit`."""
+        parts: list[tuple[Database, DeviceRows]] = []
+        for block in blocks:
+            rows, layout = self._typed_rows(block)
+            if layout.missing:
+                are_known = all(map(self.schema.devices.__contains__, rows.devices))
+                if not are_known or any(rows_without_series(self.schema, block, layout)):
+                    raise must_be_divided()
+            parts += self._by_database(rows)
+        if any(_expired_rows(database, rows) for database, rows in parts):
+            raise must_be_divided()
+        for database, rows in parts:
+            self._add_rows(database, rows)
+
+    def _typed_rows(self, block: Block) -> tuple[DeviceRows, CheckedLayout]:
+        """The rows of a block as memory holds them, and how they fit the schema."""
+        layout = self._checked(block)
+        if layout.missing:
+            for column in block.columns:
+                if column.data_type is None:
+                    raise ValueRefused(f"{column.name}: texts that the leader did not convert")
+        rows = rows_of(block)
+        return DeviceRows(layout.devices, rows.ends, rows.times, rows.columns), layout
+
+    def _by_database(self, rows: DeviceRows) -> list[tuple[Database, DeviceRows]]:
+        """Divide rows whose devices all exist."""
+        runs = list(database_runs(rows.devices, lambda device: self.schema.devices[device].database))
+        parts: list[tuple[Database, DeviceRows]] = []
+        for path, low, high in runs:
+            own = rows if len(runs) == 1 else rows.slice(rows.bounds(low)[0], rows.bounds(high - 1)[1])
+            parts.append((self.groups[path or ""], own))
+        return parts
+
+    def _add_rows(self, database: Database, rows: DeviceRows) -> None:
+        self.applied_points += rows.points
+        if database.changes.is_recording:
+            database.changes = database.changes.after_rows(rows.times)
+        with self.lock:
+            self.active_bytes += database.active.add(rows, self.next_deletion - 1)
 
     def _expire(self, plan: ExpirePlan) -> None:
         """Delete all points up to a time. Refuse new points of that age until another plan changes the time."""

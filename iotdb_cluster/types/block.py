@@ -2,15 +2,25 @@
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
+from operator import attrgetter
+from typing import overload
 
 from iotdb_cluster.errors import BlockMustBeSplit
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.old_wording import MUST_BE_DIVIDED
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 Packed = bytes | memoryview
 """Values without gaps. A view shares the received bytes."""
+
+ColumnHead = tuple[str, DataType | None, Properties]
+"""The name, type and properties of a column."""
+
+_HEAD_OF = attrgetter("name", "data_type", "props")
+
+WIDE_NUMBERS = frozenset({DataType.INT64, DataType.DOUBLE})
+"""The types whose values take 8 bytes, as times do."""
 
 
 @value
@@ -30,6 +40,51 @@ class BlockColumn:
     props: tuple[tuple[str, str], ...] = ()
 
 
+class NumberColumns(Sequence[BlockColumn]):
+    """Columns of `WIDE_NUMBERS` without gaps. `values` has one column after the other, as an entry has them.
+
+    Most blocks have only such columns, and code that knows this class needs no work for each of them.
+    To all other code, this is a sequence of columns like any other.
+    """
+
+    __slots__ = ("heads", "values")
+
+    def __init__(self, heads: tuple[ColumnHead, ...], values: Packed) -> None:
+        self.heads = heads
+        self.values = values
+
+    def __len__(self) -> int:
+        return len(self.heads)
+
+    def __iter__(self) -> Iterator[BlockColumn]:
+        values, size = memoryview(self.values), len(self.values) // len(self.heads)
+        for at, (name, data_type, props) in enumerate(self.heads):
+            yield BlockColumn(name, data_type, values[at * size : (at + 1) * size], None, props)
+
+    @overload
+    def __getitem__(self, at: int) -> BlockColumn: ...
+
+    @overload
+    def __getitem__(self, at: slice) -> Sequence[BlockColumn]: ...
+
+    def __getitem__(self, at: int | slice) -> BlockColumn | Sequence[BlockColumn]:
+        if isinstance(at, slice):
+            return tuple(self)[at]
+        name, data_type, props = self.heads[at]
+        size = len(self.values) // len(self.heads)
+        begin = at % len(self.heads) * size
+        return BlockColumn(name, data_type, memoryview(self.values)[begin : begin + size], None, props)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Sequence) and tuple(self) == tuple(other)
+
+    def __hash__(self) -> int:
+        return hash(tuple(self))
+
+    def __repr__(self) -> str:
+        return repr(tuple(self))
+
+
 @value
 class Block:
     """Rows of many devices. Each row has a time and a value in at least one column.
@@ -42,16 +97,27 @@ class Block:
     devices: tuple[str, ...]
     row_ends: Packed
     times: Packed
-    columns: tuple[BlockColumn, ...]
+    columns: Sequence[BlockColumn]
     rules: WriteRules = V2020_WRITES
 
     @property
     def rows(self) -> int:
         return len(self.times) // 8
 
+    @property
+    def value_bytes(self) -> int:
+        """The size of the values in all columns."""
+        columns = self.columns
+        return len(columns.values) if type(columns) is NumberColumns else sum([len(each.values) for each in columns])
+
+    @property
+    def heads(self) -> tuple[ColumnHead, ...]:
+        columns = self.columns
+        return columns.heads if type(columns) is NumberColumns else tuple(map(_HEAD_OF, columns))
+
 
 def must_be_divided() -> BlockMustBeSplit:
-    """The refusal of a block for several databases, which is written as a whole or not at all."""
+    """The refusal of a list of blocks, or of a block for several databases. Each is written whole or not at all."""
     return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by storage groups; it had no effect")
 
 

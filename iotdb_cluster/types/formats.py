@@ -57,6 +57,7 @@ class Feature(Enum):
 
     HASH_PARAMETERS = FORMAT_5, "password hashes with their parameters"
     BACKUP_PRIVILEGE = FORMAT_5, "grants of BACKUP"
+    BLOCK_LISTS = FORMAT_5, "entries with several blocks"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

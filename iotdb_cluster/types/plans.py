@@ -55,6 +55,8 @@ class PlanKind(IntEnum):
     """Data group, format 4. Like CREATE_SERIES, for the restore of a spread database."""
     OF_GENERATIONS = 84
     """Format 5. `3 bytes | i32 n | i64[n] generations | plan`: a plan for these generations of its databases."""
+    BLOCK_LIST = 85
+    """Data group, format 5. Several blocks, which are written whole or not at all."""
 
 
 @value
@@ -111,6 +113,21 @@ class BlockPlan:
 
     database: str
     block: Block
+
+    @property
+    def blocks(self) -> tuple[Block, ...]:
+        return (self.block,)
+
+
+@value
+class BlockListPlan:
+    """Blocks in their order, usually one for each kind of device. All rows are written, or none.
+
+    `root` stands for several databases.
+    """
+
+    database: str
+    blocks: tuple[Block, ...]
 
 
 @value
@@ -198,6 +215,7 @@ Plan = (
     | DeletePlan
     | TabletPlan
     | BlockPlan
+    | BlockListPlan
     | CreateSeriesPlan
     | SetStorageGroupPlan
     | CreateTimeseriesPlan

@@ -5,6 +5,7 @@ That holds because all values of a series are in one block of a call, in the ord
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -14,13 +15,14 @@ from iotdb_cluster.client.tables.blocks import BLOCK_BYTES, TableBlock
 from iotdb_cluster.columns.blocks import ENDS, Positions, packed, packed_texts
 from iotdb_cluster.columns.frames import last_of_equal
 from iotdb_cluster.columns.values import NATIVE, TIME
-from iotdb_cluster.types.block import Block, BlockColumn, Packed
+from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, NumberColumns, Packed
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Properties
 
 _SPARSE_CELLS = 4_096
 _SPARSE_FACTOR = 4
 """A block with gaps has at most so many cells, or so many for each value."""
 _TYPES = {dtype: data_type for data_type, dtype in NATIVE.items()}
+_TYPE_OF = attrgetter("data_type")
 
 
 class Field(NamedTuple):
@@ -124,7 +126,7 @@ def calls_of(rows: MixedRows, first: int = 0) -> Iterator[list[TableBlock]]:
     if not len(rows):
         return
     blocks = list(_BlockMaker(rows, first).blocks())
-    size = sum([len(column.values) for each in blocks for column in each.block.columns])
+    size = sum([each.block.value_bytes for each in blocks])
     if size <= BLOCK_BYTES or len(rows) == 1:
         yield blocks
         return
@@ -158,7 +160,13 @@ class _BlockMaker:
 
     def _full(self, members: Positions, shape: Shape) -> TableBlock:
         table = self._rows.numbers[self._rows.starts[members] + np.arange(len(shape))[:, None]]
-        columns = [self._column(field, numbers, None) for field, numbers in zip(shape, table, strict=True) if field]
+        columns: Sequence[BlockColumn]
+        fields = tuple(filter(None, shape))
+        if len(fields) == len(shape) and WIDE_NUMBERS.issuperset(map(_TYPE_OF, fields)):
+            columns = NumberColumns(fields, table.tobytes())
+        else:
+            pairs = zip(shape, table, strict=True)
+            columns = tuple([self._column(field, numbers, None) for field, numbers in pairs if field])
         return self._block(members, columns, len(members) * len(columns))
 
     def _with_gaps(self, members: Positions) -> Iterator[TableBlock]:
@@ -195,12 +203,12 @@ class _BlockMaker:
                 self._column(fields[number], table[at], None if valid[at].all() else valid[at])
                 for at, number in enumerate(used.tolist())
             ]
-            yield self._block(members[rows], columns, len(cells))
+            yield self._block(members[rows], tuple(columns), len(cells))
 
     def _column(self, field: Field, numbers: NDArray[np.int64], valid: NDArray[np.bool_] | None) -> BlockColumn:
         name, data_type, props = field
         values: Packed
-        if data_type is DataType.DOUBLE or data_type is DataType.INT64:
+        if data_type in WIDE_NUMBERS:
             values = numbers.tobytes()
         elif data_type is DataType.TEXT:
             texts = self._rows.texts
@@ -216,9 +224,13 @@ class _BlockMaker:
     def _block(self, members: Positions, columns: Sequence[BlockColumn], points: int) -> TableBlock:
         """`members` are sorted by device."""
         places = self._places[members]
-        ends = _ends(places)
-        devices = tuple(map(self._paths.__getitem__, places[ends - 1].tolist()))
-        block = Block(devices, ends.astype(ENDS).tobytes(), self._rows.times[members].tobytes(), tuple(columns))
+        if len(self._paths) == len(self._rows):
+            ends = np.arange(1, len(members) + 1)  # Each device has one row.
+        else:
+            ends = _ends(places)
+            places = places[ends - 1]
+        devices = tuple(map(self._paths.__getitem__, places.tolist()))
+        block = Block(devices, ends.astype(ENDS).tobytes(), self._rows.times[members].tobytes(), columns)
         return TableBlock(block, members + self._first, points)
 
 

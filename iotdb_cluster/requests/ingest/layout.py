@@ -14,12 +14,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.columns.block_rows import divided_by_device
-from iotdb_cluster.columns.blocks import ENDS, Ends, counts_of, packed
+from iotdb_cluster.columns.blocks import ENDS, KEY_OF_HEAD, Ends, counts_of, packed
+from iotdb_cluster.columns.frames import COLUMN_BYTES
 from iotdb_cluster.columns.texts import joined_parts
-from iotdb_cluster.columns.values import PACKED, TIME, Times, native
+from iotdb_cluster.columns.values import PACKED, TIME, Times, Values, native
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.types.block import Block, BlockColumn, Packed
+from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, NumberColumns, Packed
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
@@ -40,6 +42,9 @@ _SPLIT_CELLS = 4_096
 """The same for rows of similar devices, if most of their cells are empty."""
 
 _NO_VALUE = -1
+
+_KIND_LAYOUTS_BYTES = 8 * 1024 * 1024
+"""The memory of the cached layouts of lists of measurements. It holds about 2,500 lists of 10."""
 
 
 class RowColumn(NamedTuple):
@@ -125,6 +130,19 @@ class _BlockLayout:
     rows: Positions
     columns: Sequence[_ColumnLayout]
 
+    def filled_columns(self, data: NDArray[np.uint8], starts: Positions, lengths: Positions) -> Sequence[BlockColumn]:
+        """The columns with their values, as `RowLayout.filled` gets them."""
+        if all(each.data_type in WIDE_NUMBERS and not any(each.present) for each in self.columns):
+            heads = tuple(chain.from_iterable([each.columns for each in self.columns]))
+            return NumberColumns(heads, b"".join([_numbers(each, data, starts).tobytes() for each in self.columns]))
+        columns: list[BlockColumn] = []
+        for each in self.columns:
+            is_number = each.data_type in WIDTH_BYTES
+            values = map(packed, _numbers(each, data, starts)) if is_number else _texts(each, data, starts, lengths)
+            for column, own, present in zip(each.columns, values, each.present, strict=True):
+                columns.append(BlockColumn(column.name, column.data_type, own, present, column.props))
+        return tuple(columns)
+
 
 @dataclass(frozen=True, slots=True)
 class RowLayout:
@@ -143,14 +161,9 @@ class RowLayout:
         """The rows with these times and values: value i stands in `data` from `starts[i]` on."""
         blocks: list[PlacedBlock] = []
         for layout in self.blocks:
-            columns: list[BlockColumn] = []
-            for each in layout.columns:
-                is_number = each.data_type in WIDTH_BYTES
-                values = _numbers(each, data, starts) if is_number else _texts(each, data, starts, lengths)
-                for column, own, present in zip(each.columns, values, each.present, strict=True):
-                    columns.append(BlockColumn(column.name, column.data_type, own, present, column.props))
+            columns = layout.filled_columns(data, starts, lengths)
             packed_times = times[layout.rows].astype(TIME).tobytes()
-            block = Block(layout.devices, layout.row_ends, packed_times, tuple(columns), self.rules)
+            block = Block(layout.devices, layout.row_ends, packed_times, columns, self.rules)
             blocks.append(PlacedBlock(block, layout.rows))
         return RowBlocks(len(times), blocks, self.refusals)
 
@@ -220,14 +233,32 @@ def layout_of(
     rows = sorted(rows, key=devices.__getitem__)
     shares = [rows] if rows else []
     if len(kinds) > 1:
-        width = len({column[:2] for kind in columns for column in kind})
+        width = len(set(map(KEY_OF_HEAD, chain.from_iterable(columns))))
         if width * len(rows) > max(_SPARSE_CELLS, _SPARSE_FACTOR * int(counts[rows].sum())):
-            by_device = {device: list(own) for device, own in groupby(rows, devices.__getitem__)}
-            blocks = parts_by_block(by_device, [1] * len(devices), kind_of.tolist(), columns)
-            shares = [list(chain.from_iterable(parts.values())) for parts in blocks]
+            shares = _rows_by_block(devices, rows, kind_of.tolist(), columns)
     first_values = np.cumsum(counts) - counts
     found = [_block_layout(devices, each, first_values, kind_of, columns) for each in shares]
     return RowLayout(found, refusals, rules)
+
+
+def _rows_by_block(
+    devices: Sequence[str], rows: Sequence[int], kind_of: Sequence[int], kinds: Sequence[Sequence[RowColumn]]
+) -> list[list[int]]:
+    """Divide rows that are sorted by device, and would leave most cells of a common block empty."""
+    has_one_kind_each = len(set(zip(devices, kind_of, strict=True))) == len(set(devices))
+    if not has_one_kind_each:
+        by_device = {device: list(own) for device, own in groupby(rows, devices.__getitem__)}
+        blocks = parts_by_block(by_device, [1] * len(devices), kind_of, kinds)
+        return [list(chain.from_iterable(parts.values())) for parts in blocks]
+    # This is the usual case, and needs no loop over rows. Kinds with the same columns in another order share a block.
+    blocks_by_cells: dict[frozenset[_Cell], int] = {}
+    block_of_kind = [blocks_by_cells.setdefault(_cells_of(kind), len(blocks_by_cells)) for kind in kinds]
+    block_of_row = list(map(block_of_kind.__getitem__, kind_of)).__getitem__
+    return [list(own) for _, own in groupby(sorted(rows, key=block_of_row), block_of_row)]
+
+
+def _cells_of(kind: Sequence[RowColumn]) -> frozenset[_Cell]:
+    return frozenset(map(KEY_OF_HEAD, kind))
 
 
 def _checked_rows(names: Sequence[str], kinds: Sequence[RowKind]) -> tuple[list[str], list[int], Refusals]:
@@ -259,7 +290,7 @@ def parts_by_block(
     `by_device` has the parts of each device; part i has `heights[i]` rows of a kind. The parts of a device stay in
     their order, also from block to block.
     """
-    columns_of = [frozenset(column[:2] for column in kind) for kind in kinds]
+    columns_of = list(map(_cells_of, kinds))
 
     def is_sparse(parts: Parts, most_cells: int) -> bool:
         members = [part for own in parts.values() for part in own]
@@ -315,50 +346,92 @@ def _block_layout(
 ) -> _BlockLayout:
     """The layout of some rows, which are sorted by device."""
     rows = np.fromiter(members, np.int64, len(members))
-    names = [devices[row] for row in members]
+    names = list(map(devices.__getitem__, members))
     if len(set(names)) == len(names):
         ends = np.arange(1, len(names) + 1, dtype=ENDS)
     else:
-        last = {name: end for end, name in enumerate(names, 1)}
+        last = dict(zip(names, range(1, len(names) + 1), strict=True))
         names, ends = list(last), np.fromiter(last.values(), ENDS, len(last))
     own_kinds = kind_of[rows]
     used = list(dict.fromkeys(own_kinds.tolist())) if len(kinds) > 1 else [0]
+    if len(used) == 1:
+        columns = _columns_of_one_kind(kinds[used[0]], first_values[rows])
+    else:
+        numbers = np.zeros(len(kinds), np.intp)
+        numbers[used] = range(len(used))
+        columns = _columns_of_kinds([kinds[kind] for kind in used], numbers[own_kinds], first_values[rows])
+    return _BlockLayout(tuple(names), ends.tobytes(), rows, columns)
+
+
+class _TypeLayout(NamedTuple):
+    """The columns of one type in rows of some kinds."""
+
+    data_type: DataType | None
+    columns: Sequence[RowColumn]
+    """Sorted by name."""
+    offsets: Positions
+    """The position of each column among the values of each kind, or `_NO_VALUE`. The shape is (columns, kinds)."""
+
+
+def _by_type(kinds: Sequence[Sequence[RowColumn]]) -> list[_TypeLayout]:
     by_type: dict[DataType | None, dict[str, RowColumn]] = {}
-    for kind in used:
-        for column in kinds[kind]:
+    for kind in kinds:
+        for column in kind:
             by_type.setdefault(column.data_type, {}).setdefault(column.name, column)
-    found: list[_ColumnLayout] = []
+    found: list[_TypeLayout] = []
     for data_type, named in by_type.items():
         places = {name: place for place, name in enumerate(sorted(named))}
-        offsets = np.full((len(places), len(used)), _NO_VALUE)
-        for number, kind in enumerate(used):
-            # Of a measurement that a row names twice the last value counts.
-            own = {places[each.name]: at for at, each in enumerate(kinds[kind]) if each.data_type is data_type}
+        offsets = np.full((len(places), len(kinds)), _NO_VALUE)
+        for number, kind in enumerate(kinds):
+            # If a row names a measurement twice, the last value counts.
+            own = {places[each.name]: at for at, each in enumerate(kind) if each.data_type is data_type}
             offsets[list(own), number] = list(own.values())
-        present: list[bytes | None] = [None] * len(places)
-        if len(used) == 1:
-            values = offsets + first_values[rows]
-        else:
-            numbers = np.zeros(len(kinds), np.intp)
-            numbers[used] = range(len(used))
-            values = offsets[:, numbers[own_kinds]]
-            has_value = values != _NO_VALUE
-            bits = np.packbits(has_value, axis=1, bitorder="little")
-            present = [None if is_full else bits[at].tobytes() for at, is_full in enumerate(has_value.all(1).tolist())]
-            values = np.where(has_value, values + first_values[rows], _NO_VALUE)
-            if data_type in WIDTH_BYTES:
-                values = np.where(has_value, values, values.max(1, keepdims=True))
-        found.append(_ColumnLayout(data_type, [named[name] for name in places], values, present))
-    return _BlockLayout(tuple(names), ends.tobytes(), rows, found)
+        found.append(_TypeLayout(data_type, [named[name] for name in places], offsets))
+    return found
 
 
-def _numbers(layout: _ColumnLayout, data: NDArray[np.uint8], starts: Positions) -> Sequence[Packed]:
-    """The values of each column, which stand in `data` as on the wire."""
+_KIND_LAYOUTS: BoundedCache[tuple[RowColumn, ...], list[_TypeLayout]] = BoundedCache(_KIND_LAYOUTS_BYTES)
+
+
+def _columns_of_one_kind(kind: Sequence[RowColumn], first_values: Positions) -> list[_ColumnLayout]:
+    """`first_values` has the number of the first value of each row."""
+    key = tuple(kind)
+    types = _KIND_LAYOUTS.get(key)
+    if types is None:
+        types = _by_type([kind])
+        size = sum([COLUMN_BYTES + len(column.name) for column in kind])
+        if size <= _KIND_LAYOUTS_BYTES:
+            _KIND_LAYOUTS.put(key, types, size)
+    return [
+        _ColumnLayout(data_type, columns, offsets + first_values, [None] * len(columns))
+        for data_type, columns, offsets in types
+    ]
+
+
+def _columns_of_kinds(
+    kinds: Sequence[Sequence[RowColumn]], kind_of: Positions, first_values: Positions
+) -> list[_ColumnLayout]:
+    """Like `_columns_of_one_kind`, but the columns may have gaps."""
+    found: list[_ColumnLayout] = []
+    for data_type, columns, offsets in _by_type(kinds):
+        values = offsets[:, kind_of]
+        has_value = values != _NO_VALUE
+        bits = np.packbits(has_value, axis=1, bitorder="little")
+        present = [None if is_full else bits[at].tobytes() for at, is_full in enumerate(has_value.all(1).tolist())]
+        values = np.where(has_value, values + first_values, _NO_VALUE)
+        if data_type in WIDTH_BYTES:
+            values = np.where(has_value, values, values.max(1, keepdims=True))
+        found.append(_ColumnLayout(data_type, columns, values, present))
+    return found
+
+
+def _numbers(layout: _ColumnLayout, data: NDArray[np.uint8], starts: Positions) -> Values:
+    """The values, which stand in `data` as on the wire. The shape is (columns, rows)."""
     data_type = layout.data_type
     assert data_type is not None
     # A number may begin at any byte: this array has one for each.
     anywhere = np.ndarray((len(data) - WIDTH_BYTES[data_type] + 1,), PACKED[data_type], data, 0, (1,))
-    return [packed(column) for column in native(anywhere[starts.take(layout.values)], data_type)]
+    return native(anywhere[starts.take(layout.values)], data_type)
 
 
 def _texts(layout: _ColumnLayout, data: NDArray[np.uint8], starts: Positions, lengths: Positions) -> Sequence[Packed]:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
+from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
@@ -18,7 +19,7 @@ from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.generations import named
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.plans import BlockPlan
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan
 
 Places = Mapping[str, Sequence[int]]
 """For each database, the ascending positions of its devices in a block."""
@@ -37,7 +38,8 @@ class Part(NamedTuple):
 
     def plan(self, state: MetaState) -> bytes:
         path = self.databases[0] if len(self.databases) == 1 else ROOT
-        plan = BlockPlan(path, self.blocks[0].block)
+        blocks = tuple([each.block for each in self.blocks])
+        plan = BlockPlan(path, blocks[0]) if len(blocks) == 1 else BlockListPlan(path, blocks)
         generations = named(map(state.generations.living.get, self.databases))
         return in_slots(self.slots, of_generations(generations, encode_plan(plan)))
 
@@ -110,3 +112,20 @@ def _by_region(
     for number, region in enumerate(table.regions_of(database)):
         if number in numbers:
             yield region, positions[np.frombuffer(numbers, np.uint8) == number]
+
+
+def one_for_each_group(parts: Sequence[Part]) -> list[Part]:
+    """Combine the parts of each data group. Their blocks keep their order."""
+    combined: list[Part] = []
+    for group, own in by_group(parts).items():
+        databases = dict.fromkeys(chain.from_iterable([part.databases for part in own]))
+        slots = set[Slot]().union(*{tuple(part.slots) for part in own})
+        combined.append(Part(group, tuple(databases), sorted(slots), [each for part in own for each in part.blocks]))
+    return combined
+
+
+def by_group(parts: Sequence[Part]) -> dict[GroupId, list[Part]]:
+    found: dict[GroupId, list[Part]] = {}
+    for part in parts:
+        found.setdefault(part.group, []).append(part)
+    return found

@@ -20,7 +20,9 @@ from iotdb_cluster.requests.ingest.layout import (
     layout_of,
     stored_device,
 )
+from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, WIDTH_BYTES, DataType, LogicalType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
@@ -39,6 +41,12 @@ _VALUES_PER_STEP = 100
 """One step over all records takes as long as a loop over so many values."""
 
 _ONE_ROW = np.ones(1, ENDS).tobytes()
+
+_KINDS: BoundedCache[object, Sequence[RowColumn]] = BoundedCache(8 * MIB)
+"""Clients repeat the measurements and types of their records and tablets. The limit is in bytes."""
+_KIND_MAX_BYTES = MIB
+_COLUMN_BYTES = 250
+"""The memory of a cached column, without its name."""
 
 
 class RecordValues(NamedTuple):
@@ -172,6 +180,20 @@ def columns_of(measurements: Sequence[str], types: Sequence[int] | None, *, is_a
     """The columns of measurements with values of these types. None: the types could not be decoded."""
     if types is None:
         return MalformedInput(f"the bytes are not a type and a value for each of {len(measurements)} measurements")
+    key = tuple(measurements), tuple(types), is_aligned
+    columns = _KINDS.get(key)
+    if columns is not None:
+        return columns
+    kind = _new_columns(measurements, types, is_aligned=is_aligned)
+    size = sum([_COLUMN_BYTES + 2 * len(name) for name in measurements]) + _COLUMN_BYTES
+    if not isinstance(kind, RequestError) and size <= _KIND_MAX_BYTES:
+        _KINDS.put(key, kind, size)
+    return kind
+
+
+def _new_columns(measurements: Sequence[str], types: Sequence[int], *, is_aligned: bool) -> RowKind:
+    if unknown := set(types) - TYPES.keys():
+        return MalformedInput(f"unknown data type {min(unknown)}")
     names = stored_nodes(measurements)
     if len(set(names)) < len(names):
         return MalformedInput(f"the measurement {next(name for name in names if names.count(name) > 1)} comes twice")

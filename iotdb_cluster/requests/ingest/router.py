@@ -24,7 +24,7 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, share_devices
-from iotdb_cluster.requests.ingest.parts import Part, Places, parts_of
+from iotdb_cluster.requests.ingest.parts import Part, Places, by_group, one_for_each_group, parts_of
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, database_runs
@@ -144,7 +144,7 @@ class Router:
         if not isinstance(explained, RowsNotWritten):
             insert.refuse(part.blocks, explained)
             return
-        (placed,) = part.blocks
+        (placed,) = part.blocks  # A list of blocks is never written in part.
         for error, positions in explained.refusals:
             insert.refused |= dict.fromkeys(placed.rows[positions].tolist(), error)
 
@@ -190,15 +190,15 @@ class Router:
                 insert.refuse([each], refusal)
         # One table for all blocks. Otherwise a later row of a device could be accepted, but not an earlier one.
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
-        # A part for several databases is written whole or not at all. That fails in a new database, and is tried once.
-        may_span = (
-            insert.is_first_attempt
-            and state.databases is known_databases
-            and supports(state.format, Feature.MULTI_DATABASE_BLOCKS)
-            # If it is sent again, it must not overtake a later block of the same device.
-            and not share_devices(insert.unsent)
-        )
-        return [part for each, places in located for part in parts_of(each, places, table, may_span=may_span)]
+        # A part with several databases or blocks is written whole or not at all. So it gets only one attempt.
+        may_combine = insert.is_first_attempt and state.databases is known_databases
+        makes_lists = may_combine and len(located) > 1 and supports(state.format, Feature.BLOCK_LISTS)
+        may_span = may_combine and supports(state.format, Feature.MULTI_DATABASE_BLOCKS)
+        if may_span and not makes_lists:
+            # If such a part is sent again, it must not replace the rows of a later block.
+            may_span = not share_devices(insert.unsent)
+        parts = [part for each, places in located for part in parts_of(each, places, table, may_span=may_span)]
+        return one_for_each_group(parts) if makes_lists else parts
 
     async def _places(self, given: PlacedBlock, insert: _Insert) -> Places:
         """Find or create the databases of a block."""
@@ -230,17 +230,15 @@ class Router:
     async def _send(self, parts: Sequence[Part], deadline: Deadline) -> list[tuple[Part, Outcome]]:
         """Write to all groups at once. The parts of a group travel together, so that its log is synced once."""
         state = self._cluster.ready_state()
-        by_group: dict[GroupId, list[Part]] = {}
-        for part in parts:
-            by_group.setdefault(part.group, []).append(part)
+        parts_by_group = by_group(parts)
 
         async def send(group: GroupId, own: Sequence[Part]) -> list[tuple[Part, Outcome]]:
             plans = [part.plan(state) for part in own]
             try:
-                outcomes = await self._group_client.leader(group, plans, deadline, may_share=len(by_group) == 1)
+                outcomes = await self._group_client.leader(group, plans, deadline, may_share=len(parts_by_group) == 1)
             except RequestError as failure:
                 return [(part, failure) for part in own]
             return list(zip(own, outcomes, strict=True))
 
-        answers = await gather([send(group, own) for group, own in by_group.items()])
+        answers = await gather([send(group, own) for group, own in parts_by_group.items()])
         return [pair for answer in answers for pair in answer]

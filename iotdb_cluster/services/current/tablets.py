@@ -1,14 +1,13 @@
 """Converts tablets of current clients to blocks. A tablet has rows of one device, with their values by column."""
 
 from collections.abc import Sequence
-from functools import lru_cache
 
 import numpy as np
 
 from iotdb_cluster.columns.block_rows import chosen_rows
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of, joined_column, rows_of
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.tablets import Tablet, block_values, split_columns
+from iotdb_cluster.columns.tablets import Tablet, block_values, number_block, split_columns
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest.layout import (
     PlacedBlock,
@@ -19,14 +18,9 @@ from iotdb_cluster.requests.ingest.layout import (
     stored_device,
 )
 from iotdb_cluster.requests.ingest.records import TYPES, columns_of
-from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
-
-_KEPT_SHAPES = 64
-"""Clients repeat the measurements and types of their tablets."""
-_KEPT_SHAPE_CHARACTERS = 4_096
-"""Shapes with longer names in all are not cached."""
 
 
 def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBlocks:
@@ -57,8 +51,12 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, Sequence[RowColum
     device = stored_device(tablet.device)
     tablet.check_counts()
     rows, names, data = tablet.rows, tablet.measurements, tablet.values
-    is_small = sum(map(len, names)) <= _KEPT_SHAPE_CHARACTERS
-    kind, data_types = (_kept_shape if is_small else _shape)(tuple(names), tuple(tablet.types), is_aligned)
+    kind = columns_of(names, tablet.types, is_aligned=is_aligned)
+    if isinstance(kind, RequestError):
+        raise kind
+    data_types = [TYPES[each][0] for each in tablet.types]
+    if names and WIDE_NUMBERS.issuperset(data_types) and len(data) == 8 * rows * len(names):
+        return number_block(device, tuple(kind), tablet.times, (data,), CURRENT_WRITES), kind
     values, end = split_columns(data, 0, names, data_types, rows)
     bits = _present(names, rows, data[end:]) if end < len(data) else [None] * len(values)
     columns = [
@@ -70,20 +68,6 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, Sequence[RowColum
     if rows and None not in bits:
         block = chosen_rows(block, np.flatnonzero(rows_of(block).has_value()))
     return block, kind
-
-
-def _shape(
-    measurements: tuple[str, ...], types: tuple[int, ...], is_aligned: bool
-) -> tuple[Sequence[RowColumn], Sequence[DataType]]:
-    if unknown := set(types) - TYPES.keys():
-        raise MalformedInput(f"unknown data type {min(unknown)}")
-    columns = columns_of(measurements, types, is_aligned=is_aligned)
-    if isinstance(columns, RequestError):
-        raise columns
-    return columns, [TYPES[each][0] for each in types]
-
-
-_kept_shape = lru_cache(_KEPT_SHAPES)(_shape)
 
 
 def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes | None]:

@@ -4,6 +4,7 @@ A block is sorted by device, but not by time. A reader collects its points from 
 than joining the blocks would have, they are joined for all readers.
 """
 
+import struct
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -15,7 +16,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays
 from iotdb_cluster.columns.frames import Column, Points, selection_of_latest
 from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
 from iotdb_cluster.columns.values import (
@@ -264,9 +265,18 @@ class MemoryTable:
 
 
 def _single_row(rows: DeviceRows) -> Row:
+    if type(rows.columns) is NumberArrays:
+        shape = shape_of(tuple(rows.columns))
+        numbers = struct.unpack(_format_of(shape.keys), rows.columns.source.values)
+        return rows.devices[0], int(rows.times[0]), shape, numbers
     present = [(key, column) for key, column in rows.columns.items() if column.valid is None or column.valid[0]]
     values = tuple([python_value(native(column.values, key[1]), 0) for key, column in present])
     return rows.devices[0], int(rows.times[0]), shape_of(tuple([key for key, _ in present])), values
+
+
+def _format_of(keys: Sequence[ColumnKey]) -> str:
+    """The format of `struct` for a row of `NumberArrays`."""
+    return "<" + "".join(["d" if data_type is DataType.DOUBLE else "q" for _, data_type in keys])
 
 
 def arrays_of_rows(rows: Sequence[Row]) -> DeviceRows:

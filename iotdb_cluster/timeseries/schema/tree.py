@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from itertools import takewhile
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import NamedTuple
 from weakref import WeakValueDictionary, ref
 
@@ -33,6 +33,11 @@ _MAX_SHAPES = 64
 _LAYOUTS_MAX_BYTES = 16 << 20
 _MOST_SHARED = 64
 """Larger templates are not kept for other devices, because a device that grows series by series creates many."""
+
+_PATH_OF = attrgetter("path")
+_TEMPLATE_OF = attrgetter("template")
+_TYPES_OF = attrgetter("types")
+_NAME_OF = itemgetter(0)
 
 Measurements = tuple[str | None, ...]
 
@@ -260,6 +265,16 @@ class CheckedLayout(NamedTuple):
     """By the position of a column: True for each device without such a series. Only for columns with such devices."""
 
 
+def _have_all(devices: Iterable[Device], keys: ColumnKeys) -> bool:
+    """True if each device has a series of each name and type. The loops are over kinds, not over devices."""
+    all_types = list(map(_TYPES_OF, set(map(_TEMPLATE_OF, devices))))
+    for known in dict(zip(map(id, all_types), all_types, strict=True)).values():
+        for name, data_type in keys:
+            if name not in known or known[name].data_type is not data_type:
+                return False
+    return True
+
+
 class SchemaTree:
     """Databases, devices, series. Databases do not nest, and nothing is created below a series."""
 
@@ -284,18 +299,23 @@ class SchemaTree:
         found = layouts.get((devices, keys))
         if found is not None:
             return found
+        here = list(filter(None, map(self.devices.get, devices)))
+        if len(here) < len(devices):
+            # This is not kept, because the new devices are about to change the schema.
+            return CheckedLayout(devices, self._missing_series(devices, keys))
+        missing = {} if _have_all(here, keys) else self._missing_series(devices, keys)
+        size = 500 + sum(map(len, devices)) + (70 + len(missing)) * len(devices)
+        size += 250 * len(keys) + sum(map(len, map(_NAME_OF, keys)))
+        return layouts.put((devices, keys), CheckedLayout(tuple(map(_PATH_OF, here)), missing), size)
+
+    def _missing_series(self, devices: tuple[str, ...], keys: ColumnKeys) -> dict[int, NDArray[np.bool_]]:
         kinds, kind_of = self.kinds_of(devices)
         missing: dict[int, NDArray[np.bool_]] = {}
         for at, (name, data_type) in enumerate(keys):
             lacks = [name not in known or known[name].data_type is not data_type for known in kinds]
             if any(lacks):
                 missing[at] = np.array(lacks)[kind_of]
-        shared = tuple([each.path for each in map(self.devices.get, devices) if each is not None])
-        if len(shared) < len(devices):
-            return CheckedLayout(devices, missing)  # not kept: the new devices are about to change the schema
-        size = 500 + sum(map(len, devices)) + (70 + len(missing)) * len(devices)
-        size += sum([250 + len(name) for name, _ in keys])
-        return layouts.put((devices, keys), CheckedLayout(shared, missing), size)
+        return missing
 
     def check_new_database(self, path: str) -> bool:
         """True if the database must be created, False if it exists. Raise an error if it is not allowed."""
