@@ -24,26 +24,55 @@ SKIPPED_WAITS_MAX = 16
 
 
 @dataclass(slots=True)
-class _Group:
-    """Proposals of one group, and how many more are expected."""
+class ExpectedCallers:
+    """The callers that the next batch waits for, because they were just answered.
 
-    batch: ProposalBatch = field(default_factory=ProposalBatch)
-    proposed_at_ms: int = 0
-    expected: int = 0
-    """Wait for this many proposals, but only until `wait_until_ms`."""
-    wait_until_ms: int = 0
+    Most callers send their next call as soon as they are answered. Without a wait they would split into two halves that
+    take turns, which doubles the syncs and calls.
+    """
+
+    count: int = 0
+    """Wait for this many callers, but only until `until_ms`."""
+    until_ms: int = 0
     misses: int = 0
     """How often in a row most expected callers did not return."""
     skipped_waits: int = 0
     """How many of the next batches do not wait."""
 
+    def expect(self, count: int, took_ms: int, now_ms: int, wait_max_ms: int) -> None:
+        """A batch was answered. Wait for so many callers, for at most twice the time that it took."""
+        if self.skipped_waits:
+            self.skipped_waits -= 1
+            return
+        self.count = count
+        self.until_ms = now_ms + min(max(1, 2 * took_ms), wait_max_ms)
+
+    def missing(self, arrived: int, now_ms: int) -> int:
+        """How many callers are still waited for. The wait ends when this returns 0."""
+        if not self.count:
+            return 0
+        missing = self.count - arrived
+        if missing > 0 and now_ms < self.until_ms:
+            return missing
+        self.misses = self.misses + 1 if missing > self.count // 2 else 0
+        self.skipped_waits = min(1 << self.misses, SKIPPED_WAITS_MAX) if self.misses else 0
+        self.count = 0
+        return 0
+
+
+@dataclass(slots=True)
+class _Group:
+    """Proposals of one group, and how many more are expected."""
+
+    batch: ProposalBatch = field(default_factory=ProposalBatch)
+    proposed_at_ms: int = 0
+    expected: ExpectedCallers = field(default_factory=ExpectedCallers)
+
 
 class ProposalBatcher:
     """Collects proposals for each group until the group can take them.
 
-    Most callers send their next call as soon as they are answered. Without a wait they would split into two halves that
-    take turns, which doubles the syncs and calls. So the callers of an answered batch are expected back, for at most
-    twice the time that their batch took. Only `add` may be called outside of a turn.
+    It also waits for the callers of the last batch. Only `add` may be called outside of a turn.
     """
 
     def __init__(self) -> None:
@@ -74,15 +103,7 @@ class ProposalBatcher:
     def missing(self, group: GroupId, now_ms: int) -> int:
         """How many proposals a group still waits for; 0 if its batch may go."""
         of_group = self._groups.get(group)
-        if of_group is None or not of_group.expected:
-            return 0
-        missing = of_group.expected - len(of_group.batch.proposals)
-        if missing > 0 and now_ms < of_group.wait_until_ms:
-            return missing
-        of_group.misses = of_group.misses + 1 if missing > of_group.expected // 2 else 0
-        of_group.skipped_waits = min(1 << of_group.misses, SKIPPED_WAITS_MAX) if of_group.misses else 0
-        of_group.expected = 0
-        return 0
+        return 0 if of_group is None else of_group.expected.missing(len(of_group.batch.proposals), now_ms)
 
     def take(self, group: GroupId, now_ms: int) -> ProposalBatch:
         """Remove and return the batch of a group, to propose it now."""
@@ -104,11 +125,7 @@ class ProposalBatcher:
         took_ms = now_ms - of_group.proposed_at_ms
         if is_alone and took_ms <= FAST_SYNC_MS and _bytes_of(done) >= LARGE_PROPOSAL_BYTES * count:
             return  # two halves are faster here: one is decoded while the other is synced
-        if of_group.skipped_waits:
-            of_group.skipped_waits -= 1
-            return
-        of_group.expected = len(of_group.batch.proposals) + count
-        of_group.wait_until_ms = now_ms + min(max(1, 2 * took_ms), WAIT_MAX_MS)
+        of_group.expected.expect(len(of_group.batch.proposals) + count, took_ms, now_ms, WAIT_MAX_MS)
 
     def hold(self, busy: Iterable[GroupId], now_ms: int) -> int | None:
         """End a turn: proposals of `busy` groups wait for an event, others for expected callers.
@@ -120,9 +137,9 @@ class ProposalBatcher:
         for group, of_group in self._groups.items():
             if group in missing_by_group:
                 continue
-            if of_group.expected and (missing := self.missing(group, now_ms)):
+            if of_group.expected.count and (missing := self.missing(group, now_ms)):
                 missing_by_group[group] = missing
-                until_ms = of_group.wait_until_ms
+                until_ms = of_group.expected.until_ms
                 due_ms = until_ms if due_ms is None else min(due_ms, until_ms)
             elif of_group.batch.proposals:
                 self.is_due = True

@@ -19,10 +19,12 @@ from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.requests.databases import Databases
+from iotdb_cluster.requests.ingest.joining import RequestJoiner
 from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.ingest.router import Router
 from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.requests.sessions import Session
+from iotdb_cluster.settings import MIB
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import (
@@ -58,6 +60,8 @@ class Writes:
         self._group_client = group_client
         self.databases = Databases(context, cluster, group_client, spreads=spreads)
         self._router = Router(context, cluster, group_client, self.databases.create)
+        frame_max_bytes = context.settings.frame_max_mb * MIB
+        self._joiner = RequestJoiner(context.clock, cluster, self._router.insert, frame_max_bytes)
         self._to_regions = partial(to_regions, cluster, group_client)
 
     @cached_property
@@ -94,7 +98,7 @@ class Writes:
 
     async def insert_rows(self, rows: RowBlocks, deadline: Deadline) -> dict[int, RequestError]:
         """Write rows of any devices. Returns the errors of refused rows by position."""
-        return await self._router.insert(rows, deadline)
+        return await self._joiner.insert(rows, deadline)
 
     async def create_series(self, schema: TimeseriesSchema, deadline: Deadline) -> None:
         """Create a series with its properties; raises `PathExists` if its path is taken."""

@@ -111,6 +111,11 @@ class Block:
         return len(columns.values) if type(columns) is NumberColumns else sum([len(each.values) for each in columns])
 
     @property
+    def size_bytes(self) -> int:
+        """About the size in an entry, without the heads of the columns."""
+        return self.value_bytes + len(self.times) + len(self.row_ends) + sum(map(len, self.devices))
+
+    @property
     def heads(self) -> tuple[ColumnHead, ...]:
         columns = self.columns
         return columns.heads if type(columns) is NumberColumns else tuple(map(_HEAD_OF, columns))

@@ -8,6 +8,7 @@ import pytest
 from iotdb_cluster.columns.blocks import packed_texts
 from iotdb_cluster.datagroup.planning import Planner, check_target
 from iotdb_cluster.errors import (
+    BlockMustBeSplit,
     PathIllegal,
     PathNotFound,
     RequestError,
@@ -20,6 +21,7 @@ from iotdb_cluster.timeseries.schema.tree import device_kinds
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.plans import (
+    BlockListPlan,
     BlockPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
@@ -216,3 +218,36 @@ def test_a_block_for_several_databases_needs_format_4_and_one_entry(kind, entry_
     found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan], None, kind)
     assert ([plan] if is_taken else []) == [payload.body for payload in found.payloads]
     assert is_taken != isinstance(found.results[0], StorageGroupUnknown)
+
+
+def block_list(database, *cells):
+    blocks = [block_plan(database, [(DEVICE, 1, each)]).block for each in cells]
+    return encode_plan(BlockListPlan(database, tuple(blocks)))
+
+
+OF_KNOWN = {("i", DataType.INT32): 1}
+OF_NEW = {("new", DataType.DOUBLE): 1.5}
+OF_WRONG_TYPE = {("b", DataType.TEXT): b"text"}
+
+
+def test_a_list_of_blocks_follows_the_entries_that_create_its_series():
+    plan = block_list("root.sg", OF_KNOWN, OF_NEW)
+    found = planner().prepare([plan], None, EntryKind.PLAN_5)
+    assert [created("new", DataType.DOUBLE)] == made_of(found.plans)
+    assert ([1], plan) == (found.results, found.payloads[1].body)
+
+
+@pytest.mark.parametrize(
+    ("database", "cells", "kind", "entry_max_bytes"),
+    [
+        ("root.sg", OF_NEW, EntryKind.PLAN_4, 1_000),
+        ("root.sg", OF_NEW, EntryKind.PLAN_5, 100),
+        ("root.sg", OF_WRONG_TYPE, EntryKind.PLAN_5, 1_000),
+        ("root", OF_NEW, EntryKind.PLAN_5, 1_000),
+    ],
+    ids=["format 4", "too large", "a refused row", "a new series in several databases"],
+)
+def test_a_list_of_blocks_that_cannot_be_logged_whole_has_no_effect(database, cells, kind, entry_max_bytes):
+    plan = block_list(database, OF_KNOWN, cells)
+    found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan], None, kind)
+    assert ([], [BlockMustBeSplit]) == (found.payloads, list(map(type, found.results)))

@@ -7,6 +7,7 @@ from functools import partial
 
 from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
 from tests.sim.bugs.cluster.handover_bugs import BUGS as HANDOVER_BUGS
+from tests.sim.bugs.cluster.joining_bugs import BUGS as JOINING_BUGS
 from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, RESTART_BUG
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
 from tests.sim.bugs.cluster.old_copy_bugs import BUGS as OLD_COPY_BUGS
@@ -15,6 +16,7 @@ from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
 from tests.sim.bugs.cluster.spread_bugs import OLD_TABLE_BUGS
 from tests.sim.bugs.group.bugs import BUGS as GROUP_BUGS
 from tests.sim.bugs.group.bugs import Bug
+from tests.sim.cluster.crowd import fault_of_crowds
 from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.install_scene import fault_of_discards, fault_of_restarts
 from tests.sim.cluster.moving_scene import fault_of_blocks
@@ -104,6 +106,8 @@ def all_hunts() -> Iterator[Callable[[], Hunt]]:
     yield partial(hunt, BLOCK_BUG, fault_of_blocks)
     yield partial(hunt, RESTART_BUG, fault_of_restarts)
     yield partial(hunt, DISCARD_BUG, fault_of_discards)
+    for bug in JOINING_BUGS:
+        yield partial(hunt, bug, fault_of_crowds)
     for bug in OLD_COPY_BUGS:
         yield partial(hunt, bug, fault_of_lost_writes)
     for bug in OLD_TABLE_BUGS:

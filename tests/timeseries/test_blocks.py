@@ -1,5 +1,6 @@
 """Rows of many devices as arrays: what comes back out of a block, and in which order."""
 
+import itertools
 from contextlib import suppress
 from typing import Any
 
@@ -8,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder, block_of, joined, packed_texts, rows_of
+from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder, NumberArrays, block_of, joined, packed_texts, rows_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.texts import Texts, joined_parts
 from iotdb_cluster.columns.values import NATIVE, array_of, converted
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.types.block import Block, BlockColumn
-from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import DataType, Encoding, Measurement
 from tests.timeseries.timeseries_model import device_rows
 
@@ -188,6 +189,48 @@ def test_a_damaged_block_is_refused_or_is_another_sound_one(place: int, byte: in
         assert isinstance(plan, BlockPlan)
         if all(column.data_type is not None for column in plan.block.columns):
             assert len(joined([rows_of(plan.block)])) <= 2
+
+
+NUMBERS = device_rows([(f"root.sg.d{at}", at, {("x", D): at / 2, ("y", DataType.INT64): -at}) for at in range(3)])
+BLOCK_LIST = BlockListPlan("root.sg", (block_of(SOUND), block_of(NUMBERS), block_of(SOUND)))
+LIST_BYTES = encode_plan(BLOCK_LIST)
+
+
+def test_a_list_of_blocks_is_decoded_as_it_was_encoded() -> None:
+    decoded = decode_plan(LIST_BYTES)
+    assert BLOCK_LIST == decoded
+    assert LIST_BYTES == encode_plan(decoded)
+    with pytest.raises(MalformedInput, match="empty"):
+        decode_plan(encode_plan(BlockListPlan("root.sg", ())))
+
+
+@given(place=st.integers(0, len(LIST_BYTES) - 1), byte=st.integers(0, 255))
+def test_a_damaged_list_of_blocks_is_refused_or_is_another_sound_one(place: int, byte: int) -> None:
+    with pytest.raises(MalformedInput):
+        decode_plan(LIST_BYTES[:place])
+    with suppress(MalformedInput):
+        plan = decode_plan(LIST_BYTES[:place] + bytes([byte]) + LIST_BYTES[place + 1 :])
+        for block in getattr(plan, "blocks", ()):
+            if all(column.data_type is not None for column in block.columns):
+                assert len(joined([rows_of(block)])) <= 3
+
+
+@given(st.lists(st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 3)), min_size=1), min_size=1, max_size=4))
+def test_blocks_of_numbers_are_joined_like_any_others(keys: list[list[tuple[str, int]]]) -> None:
+    numbers = itertools.count()
+    parts = [
+        device_rows(
+            [
+                (f"root.sg.{name}", time, {("y", DataType.INT64): next(numbers), ("x", D): time / 2})
+                for name, time in own
+            ]
+        )
+        for own in keys
+    ]
+    decoded = [rows_of(decode_plan(encode_plan(BlockPlan("root.sg", block_of(part)))).block) for part in parts]
+    assert all(isinstance(part.columns, NumberArrays) for part in decoded)
+    assert [part.size_bytes for part in parts] == [part.size_bytes for part in decoded]
+    assert block_of(joined(parts)) == block_of(joined(decoded))
 
 
 @pytest.mark.parametrize(

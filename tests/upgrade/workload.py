@@ -5,6 +5,8 @@ Each round writes new points, overwrites some of the round before it, and delete
 
 import sys
 
+import numpy as np
+
 from iotdb_cluster import Session
 
 YEAR_2100 = 4_102_444_800_000
@@ -120,6 +122,12 @@ def from_format_5(session, turn):
     # The second request is one block for several databases, because their series exist by then.
     for time in (100 * turn, 100 * turn + 1):
         session.insert_rows([(device, time, ["v"], [[1, "text", 0.5][turn % 3]]) for device in devices])
+    # The first release lacks this class, and imports this file, too.
+    from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
+
+    # Each kind of device gets a block, and the blocks share one entry.
+    times, values = np.array([100 * turn]), np.array([turn / 4])
+    session.insert_columns([DeviceColumns([f"root.db5.kind{at}"], times, {f"v{at}": values}) for at in range(3)])
 
 
 def accounts_of_format_5(session, turn):

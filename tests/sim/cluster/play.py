@@ -5,6 +5,7 @@ from contextlib import nullcontext
 from unittest.mock import patch
 
 from iotdb_cluster.columns import sparse
+from tests.sim.cluster.crowd import CrowdWorld
 from tests.sim.cluster.growth import MovingWorld, ReplicaWorld
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.world import Result, World
@@ -21,6 +22,9 @@ SPREAD_EVERY = 4
 MOVE_CRASHES_EVERY = 8
 """Of so many seeds one spends most of its time on crashes in moves, while one replica stays dead."""
 
+CROWD_EVERY = 16
+"""Of so many seeds one has clients that write at the same moment through one node."""
+
 SPARSE_EVERY = 3
 """Of so many seeds one stores all rows with a gap as sparse rows. Its few series would never be sparse otherwise."""
 
@@ -34,5 +38,7 @@ def play(seed: int, show: Callable[[str], None] | None = None) -> Result:
         world = SpreadWorld
     if seed % MOVE_CRASHES_EVERY == MOVE_CRASHES_EVERY - 1:
         world = MoveCrashWorld
+    if seed % CROWD_EVERY == CROWD_EVERY - 3:
+        world = CrowdWorld
     with patch.object(sparse, "CELLS_PER_POINT", 1) if seed % SPARSE_EVERY == 0 else nullcontext():
         return world(str(seed), show).run()

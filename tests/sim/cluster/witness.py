@@ -12,7 +12,7 @@ from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, Slot
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.plans import BlockPlan, DeletePlan, InsertPlan, Plan
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, DeletePlan, InsertPlan, Plan
 from tests.sim.cluster.clients import Space
 from tests.sim.cluster.oracle import Attempt, Fate, Key, Oracle
 from tests.sim.cluster.watch import GroupWatch
@@ -32,6 +32,9 @@ def written_cells(plan: Plan, space: Space) -> Iterator[tuple[Key, object]]:
             for (name, _), value in cells.items():
                 if f"{device}.{name}" in types:
                     yield (f"{device}.{name}", time), value
+    elif isinstance(plan, BlockListPlan):
+        for block in plan.blocks:
+            yield from written_cells(BlockPlan(plan.database, block), space)
 
 
 def _parsed(text: str) -> object:
@@ -148,9 +151,9 @@ class Witness:
         cells = list(written_cells(plan, self.space))
         if not self._names_generations(generations, [series for (series, _), _ in cells]):
             return  # Its sender had not heard of the creation yet.
-        is_spanning = isinstance(plan, BlockPlan) and plan.database == "root"
-        if is_spanning and not all(self._serves(group, key[0], named) for key, _ in cells):
-            return  # A block for several databases is written as a whole or not at all.
+        is_whole = isinstance(plan, BlockListPlan) or (isinstance(plan, BlockPlan) and plan.database == "root")
+        if is_whole and not all(self._serves(group, key[0], named) for key, _ in cells):
+            return  # A list of blocks, or a block for several databases, is written as a whole or not at all.
         # Of two rows with the same time the last one counts. In a block they may be of two attempts.
         counting = dict(cells)
         for key, value in cells:

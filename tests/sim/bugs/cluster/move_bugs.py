@@ -19,7 +19,7 @@ from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.timeseries.store_moves import StoreMoves
 from iotdb_cluster.types.identity import EntryId, GroupId
-from iotdb_cluster.types.plans import BlockPlan, Plan, PlanKind
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, Plan, PlanKind
 from tests.sim.bugs.group.bugs import Bug
 
 BUGS: list[Bug] = []
@@ -135,13 +135,14 @@ RESTART_BUG = _staging_record_is_served()
 def _blocks_pass_the_fence() -> Bug:
     """The old group takes blocks behind the fence, and the copy for the new group lacks them. Two checks prevent it."""
     refusals_of, check_slots = GroupMoveState.refusals, HeldSlots.check
+    block_kinds = PlanKind.BLOCK, PlanKind.BLOCK_LIST
 
     def refusals(self: GroupMoveState, plans: Sequence[bytes]) -> dict[int, SlotMoving]:
         kinds = [target_of(named_slots(plan)[1])[0] for plan in plans]
-        return {at: why for at, why in refusals_of(self, plans).items() if kinds[at] != PlanKind.BLOCK}
+        return {at: why for at, why in refusals_of(self, plans).items() if kinds[at] not in block_kinds}
 
     def check(self: HeldSlots, plan: Plan, named: Sequence[int] = ()) -> None:
-        if not isinstance(plan, BlockPlan):
+        if not isinstance(plan, BlockPlan | BlockListPlan):
             check_slots(self, plan, named)
 
     second = Bug("blocks_are_applied_behind_the_fence", HeldSlots, "check", check, 0)

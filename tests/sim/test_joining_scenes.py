@@ -1,0 +1,20 @@
+"""Requests that a node joins keep their own results. One cluster seed of sixteen plays this among faults."""
+
+from unittest.mock import patch
+
+from iotdb_cluster.requests.ingest import joining
+from tests.sim.bugs.cluster.joining_bugs import BUGS
+from tests.sim.cluster.crowd import fault_of_crowds
+from tests.sim.hunt import hunt
+
+
+def test_each_row_of_a_crowd_is_written_once_or_refused_by_itself():
+    with patch.object(joining, "merged_blocks", wraps=joining.merged_blocks) as merge:
+        assert None is fault_of_crowds(0)
+    assert merge.call_count >= 5
+
+
+def test_a_planted_mistake_in_joining_is_found():
+    """`python -m tests.sim --bugs` looks for the others."""
+    found = hunt(BUGS[0], fault_of_crowds)
+    assert found.is_found, found.line()
