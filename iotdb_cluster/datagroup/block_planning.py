@@ -4,7 +4,7 @@ The leader converts the values, because only the group knows the type of a serie
 and all replicas contain values of the right types only.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import product
 from typing import cast
@@ -30,7 +30,7 @@ from iotdb_cluster.timeseries.schema.shapes import wrong_type
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.frozen import value
-from iotdb_cluster.types.paths import check_device, check_measurement, series_path
+from iotdb_cluster.types.paths import check_device, check_measurement, series_path, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement
 from iotdb_cluster.types.write_rules import V2020_WRITES
@@ -269,11 +269,13 @@ class BlockPlanner:
                 self._refusals.append((refusal, own))
             if not refused:
                 devices.setdefault(keys, []).append(device)
-        return tuple(
-            CreateSeriesPlan(self._group, tuple(members), tuple(self._new_series(key) for key in keys))
-            for keys, members in devices.items()
-            if keys
-        )
+        creations: list[CreateSeriesPlan] = []
+        for keys, members in devices.items():
+            if keys:
+                series = tuple([self._new_series(key) for key in keys])
+                rounds = _parents_first(members, {name for name, _ in keys})
+                creations += [CreateSeriesPlan(self._group, each, series) for each in rounds]
+        return tuple(creations)
 
     @cached_property
     def _props(self) -> Mapping[tuple[str, DataType | None], tuple[tuple[str, str], ...]]:
@@ -296,6 +298,27 @@ class BlockPlanner:
         except RequestError as refusal:
             return refusal
         return None
+
+
+def _parents_first(devices: Sequence[str], measurements: Container[str]) -> Iterator[tuple[str, ...]]:
+    """Divide devices that get the same series, so that none shares an entry with a series above it.
+
+    An entry checks all its paths before it creates any. Only a later entry refuses a device below a new series.
+    """
+    while devices:
+        parents = set(devices)
+        below = dict.fromkeys([device for device in devices if _lies_below(device, parents, measurements)])
+        yield tuple([device for device in devices if device not in below])
+        devices = list(below)
+
+
+def _lies_below(device: str, parents: Container[str], measurements: Container[str]) -> bool:
+    """True if a device is at or below one of these measurements of a parent."""
+    while device:
+        device, last = split_series(device)
+        if last in measurements and device in parents:
+            return True
+    return False
 
 
 def _type_shown_by(texts: Texts, row: int) -> DataType:

@@ -77,3 +77,11 @@ def test_expired_rows_are_refused_alone(written: Any) -> None:
         session.insert_columns(kinds)
     assert [(KINDS - 1) * 2 * len(databases)] == list(refusal.value.errors)
     assert 2 * 2 * KINDS - 1 == points(session, databases[0])
+
+
+def test_one_block_creates_no_device_below_one_of_its_own_series(node: Any, new_name: Any) -> None:
+    """Joined requests share a block. One after the other, the second would be refused."""
+    database = new_name()
+    with Session([node.client_address]) as session, pytest.raises(RowsRefused) as refusal:
+        session.insert_rows([(f"{database}.{device}", 1, ["s"], [1]) for device in ("d", "d.s", "d.s.x", "d.t")])
+    assert [1, 2] == list(refusal.value.errors)
