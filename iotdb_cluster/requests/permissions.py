@@ -203,7 +203,8 @@ def permitted_rows(rows: RowBlocks, permissions: Permissions) -> RowBlocks:
         has_value = np.array([is_allowed if mask is None else mask for mask in masks], np.bool_).reshape(-1, block.rows)
         for place in doubtful:
             device, own = block.devices[place], slice(bounds[place], bounds[place + 1])
-            used = {at: series_path(device, block.columns[at].name) for at in np.flatnonzero(has_value[:, own].any(1))}
+            filled = np.flatnonzero(has_value[:, own].any(1)).tolist()
+            used = {at: series_path(device, block.columns[at].name) for at in filled}
             lacking = {at: path for at, path in used.items() if not may(path)}
             is_allowed[own] = has_value[:, own].any(0) & ~has_value[list(lacking), own].any(0)
             if not is_allowed[own].all():

@@ -1,36 +1,24 @@
-"""Rows of INSERT statements of today's clients: constants become values of their series."""
+"""Rows of INSERT statements of current clients: constants become values of their series."""
 
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
 
-import numpy as np
-
-from iotdb_cluster.columns.values import array_of, rounding_error
+from iotdb_cluster.columns.values import rounding_error
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
-from iotdb_cluster.query.result_bytes import packed_values
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.requests.ingest.layout import RowBlocks, RowColumn, layout_of
+from iotdb_cluster.requests.ingest.layout import RowColumn
+from iotdb_cluster.requests.ingest.typed_rows import TypedRow, column_for, packed_cells
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import InsertRows
 from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import check_device, series_path, split_series
-from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, LogicalType, properties_of
+from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63, LogicalType.TIMESTAMP: 1 << 63}
 _TEXTS = (DataType.TEXT, LogicalType.STRING)
-
-
-class LiteralRow(NamedTuple):
-    """One row; `device` has the stored form. A number has the bytes of a record."""
-
-    device: str
-    time: int
-    columns: tuple[RowColumn, ...]
-    values: Sequence[bytes]
 
 
 @dataclass(slots=True)
@@ -50,7 +38,7 @@ class LiteralRows:
                 self.kinds[known.path] = known.schema.logical_type or known.data_type
                 self.names[path] = split_series(known.path)[1]
 
-    def rows_of(self, statement: InsertRows) -> list[LiteralRow]:
+    def rows_of(self, statement: InsertRows) -> list[TypedRow]:
         """The rows of a statement; raises what refuses it."""
         device = statement.device
         check_device(device)
@@ -64,29 +52,14 @@ class LiteralRows:
             if (path := series_path(device, name)) not in self.kinds:
                 self.kinds[path] = _type_of_new(given)
             kind = self.kinds[path]
-            columns.append(RowColumn(name, stored_as(kind), properties_of(kind, aligned=statement.aligned)))
-            packed = iter(_packed([value_of(constant, kind, name) for constant in given], stored_as(kind)))
+            columns.append(column_for(name, kind, is_aligned=statement.aligned))
+            packed = iter(packed_cells([value_of(constant, kind, name) for constant in given], kind))
             cells.append([None if constant.value is None else next(packed) for constant in constants])
-        rows: list[LiteralRow] = []
+        rows: list[TypedRow] = []
         for time, *row in zip(statement.times or [self.now] * len(statement.rows), *cells, strict=True):
             own = tuple([column for column, value in zip(columns, row, strict=True) if value is not None])
-            rows.append(LiteralRow(device, time, own, [value for value in row if value is not None]))
+            rows.append(TypedRow(device, time, own, [value for value in row if value is not None]))
         return rows
-
-
-def _packed(values: list[Any], data_type: DataType) -> list[bytes]:
-    if data_type is DataType.TEXT:
-        return values
-    data, width = packed_values(array_of(values, data_type), data_type), WIDTH_BYTES[data_type]
-    return [data[at : at + width] for at in range(0, len(data), width)]
-
-
-def blocks_of_literals(rows: Sequence[LiteralRow]) -> RowBlocks:
-    counts = np.fromiter([len(row.columns) for row in rows], np.int64, len(rows))
-    kinds: dict[tuple[RowColumn, ...], int] = {}
-    kind_of = [kinds.setdefault(row.columns, len(kinds)) for row in rows]
-    layout = layout_of([row.device for row in rows], counts, kind_of, list(kinds), CURRENT_WRITES)
-    return layout.filled_with([row.time for row in rows], [value for row in rows for value in row.values])
 
 
 def _type_of_new(constants: Sequence[Constant]) -> SqlType:

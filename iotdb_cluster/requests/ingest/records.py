@@ -1,5 +1,6 @@
 """Converts records of current clients to blocks. A record is a row; each of its values follows its type."""
 
+from collections import Counter
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from typing import NamedTuple
@@ -195,10 +196,18 @@ def _new_columns(measurements: Sequence[str], types: Sequence[int], *, is_aligne
     if unknown := set(types) - TYPES.keys():
         return MalformedInput(f"unknown data type {min(unknown)}")
     names = stored_nodes(measurements)
-    if len(set(names)) < len(names):
-        return MalformedInput(f"the measurement {next(name for name in names if names.count(name) > 1)} comes twice")
+    if repeated := repeated_measurement(names):
+        return repeated
     aligned = ((ALIGNED, "true"),) if is_aligned else ()
     return [RowColumn(name, TYPES[each][0], aligned + TYPES[each][1]) for name, each in zip(names, types, strict=True)]
+
+
+def repeated_measurement(names: Sequence[str]) -> MalformedInput | None:
+    """The error for a row that names a measurement twice, or None."""
+    if len(set(names)) == len(names):
+        return None
+    first = next(name for name, count in Counter(names).items() if count > 1)
+    return MalformedInput(f"the measurement {first} comes twice")
 
 
 def blocks_of_records(

@@ -1,14 +1,15 @@
 """Converts rows of texts from current clients to typed values. A new series gets the type that fits its text."""
 
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
-from iotdb_cluster.columns.values import Value, array_of, converted, rounding_error
+from iotdb_cluster.columns.values import Value, converted, rounding_error
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
-from iotdb_cluster.query.result_bytes import packed_values
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.requests.ingest.layout import RowBlocks
-from iotdb_cluster.requests.ingest.records import blocks_of_records
+from iotdb_cluster.requests.ingest.layout import Refusals, RowBlocks, RowColumn
+from iotdb_cluster.requests.ingest.records import repeated_measurement
+from iotdb_cluster.requests.ingest.typed_rows import TypedRow, blocks_of_typed_rows, column_for, packed_cells
 from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import series_path, stored_nodes, stored_path
 from iotdb_cluster.types.schema import DataType, LogicalType
@@ -28,20 +29,46 @@ async def blocks_of_texts(
     devices, names = list(map(stored_path, devices)), list(map(stored_nodes, measurements))
     paths = [[series_path(device, name) for name in own] for device, own in zip(devices, names, strict=True)]
     types = await _types_of(paths, texts, finder)
-    kept, records, errors = list[list[str]](), list[bytes](), dict[int, RequestError]()
-    for row, (own_names, own_paths, own_texts) in enumerate(zip(names, paths, texts, strict=True)):
-        cells: list[tuple[str, bytes]] = []
-        if len(own_names) != len(own_texts):
-            errors[row] = MalformedInput(f"{len(own_names)} measurements and {len(own_texts)} values")
-        for name, path, text in () if row in errors else zip(own_names, own_paths, own_texts, strict=True):
-            try:
-                cells.append((name, bytes((types[path],)) + _packed(text, types[path], name)))
-            except ValueRefused as error:
-                errors.setdefault(row, WrongType(error.message))
-        kept.append([name for name, _ in cells])
-        records.append(b"".join([cell for _, cell in cells]))
-    rows = blocks_of_records(devices, times, kept, records, is_aligned=is_aligned)
-    return RowBlocks(rows.count, rows.blocks, [*[(error, [row]) for row, error in errors.items()], *rows.refusals])
+    rows: list[TypedRow] = []
+    refusals: Refusals = []
+    for row, (device, time) in enumerate(zip(devices, times, strict=True)):
+        kinds = [types.get(path) for path in paths[row]]
+        cells = _typed_cells(names[row], kinds, texts[row], is_aligned=is_aligned)
+        rows.append(TypedRow(device, time, tuple(cells.columns), cells.values))
+        if cells.error is not None:
+            refusals.append((cells.error, [row]))
+    found = blocks_of_typed_rows(rows)
+    return RowBlocks(found.count, found.blocks, [*refusals, *found.refusals])
+
+
+class _Cells(NamedTuple):
+    """The values of a row that fit their series, and the error of the first one that does not."""
+
+    columns: Sequence[RowColumn]
+    values: Sequence[bytes]
+    error: RequestError | None
+
+
+def _typed_cells(
+    names: Sequence[str], kinds: Sequence[SqlType | None], texts: Sequence[str], *, is_aligned: bool
+) -> _Cells:
+    """Only a measurement without a string can lack a type."""
+    if len(names) != len(texts):
+        return _Cells((), (), MalformedInput(f"{len(names)} measurements and {len(texts)} values"))
+    columns: list[RowColumn] = []
+    values: list[bytes] = []
+    first_error: RequestError | None = None
+    for name, kind, text in zip(names, kinds, texts, strict=True):
+        assert kind is not None
+        try:
+            values += packed_cells([_value_of(text, kind, name)], kind)
+        except ValueRefused as error:
+            first_error = first_error or WrongType(error.message)
+        else:
+            columns.append(column_for(name, kind, is_aligned=is_aligned))
+    if repeated := repeated_measurement([column.name for column in columns]):
+        return _Cells((), (), repeated)
+    return _Cells(columns, values, first_error)
 
 
 async def _types_of(
@@ -57,19 +84,17 @@ async def _types_of(
     return types | {path: CURRENT_WRITES.type_of_new(values) for path, values in new.items()}
 
 
-def _packed(text: str, kind: SqlType, name: str) -> bytes:
+def _value_of(text: str, kind: SqlType, name: str) -> Value:
+    """Parse a string as a value of this type. Raises `ValueRefused`."""
     data_type = stored_as(kind)
-    value: Value
     if kind is LogicalType.BLOB and BLOB_TEXT.fullmatch(text):
-        value = bytes.fromhex(text[2:-1])
-    elif kind is LogicalType.DATE and "-" in text:
+        return bytes.fromhex(text[2:-1])
+    if kind is LogicalType.DATE and "-" in text:
         try:
-            value = date_number(text.strip("'\""))
+            return date_number(text.strip("'\""))
         except ValueError:
             raise ValueRefused(f"{name}: {text[:60]!r} is not a DATE value such as 2024-01-31") from None
-    elif error := rounding_error(text, data_type, name):
+    if error := rounding_error(text, data_type, name):
         raise error
-    else:
-        is_bare = data_type is DataType.TEXT and not (len(text) >= 2 and text[0] in "'\"" and text[-1] == text[0])
-        value = converted(f"'{text}'" if is_bare else text, data_type, name)
-    return packed_values(array_of([value], data_type), data_type)
+    has_quotes = len(text) >= 2 and text[0] in "'\"" and text[-1] == text[0]
+    return converted(f"'{text}'" if data_type is DataType.TEXT and not has_quotes else text, data_type, name)

@@ -30,8 +30,9 @@ from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.audit import audited_statement
 from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
-from iotdb_cluster.requests.ingest.literals import LiteralRows, blocks_of_literals
+from iotdb_cluster.requests.ingest.literals import LiteralRows
 from iotdb_cluster.requests.ingest.time_units import with_likely_times
+from iotdb_cluster.requests.ingest.typed_rows import blocks_of_typed_rows
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
@@ -178,7 +179,7 @@ class UpdateExecutor:
             return await self._write(statements, self._text_rows, blocks_of_plans)
         literals = LiteralRows(self._node.now())
         await literals.read_types(statements, self._finder)
-        return await self._write(statements, literals.rows_of, blocks_of_literals)
+        return await self._write(statements, literals.rows_of, blocks_of_typed_rows)
 
     async def _insert_one(self, statement: sql.InsertRows) -> None:
         first, *others = statement.rows
