@@ -51,10 +51,10 @@ MACROS = """
     -- DuckDB's numeric without a precision has three decimals.
     CREATE MACRO pg_numeric(x BIGINT) AS x::DECIMAL(38, 0), (x DOUBLE) AS x, (x) AS x::DOUBLE;
 
+    -- The cast fails with its text. DuckDB's function error() may not stand in PARTITION BY.
     CREATE MACRO pg_date_bin(width, t, origin) AS CASE
-        WHEN epoch_us(width) <= 0 THEN error('stride must be greater than zero')
-        WHEN date_part('month', width) <> 0 OR date_part('year', width) <> 0
-        THEN error('timestamps cannot be binned into intervals containing months or years')
+        WHEN epoch_us(width) <= 0 OR date_part('month', width) <> 0 OR date_part('year', width) <> 0
+        THEN cast_to_type('the stride of date_bin must be positive, and have no months or years', t)
         ELSE t - to_microseconds(
             ((epoch_us(t) - epoch_us(cast_to_type(origin, t))) % epoch_us(width) + epoch_us(width)) % epoch_us(width)
         ) END;
