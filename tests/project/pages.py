@@ -2,6 +2,7 @@
 
 A page runs from top to bottom. Fenced blocks of `sh`, `python` and `sql` are examples:
 - `sql` has one statement a line, in the current dialect. `sql 2020` uses the other one.
+- `sql postgres` is one query in standard SQL, and may have Grafana's macros. Its search path has all schemas.
 - `skip` after the language marks what a test cannot run, such as an installation.
 - `eventually` after `sql` repeats the example until it has the expected output.
 - A `text` block directly after an example is its expected output. For SQL, that is the whole last result, with two
@@ -15,14 +16,17 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Iterator, Mapping
-from contextlib import chdir, redirect_stdout
+from contextlib import chdir, closing, redirect_stdout
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.standard_sql.engine import Engine, parse
 from tests.nodes.rig import wait_for
+from tests.standard_sql.engine.grafana import without_macros
 
 PROJECT = Path(__file__).resolve().parents[2]
 MANUAL = [PROJECT / "README.md", *sorted((PROJECT / "docs").glob("*.md"))]
@@ -66,7 +70,10 @@ class Reader:
         for written, actual in self.actual.items():
             code = code.replace(written, actual)
         if example.language == "sql":
-            rows = self._sql(code, is_current="2020" not in example.options)
+            if "postgres" in example.options:
+                rows = self._standard_sql(code)
+            else:
+                rows = self._sql(code, is_current="2020" not in example.options)
             expected = [re.split(r" {2,}", line) for line in example.expected]
             if "eventually" in example.options:
                 wait_for(lambda: expected == self._sql(code, is_current=True), code)
@@ -108,6 +115,15 @@ class Reader:
                 rows = None if result is None else list(cells(result))
         return rows
 
+    def _standard_sql(self, code: str) -> list[list[str]]:
+        query = parse(without_macros(code, "2024-03-05T00:00:00Z", "2024-03-06T00:00:00Z"))
+        with Session(self.actual[NODE], dialect="current") as session, closing(Engine(session)) as engine:
+            engine.search_path, engine.time_zone = engine.schemas(), ZONE
+            result = engine.execute(query)
+            rows = [list(map(_postgres_text_of, row.values())) for batch in result for row in batch.to_pylist()]
+        assert rows, code
+        return [result.schema.names, *rows]
+
 
 def cells(result: Result) -> Iterator[list[str]]:
     """The heading and the rows of a result as strings."""
@@ -118,6 +134,12 @@ def cells(result: Result) -> Iterator[list[str]]:
             moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=row[0])
             texts[0] = moment.astimezone(result.zone).isoformat(timespec="milliseconds")
         yield texts
+
+
+def _postgres_text_of(value: object) -> str:
+    if isinstance(value, datetime):
+        return value.astimezone(ZoneInfo(ZONE)).isoformat(" ").removesuffix(":00")
+    return f"{value:g}" if isinstance(value, float) else _text_of(value)
 
 
 def _text_of(value: object) -> str:
