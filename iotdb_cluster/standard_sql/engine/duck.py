@@ -9,7 +9,7 @@ import duckdb
 import pyarrow as pa
 from duckdb.sqltypes import DuckDBPyType
 
-from iotdb_cluster.standard_sql.engine.meanings import MACROS
+from iotdb_cluster.standard_sql.engine.meanings.translation import MACROS
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 

@@ -15,7 +15,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.standard_sql.engine.duck import Duck, Limits, error_of
 from iotdb_cluster.standard_sql.engine.interruption import Interruption
-from iotdb_cluster.standard_sql.engine.meanings import with_fixed_now
+from iotdb_cluster.standard_sql.engine.meanings.times import with_fixed_now
 from iotdb_cluster.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins, with_values
 from iotdb_cluster.standard_sql.engine.parsing import Query, nested_too_deeply
 from iotdb_cluster.standard_sql.engine.pushdown.planner import plan_scans

@@ -174,8 +174,6 @@ def _constant(value: object, kind: pa.DataType | None) -> exp.Expr:
     if kind is None and isinstance(value, datetime):
         kind = TIMESTAMPTZ if value.tzinfo else pa.timestamp("us")
     kind = _VALUE_TYPES.get(type(value)) if kind is None else kind
-    if kind is not None and pa.types.is_decimal(kind):
-        return exp.Cast(this=constant, to=exp.DataType.build("decimal"))
     return constant if kind is None else cast(constant, _type_name(kind))
 
 
@@ -192,4 +190,5 @@ def _type_name(kind: pa.DataType) -> str:
         return _type_name(kind.value_type) + "[]"
     if pa.types.is_timestamp(kind):
         return "TIMESTAMPTZ" if kind.tz else "TIMESTAMP"
+    # A decimal of DuckDB has a fixed number of digits, which a description could not know.
     return "DOUBLE" if pa.types.is_decimal(kind) else _TYPE_NAMES.get(kind, "TEXT")

@@ -8,7 +8,7 @@ import pyarrow as pa
 from sqlglot import exp
 
 from iotdb_cluster.standard_sql.engine.duck import arrow_type, with_postgres_types
-from iotdb_cluster.standard_sql.engine.meanings import with_postgres_meanings
+from iotdb_cluster.standard_sql.engine.meanings.translation import with_postgres_meanings
 from iotdb_cluster.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.standard_sql.engine.relations import check_statement, point_to_source, rewrite_table_functions
 from iotdb_cluster.standard_sql.engine.scans import Scan

@@ -1,7 +1,7 @@
 """An engine with a database of its own, and answers in a form that can be compared."""
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -12,7 +12,7 @@ import pyarrow as pa
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.standard_sql.engine import Engine, Limits, Parameter, parse
+from iotdb_cluster.standard_sql.engine import Engine, Limits, Parameter, Rows, parse
 from iotdb_cluster.standard_sql.errors import PgError
 from tests.nodes.rig import RunningNode
 
@@ -33,7 +33,8 @@ class Database:
             self.session.execute(statement.replace("$", f"root.{self.name}"))
 
     def rows(self, sql: str, *parameters: Parameter) -> list[Row]:
-        return rows_of(self.engine, sql, parameters)
+        with self.engine.execute(parse(sql), parameters) as rows:
+            return read(rows)
 
     def plan(self, sql: str) -> list[str]:
         return [line.replace(f"{self.name}.", "") for (line,) in self.rows(f"EXPLAIN {sql}")]
@@ -59,10 +60,12 @@ def opened(
         yield Database(name, session, engine)
 
 
-def rows_of(engine: Engine, sql: str, parameters: Sequence[Parameter] = ()) -> list[Row]:
-    with engine.execute(parse(sql), parameters) as rows:
-        columns = ([column.to_pylist() for column in batch.columns] for batch in rows)
-        return [tuple(map(plain, row)) for each in columns for row in zip(*each, strict=True)]
+def read(rows: Rows) -> list[Row]:
+    found = []
+    for batch in rows:
+        columns = [map(plain, column.to_pylist()) for column in batch.columns]
+        found += zip(*columns, strict=True)
+    return found
 
 
 def plain(value: Any) -> Any:

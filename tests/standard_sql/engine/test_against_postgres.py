@@ -16,7 +16,7 @@ from tests.nodes.rig import CALM, new_nodes, running, wait_until_settled
 from tests.standard_sql.engine.postgres import postgres_answer, real_postgres
 from tests.standard_sql.engine.random_queries import POSTGRES_FUNCTIONS, Queries, for_postgres
 from tests.standard_sql.engine.random_rows import MOMENTS, ZONES, load
-from tests.standard_sql.engine.rig import Database, Row, opened
+from tests.standard_sql.engine.rig import Database, Row, opened, read
 
 SEED = int(os.environ.get("FIRST", "1"))
 QUERIES = int(os.environ.get("QUERIES", "600"))
@@ -58,12 +58,13 @@ def difference_of(database: Database, sql: str, names: list[str], expected: list
     for pushdown in (False, True):
         database.engine.pushdown = pushdown
         try:
-            own_names = database.engine.describe(parse(sql)).schema.names
-            rows = database.rows(sql)
+            schema = database.engine.describe(parse(sql)).schema
+            with database.engine.execute(parse(sql)) as result:
+                rows = read(result)
         except PgError as error:
             return f"{pushdown=}: {error.message}"
-        if names != own_names:
-            return f"{pushdown=}: the columns are {own_names} instead of {names}"
+        if names != schema.names or schema != result.schema:
+            return f"{pushdown=}: the columns are {result.schema}, but should be {names}, as in {schema}"
         if len(rows) != len(expected):
             return f"{pushdown=}: {len(rows)} rows instead of {len(expected)}"
         for own, right in zip(sorted(rows, key=order_of), sorted(expected, key=order_of), strict=True):

@@ -14,7 +14,7 @@ import pytest
 from iotdb_cluster.standard_sql.engine import Engine, parse
 from iotdb_cluster.standard_sql.errors import PgError
 from tests.standard_sql.engine.postgres import postgres_answer, real_postgres
-from tests.standard_sql.engine.rig import Row, plain
+from tests.standard_sql.engine.rig import Row, read
 
 FILE = Path(__file__).with_name("meanings.txt")
 ARROW = "  =>  "
@@ -60,7 +60,7 @@ def postgres_lines() -> list[str]:
 def test_the_engine_gives_the_recorded_answers():
     def answer_to(sql: str) -> Answer:
         with engine.execute(parse(sql)) as rows:
-            return rows.schema.names, [(plain(next(rows)[0][0].as_py()),)]
+            return rows.schema.names, read(rows)
 
     with closing(Engine(session=None)) as engine:
         engine.time_zone = ZONE

@@ -92,6 +92,7 @@ def test_results_have_only_types_that_postgresql_knows(lab):
             "division by zero",
         ),
         ("SELECT to_char(time, 'Month') FROM probe", SqlState.FEATURE_NOT_SUPPORTED, '"Month"'),
+        ("SELECT v FROM probe ORDER BY v FETCH FIRST 1 ROW WITH TIES", SqlState.FEATURE_NOT_SUPPORTED, "rank()"),
         ("SELECT now() AT TIME ZONE '+02'", SqlState.FEATURE_NOT_SUPPORTED, "use a name"),
     ],
     ids=lambda value: value[:40],

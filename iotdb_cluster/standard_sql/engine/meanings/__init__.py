@@ -1,0 +1,1 @@
+"""Rewrites expressions that DuckDB lacks, or that mean something else there than in PostgreSQL."""

@@ -1,0 +1,47 @@
+"""Patterns and parts of strings."""
+
+import re
+
+from sqlglot import exp
+
+from iotdb_cluster.standard_sql.engine.meanings.rules import Rules, string_in, unsupported
+from iotdb_cluster.standard_sql.engine.templates import (
+    call,
+    filled,
+)
+
+
+def _like(node: exp.Like | exp.ILike) -> exp.Expr:
+    """In PostgreSQL, a backslash escapes by default."""
+    pattern = string_in(node.expression)
+    is_plain = pattern is not None and "\\" not in pattern
+    if is_plain or isinstance(node.parent, exp.Escape) or isinstance(node.expression, exp.Any | exp.All):
+        return node
+    return exp.paren(exp.Escape(this=node, expression=exp.Literal.string("\\")), copy=False)
+
+
+def _similar_to(node: exp.SimilarTo) -> exp.Expr:
+    raise unsupported("SIMILAR TO is not supported: use LIKE, or ~ with a regular expression")
+
+
+def _substring(node: exp.Substring) -> exp.Expr:
+    start = node.args.get("start")
+    if start is None:
+        return node
+    if (pattern := string_in(start)) is not None and not node.args.get("length"):
+        group = exp.Literal.number(1 if re.search(r"(?<!\\)\((?!\?)", pattern) else 0)
+        match = call("regexp_extract", node.this.copy(), start.copy(), group)
+        return filled("CASE WHEN regexp_matches(_0, _1) THEN _2 END", node.this, start, match)
+    if isinstance(start, exp.Literal) and start.is_int and int(start.name) > 0:
+        return node
+    # DuckDB counts a negative start from the end of the string.
+    first = filled("CASE WHEN _0 < 1 THEN 1 ELSE _0 END", start)
+    if (length := node.args.get("length")) is None:
+        return call("substring", node.this, first)
+    end = filled("_0 + _1", start, length)
+    return call("substring", node.this, first, filled("CASE WHEN _0 < _1 THEN 0 ELSE _0 - _1 END", end, first))
+
+
+RULES = Rules(
+    nodes={exp.Like: _like, exp.ILike: _like, exp.SimilarTo: _similar_to, exp.Substring: _substring},
+)
