@@ -14,11 +14,13 @@ import pyarrow as pa
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.sparse import Cells
 from iotdb_cluster.columns.values import NATIVE, TIME, Times, Values, object_array
+from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
 _OFFSET = np.dtype(np.int32)
 CELL_FIELDS = ("measurement", "value")
+SCALED_FIELDS = ("scaled", "plain")
 
 ARROW: dict[DataType, Any] = {
     DataType.BOOLEAN: pa.bool_(),
@@ -62,6 +64,25 @@ def devices_to_arrow(names: Sequence[str], positions: Values) -> Any:
 def column_from_arrow(chunked: Any, data_type: DataType | None) -> Column:
     """Convert a column that was read from a file. `data_type` is None for times."""
     return _column(_whole(chunked), data_type)
+
+
+def scaled_type(data_type: DataType) -> Any:
+    """The type of a FLOAT or DOUBLE column with scaled integers. No tool takes a struct for a number."""
+    return pa.struct(zip(SCALED_FIELDS, (pa.int64(), ARROW[data_type]), strict=True))
+
+
+def scaled_to_arrow(scaled: Column, plain: Column, data_type: DataType) -> Any:
+    """Convert the two fields of a column of `scaled_type`."""
+    fields = [column_to_arrow(scaled, DataType.INT64), column_to_arrow(plain, data_type)]
+    return pa.StructArray.from_arrays(fields, SCALED_FIELDS)
+
+
+def field_from_arrow(chunked: Any, data_type: DataType) -> Column:
+    """Convert the one field that was read of a column of `scaled_type`. Raise `MalformedInput` for another type."""
+    kind = chunked.type
+    if not pa.types.is_struct(kind) or kind.field(0).type != ARROW[data_type]:
+        raise MalformedInput(f"a column of scaled decimals has the type {kind}")
+    return _column(_whole(chunked).field(0), data_type)
 
 
 def cells_to_arrow(cells: Cells, rows: int, data_type: DataType, *, binary: bool) -> Any:

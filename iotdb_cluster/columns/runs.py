@@ -28,6 +28,19 @@ class RunStatistics(NamedTuple):
     partials: Mapping[str, Values]
 
 
+def joined_runs(found: Sequence[RunStatistics]) -> RunStatistics:
+    """The runs of at least one `RunStatistics`, one after the other. All have the same partial aggregates."""
+    if len(found) == 1:
+        return found[0]
+    return RunStatistics(
+        np.concatenate([each.runs for each in found]),
+        np.concatenate([each.counts for each in found]),
+        np.concatenate([each.first for each in found]),
+        np.concatenate([each.last for each in found]),
+        {name: np.concatenate([each.partials[name] for each in found]) for name in found[0].partials},
+    )
+
+
 class Runs:
     """Where runs begin and end. All columns that are reduced must have the same length."""
 

@@ -21,6 +21,14 @@ class StoreSettings:
     """Rows that are read together. A larger value speeds up reads of whole series and slows down short ranges."""
     statistics_rows: int = 512
     """A device with so many rows in a row group has statistics there. They take up to 64 bytes for each series."""
+    scaled_rows: int = 512
+    """A file whose first row group has so many rows stores decimals as integers. In fewer, that would save nothing."""
+    hour_points: int = 32
+    """A part has hourly statistics if its series have so many points an hour. They take about 5 bytes a series."""
+    hours_per_day: int = 24
+    """Tests shorten the hours of these statistics, so that a few points fill them."""
+    kind_cells: int = 65_536
+    """A kind of device gets a file of its own if that saves so many empty cells. They take as long as one more file."""
     partition_cells: int = 1 << 25
     """A partition of time is halved when its files have more cells. So one compaction can merge all of them."""
     partitions_per_day: int = 1024

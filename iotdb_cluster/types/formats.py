@@ -46,6 +46,9 @@ class Feature(Enum):
 
     TYPED_ROUTING_ERRORS = FORMAT_5, "routing errors that name their kind"
 
+    SCALED_DECIMALS = FORMAT_5, "data files that store decimals as integers"
+    HOURLY_STATISTICS = FORMAT_5, "statistics for each hour in a data file"
+
     DECLINED_HANDOVERS = FORMAT_5, "hand-overs that their target can decline"
 
     STORED_COMMIT_INDEX = FORMAT_5, "commit indexes and histories of terms in the log"

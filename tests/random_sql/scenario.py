@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from tests.random_sql.cluster import text_of
 from tests.random_sql.database import Database, Mistake, Value
+from tests.random_sql.hourly import Hourly
 from tests.random_sql.listing import Listing
 from tests.random_sql.oracle import DAY, as_float32
 from tests.random_sql.queries import Tag, drawn
@@ -56,6 +57,7 @@ def scenario(seed: int, databases: tuple[str, ...]) -> list[Step]:
 
 class _Scenario:
     def __init__(self, seed: int, databases: tuple[str, ...]) -> None:
+        self._seed = seed
         self._draw = random.Random(seed)
         self._database = Database(databases)
         self._groups = databases
@@ -88,6 +90,8 @@ class _Scenario:
             for _ in range(QUESTIONS):
                 yield Ask(self._select(), self._draw.randrange(NODES), self._draw.choice((1, 3, 10_000, 10_000)))
                 yield self._query()
+        if self._seed % 3 == 1:
+            yield Hourly(self._groups[0], self._seed)
         # At the end, since nobody knows what they leave behind.
         sentences = Sentences(self._draw, tuple(self._database.series), self._groups)
         for _ in range(SENTENCES):

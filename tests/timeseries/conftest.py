@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
+from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
@@ -53,6 +54,18 @@ class Bench:
         job = self.store.begin_flush(EntryId(1, self.index), b"")
         job.run()
         job.finish()
+
+    @property
+    def indexes(self) -> list[FileIndex]:
+        """The index of each data file, oldest first."""
+        with self.store_snapshot() as snapshot:
+            return [file.index for file in snapshot.files]
+
+    @property
+    def data_paths(self) -> list[str]:
+        """The paths of the data files on the disk."""
+        with self.store_snapshot() as snapshot:
+            return [file.path for file in snapshot.files]
 
     @contextmanager
     def store_snapshot(self) -> Iterator[StoreSnapshot]:

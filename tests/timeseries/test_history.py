@@ -20,7 +20,7 @@ from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.filters import And, CompareOp, Not, Or
-from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4
+from iotdb_cluster.types.formats import FORMAT_3, FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan
 from tests.sim.bugs.cluster.bugs import BUGS
 from tests.timeseries.aggregates import EVER, PLAIN, D, I, T, aggregated
@@ -34,9 +34,15 @@ pytestmark = pytest.mark.slow
 
 TYPES = {"i": I, "d": D, "t": T}
 DEVICES = ("root.a.p", "root.a.q", "root.a.r")
+OF_HOURS = set(PLAIN) - {Function.FIRST_VALUE, Function.LAST_VALUE}
+HOUR = 4
 SMALL = StoreSettings(
     rows_per_row_group=16,
     statistics_rows=3,
+    scaled_rows=3,
+    hour_points=1,
+    hours_per_day=86_400_000 // HOUR,
+    kind_cells=2,
     partition_cells=150,
     partitions_per_day=86_400_000 // 8,
     compact_at_tiers=3,
@@ -101,8 +107,8 @@ class Plant(World):
         self.write(ExpirePlan("root.a", self.now // 4))
 
     def upgrade(self):
-        self.format = FORMAT_4
-        self.store.use_format(FORMAT_4)
+        self.format = min(self.format + 1, NEWEST_FORMAT)
+        self.store.use_format(self.format)
 
     def finish(self):
         while self.job is not None:
@@ -130,9 +136,12 @@ class Plant(World):
         spans = [bounds]
         if random.random() < 0.5:
             step, bounds = random.randint(3, 60), (max(0, bounds[0]), min(self.now, bounds[1]))
-            windows = Windows(*bounds, random.choice((step, step - 2)), step)
+            gap = random.choice((0, 2))
+            if random.random() < 0.6:
+                step, gap, bounds = HOUR * random.randint(2, 4), 2 * gap, (bounds[0] // HOUR * HOUR, bounds[1])
+            windows = Windows(*bounds, step - gap, step)
             spans = [(at, min(bounds[1], at + windows.unit - 1)) for at in range(bounds[0], bounds[1] + 1, step)]
-        functions = random.choice([LAST_FUNCTIONS, {Function.COUNT}, set(PLAIN)])
+        functions = random.choice([LAST_FUNCTIONS, {Function.COUNT}, set(PLAIN), OF_HOURS, OF_HOURS])
         found = aggregated(self.store, types, functions, bounds, windows, together=random.random() < 0.7)
         for (path, function), results in found.items():
             points = sorted(self.model.points[path].items())

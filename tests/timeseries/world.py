@@ -41,6 +41,10 @@ from tests.timeseries.timeseries_model import (
 SETTINGS = StoreSettings(
     rows_per_row_group=4,
     statistics_rows=2,
+    scaled_rows=2,
+    hour_points=1,
+    hours_per_day=86_400_000 // 4,
+    kind_cells=2,
     partition_cells=30,
     partitions_per_day=86_400_000 // 4,
     compact_at_tiers=2,

@@ -12,7 +12,8 @@ from iotdb_cluster.errors import ReleaseTooOld, RequestError, UnreadableEntry
 from iotdb_cluster.logstore import identity, segment, snapshots
 from iotdb_cluster.metagroup.entries import FormatChange
 from iotdb_cluster.metagroup.member import plan_of
-from iotdb_cluster.timeseries.parquet import format as parquet_schema
+from iotdb_cluster.timeseries.parquet import writer
+from iotdb_cluster.timeseries.parquet.format import FORMAT_KEY, footer_texts
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.sim.cluster.scene import Scene
@@ -77,9 +78,12 @@ def test_a_node_refuses_a_file_of_a_later_release_and_changes_nothing(change):
 
 def test_a_data_file_of_a_later_release_is_not_damage():
     disk = Opened("format1-one-files-stopped").nodes[0].disk
+    later_format = {FORMAT_KEY: "iotdb-cluster sealed 9"}
     with pytest.MonkeyPatch.context() as later_release:
-        later_release.setattr(parquet_schema, "DATA_FILE_VERSION", 9)
-        opened(disk)
+        later_release.setattr(writer, "footer_texts", lambda *given: footer_texts(*given) | later_format)
+        # This start converts the files, and then refuses what it has written.
+        with pytest.raises(ReleaseTooOld):
+            opened(disk)
     with pytest.raises(ReleaseTooOld, match="is a data file of the format 'iotdb-cluster sealed 9'"):
         opened(disk)
 

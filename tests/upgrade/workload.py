@@ -136,6 +136,16 @@ def accounts_of_format_5(session, turn):
     session.execute(f"GRANT BACKUP ON root.** TO USER user{turn}")
 
 
+def files_of_format_5(session, turn):
+    """A row a minute for 10 hours: enough for scaled decimals and hourly statistics. Some values cannot be scaled."""
+    times = [60_000 * (600 * turn + at) for at in range(600)]
+    decimals = [(2_000 + at * at % 301) / 100 for at in range(600)]
+    decimals[7:10] = float("inf"), -0.0, 1 / 3
+    columns = [decimals, decimals, [2**62 + at for at in range(600)]]
+    session.insert_tablet("root.hours.d", ["d", "f", "n"], ["DOUBLE", "FLOAT", "INT64"], times, columns)
+    session.insert_tablet("root.hours.d", ["gaps"], ["DOUBLE"], times[200::3], [decimals[200::3]])
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     with Session(address) as session:
@@ -150,3 +160,4 @@ if __name__ == "__main__":
             if number >= 5:
                 from_format_5(session, turn)
                 accounts_of_format_5(session, turn)
+                files_of_format_5(session, turn)

@@ -10,6 +10,7 @@ from iotdb_cluster.columns.filters import LAST_TIME, is_time_range, time_bounds
 from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.values import TIME, Value, array_of
 from iotdb_cluster.pending import gather
+from iotdb_cluster.query.aggregate.hourly import hour_runs, hours_fit, hours_have
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
@@ -39,7 +40,7 @@ class Aggregator(Protocol):
 class SeriesAggregator:
     """Aggregates one series. `begin` opens it when it is first needed: in a store of this node, or as rows.
 
-    If a whole part of a file lies in one window, its statistics usually answer.
+    If a whole part of a file lies in one window, its statistics usually answer. Otherwise its hours may.
     """
 
     _begin: Callable[[], SeriesReader | RowStream]
@@ -64,6 +65,11 @@ class SeriesAggregator:
                     self._ready = None
                     aggregates.add_part(at, piece)
                     continue
+                if self._add_hours(piece, grid, aggregates):
+                    if piece.max_time > grid.last:
+                        break
+                    self._ready = None
+                    continue
                 piece = piece.points()
             aggregates.add(piece.times, piece.values)
             self._ready = piece.between(grid.last + 1, LAST_TIME) if int(piece.times[-1]) > grid.last else None
@@ -76,6 +82,20 @@ class SeriesAggregator:
         self._ready = None
         if self._reader is not None:
             self._reader.close()
+
+    def _add_hours(self, piece: WholePart, grid: Grid, aggregates: PartialAggregates) -> bool:
+        """Add the hourly statistics of a part. False if they cannot answer for its points in the windows."""
+        names = list(aggregates.partials)
+        if not (hours_fit(piece.reader, grid) and hours_have(self._data_type, names)):
+            return False
+        number, first, last = np.array([[piece.part.number], [piece.min_time], [piece.max_time]])
+        runs = next(hour_runs(piece.reader, number, first, last, grid), None)
+        if runs is None or not len(runs.answered):
+            return False
+        found = runs.statistics((piece.measurement, self._data_type), names)
+        if found is not None:
+            aggregates.merge(runs.windows[found.runs], found.counts, found.first, found.last, found.partials)
+        return True
 
     async def _next_piece(self) -> Points | WholePart | None:
         if self._reader is None:

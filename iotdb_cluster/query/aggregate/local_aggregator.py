@@ -9,14 +9,15 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.columns.filters import is_time_range, time_bounds
-from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics
+from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics, joined_runs
 from iotdb_cluster.query.aggregate.aggregators import Aggregator, SequentialAggregator
+from iotdb_cluster.query.aggregate.hourly import hour_runs, hours_fit, hours_have
 from iotdb_cluster.query.aggregate.local_series import ColumnOfDevices, LocalSeries
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
-from iotdb_cluster.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, Chunk
+from iotdb_cluster.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, NUMBER, WHOLE, Chunk, FileSource
 from iotdb_cluster.timeseries.read.database_reader import VALUE_BYTES, DatabaseReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
@@ -105,25 +106,23 @@ class _Group:
         return self.reader.fits_cache(self._parts, len(self._columns))
 
     def aggregate(self, grid: Grid, guard: Guard) -> Mapping[int, SeriesAggregates]:
-        """The partial aggregates of all series. Statistics answer for whole parts within a window."""
+        """The partial aggregates of all series. Points are decoded only where no statistics answer for them."""
         tables = [_Table(column, grid) for column in self._columns]
-        texts = [each for each in tables if each.column.key[1] is DataType.TEXT and each.column.partials]
-        described = [each for each in tables if each.column.key[1] is not DataType.TEXT or not each.column.partials]
+        not_in_parts = [each for each in tables if not each.is_in_part_statistics]
+        not_in_hours = [each for each in tables if not each.is_in_hours]
         parts = self._parts
         parts = parts[(parts[:, FIRST] <= grid.last) & (parts[:, LAST] >= grid.first)]
         for file, own in self.reader.files(parts):
             guard.check()
-            windows = grid.windows_of(own[:, FIRST], own[:, LAST])
-            is_known = (windows >= 0) & (own[:, WHOLE] == 1) & file.has_statistics(own[:, END] - own[:, BEGIN])
-            if is_known.any():
-                known, windows = own[is_known], windows[is_known]
-                own[is_known, WHOLE] = _KNOWN
-                for table in described:
-                    found = file.statistics(known, table.column.key, table.column.partials)
-                    if found is not None:
-                        table.add(known[found.runs, DEVICE], windows[found.runs], found)
-        self._decode(parts[parts[:, WHOLE] != _KNOWN], tables, grid, guard)
-        self._decode(parts[parts[:, WHOLE] == _KNOWN], texts, grid, guard)
+            is_answered = _add_part_statistics(file, own, tables, grid)
+            self._decode(own[is_answered], not_in_parts, grid, guard)
+            left = own[~is_answered]
+            if len(left) and len(not_in_hours) < len(tables) and hours_fit(file.reader, grid):
+                is_answered = self._add_hours(file, left, tables, grid, guard)
+                self._decode(left[is_answered], not_in_hours, grid, guard)
+                left = left[~is_answered]
+            self._decode(left, tables, grid, guard)
+        self._decode(self.reader.in_memory(parts), tables, grid, guard)
         aggregates: dict[int, SeriesAggregates] = {}
         for table in tables:
             each = map(SeriesAggregates, repeat(table.aggregates), count())
@@ -136,18 +135,38 @@ class _Group:
             ]
         return aggregates
 
+    def _add_hours(
+        self, file: FileSource, parts: Positions, tables: Sequence["_Table"], grid: Grid, guard: Guard
+    ) -> Mask:
+        """Add the hourly statistics of some parts to the tables that can use them. True for those parts."""
+        is_answered = np.zeros(len(parts), np.bool_)
+        (places,) = self.reader.is_untouched(file, parts).nonzero()
+        own = parts[places]
+        for runs in hour_runs(file.reader, own[:, NUMBER], own[:, FIRST], own[:, LAST], grid):
+            guard.check()
+            is_answered[places[runs.answered]] = True
+            devices = own[runs.parts, DEVICE]
+            for table in tables:
+                found = runs.statistics(table.column.key, table.column.partials) if table.is_in_hours else None
+                if found is not None:
+                    table.add(devices[found.runs], runs.windows[found.runs], found)
+        return is_answered
+
     def _decode(self, parts: Positions, tables: Sequence["_Table"], grid: Grid, guard: Guard) -> None:
+        if not tables or not len(parts):
+            return
+
         def runs_of(chunk: Chunk) -> list[_Runs]:
             guard.check()
             return self._runs_of(chunk, grid, [table.column for table in tables])
 
-        for chunks, found in _batches(self.reader.chunks(parts) if tables else (), runs_of):
+        for chunks, found in _batches(self.reader.chunks(parts), runs_of):
             for table, of_chunks in zip(tables, zip(*found, strict=True), strict=True):
                 filled = [(chunk, runs) for chunk, runs in zip(chunks, of_chunks, strict=True) if len(runs.windows)]
                 if filled:
                     devices = np.concatenate([chunk.parts[runs.found.runs, DEVICE] for chunk, runs in filled])
                     windows = np.concatenate([runs.windows for _, runs in filled]) - grid.since_phase
-                    table.add(devices, windows, _joined([runs.found for _, runs in filled]))
+                    table.add(devices, windows, joined_runs([runs.found for _, runs in filled]))
 
     def _runs_of(self, chunk: Chunk, grid: Grid, columns: Sequence[ColumnOfDevices]) -> list["_Runs"]:
         """The runs of each column in the windows. Those of whole chunks are cached, if they are much smaller."""
@@ -205,12 +224,28 @@ class _Group:
         return found
 
 
+def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence["_Table"], grid: Grid) -> Mask:
+    """Add the statistics of the whole parts within one window to the tables that can use them. True for those parts."""
+    windows = grid.windows_of(parts[:, FIRST], parts[:, LAST])
+    is_answered: Mask = (windows >= 0) & (parts[:, WHOLE] == 1) & file.has_statistics(parts[:, END] - parts[:, BEGIN])
+    if is_answered.any():
+        own, windows = parts[is_answered], windows[is_answered]
+        for table in tables:
+            column = table.column
+            found = file.statistics(own, column.key, column.partials) if table.is_in_part_statistics else None
+            if found is not None:
+                table.add(own[found.runs, DEVICE], windows[found.runs], found)
+    return is_answered
+
+
 class _Table:
     """The partial aggregates of one column, for all devices and windows."""
 
     def __init__(self, column: ColumnOfDevices, grid: Grid) -> None:
         self.column = column
         self.aggregates = PartialAggregates(column.key[1], grid, column.functions, len(column.positions))
+        self.is_in_part_statistics = column.key[1] is not DataType.TEXT or not column.partials
+        self.is_in_hours = hours_have(column.key[1], column.partials)
 
     def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
         """Add runs of one source, sorted by device and time. A device may have several in a window."""
@@ -240,9 +275,6 @@ class _Runs(NamedTuple):
 _NOTHING = np.empty(0, np.int64)
 _NO_RUNS = _Runs(_NOTHING, RunStatistics(_NOTHING, _NOTHING, _NOTHING, _NOTHING, {}))
 
-_KNOWN = 2
-"""`WHOLE` of a part for which statistics have answered."""
-
 SHORTER = 16
 """Runs are cached if they have this many rows on average."""
 
@@ -266,11 +298,3 @@ def _batches(
         runs += sum([len(each.windows) for each in found[-1]])
     if batch:
         yield batch, found
-
-
-def _joined(found: Sequence[RunStatistics]) -> RunStatistics:
-    if len(found) == 1:
-        return found[0]
-    runs, counts, first, last = (np.concatenate(each) for each in zip(*[each[:4] for each in found], strict=True))
-    partials = {name: np.concatenate([each.partials[name] for each in found]) for name in found[0].partials}
-    return RunStatistics(runs, counts, first, last, partials)

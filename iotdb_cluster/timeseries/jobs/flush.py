@@ -70,7 +70,7 @@ class StoreDirectory:
             # Files with equal rows must differ by their version, because moves and backups name them by their digest.
             origin={"group": group, "covered_term": covered.term, "covered_index": covered.index, "version": version},
             format=self.settings.format,
-            statistics_rows=self.settings.statistics_rows,
+            thresholds=self.settings,
         )
 
 

@@ -7,43 +7,64 @@ UTF-8.
 
 A sparse file has the same rows, but a column for each type instead. There, each row has a list of its values, each with
 the position of its measurement in the footer. So an empty cell takes no space.
+
+In a scaled file, each FLOAT and DOUBLE column is a struct with the fields `scaled` and `plain` (see `decimals.py`). The
+footer has the digits by which each row group of such a column is scaled.
 """
 
 import json
+import operator
+import re
 import sys
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from enum import IntEnum
 from functools import lru_cache
+from itertools import accumulate
 from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from iotdb_cluster.columns.arrow_arrays import ARROW, CELL_FIELDS, time_type
+from iotdb_cluster.columns.arrow_arrays import ARROW, CELL_FIELDS, SCALED_FIELDS, scaled_type, time_type
 from iotdb_cluster.columns.compact_ints import CompactInts
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
-from iotdb_cluster.timeseries.memory.deletions import buckets_of
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, buckets_of
+from iotdb_cluster.timeseries.parquet.decimals import DECIMAL_TYPES
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
 DATA_FILE_FORMAT = "iotdb-cluster sealed"
-DATA_FILE_VERSION, SPARSE_VERSION = 2, 3
 FIXED_COLUMNS = ("device", "time")
-COMPRESSION = "lz4"
+COMPRESSION, SCALED_COMPRESSION = "lz4", "zstd"
 
 _KEY = "iotdb_cluster."
 FORMAT_KEY, COLUMNS_KEY, PARTS_KEY, ORIGIN_KEY = (_KEY + name for name in ("format", "columns", "parts", "origin"))
-STATISTICS_KEY = _KEY + "statistics"
+STATISTICS_KEY, DIGITS_KEY, HOURS_KEY = (_KEY + name for name in ("statistics", "digits", "hours"))
+
+NOT_SCALED = "-"
+"""Stands for the digits of a column that has no scaled values in a row group."""
+SEGMENT_HOURS_MAX = 1 << 20
+"""No writer makes a segment with more hours. This limits the memory for a footer that lies."""
 
 _DELTA_TYPES = (DataType.INT32, DataType.INT64)
 
 Signature = tuple[tuple[str, DataType], ...]
 """Measurements and their types, sorted by name. All devices of a file share them."""
+
+
+class FileForm(IntEnum):
+    """How a file stores its values. The number is the version in its footer."""
+
+    PLAIN = 2
+    SPARSE = 3
+    """It has a column for each type. The positions in `FileIndex.columns` only number the measurements."""
+    SCALED = 4
 
 
 class Part(NamedTuple):
@@ -83,6 +104,35 @@ class Fill:
     ALL, SOME, NONE = "a", "s", "n"
 
 
+class HourSegment(NamedTuple):
+    """Where a file has the hourly statistics of some of the parts from `first_part` up to `end_part`."""
+
+    first_part: int
+    end_part: int
+    hours: int
+    offsets: Times
+    """Where the block of the rows and that of each measurement begins, and where the last one ends."""
+
+
+@dataclass(frozen=True, slots=True)
+class HourIndex:
+    """The segments with hourly statistics, in the order of their parts. Hours begin at multiples of `length`."""
+
+    length: int
+    segments: tuple[HourSegment, ...]
+
+    def segments_of(self, parts: Times) -> Iterator[tuple[int, int, int]]:
+        """The position of each segment that may have some of these ascending parts, and where they begin and end."""
+        if not len(parts):
+            return
+        least, greatest = int(parts[0]), int(parts[-1])
+        for number, segment in enumerate(self.segments):
+            if segment.first_part <= greatest and least < segment.end_part:
+                low, high = parts.searchsorted((segment.first_part, segment.end_part)).tolist()
+                if low < high:
+                    yield number, low, high
+
+
 @dataclass(frozen=True, slots=True)
 class FileIndex:
     """Our data from the footer: where the rows of each device are, and which column holds a measurement.
@@ -107,12 +157,24 @@ class FileIndex:
     """Fill patterns. Each has a `Fill` for each measurement's column."""
     bucket_rows: CompactInts
     """The rows of each bucket."""
-    is_sparse: bool = False
-    """True if the file has a column for each type. Then the positions in `columns` only number the measurements."""
+    form: FileForm = FileForm.PLAIN
+    digits: tuple[str, ...] = ()
+    """For each row group of a scaled file, a character for each measurement: its digits, or `NOT_SCALED`."""
+    leaves: tuple[int, ...] = ()
+    """For each column of a scaled file, the position of its first field among Parquet's columns. Then their number."""
+    hours: HourIndex | None = None
     statistics_rows: int | None = None
     """Parts with at least so many rows have statistics. None for a file from before format 4."""
     deleted: dict[int, float] = field(default_factory=dict, compare=False)
     """About how many rows are deleted, by the numbers of the deletions. The last flush has counted them."""
+
+    @property
+    def is_sparse(self) -> bool:
+        return self.form is FileForm.SPARSE
+
+    def scaled_by(self, digits: Iterable[str]) -> "FileIndex":
+        """The index of a scaled file with these digits."""
+        return replace(self, form=FileForm.SCALED, digits=tuple(map(sys.intern, digits)), leaves=_leaves(self.types))
 
     @property
     def buckets(self) -> list[int]:
@@ -171,13 +233,17 @@ class FileIndex:
 
 
 def column_names(measurements: Sequence[str]) -> list[str]:
-    """A column name for each measurement: its own name, with a number if it would not be distinct."""
+    """A column name for each measurement: its own name, with a number if it would not be distinct.
+
+    Parquet's writer names a field `COLUMN.FIELD`, so a column must not have such a name either.
+    """
     taken = {name.casefold() for name in FIXED_COLUMNS}
+    field_endings = tuple([f".{each}" for each in SCALED_FIELDS])
     names: list[str] = []
     for measurement in measurements:
         own = name = name_of(measurement)
         number = 1
-        while name.casefold() in taken:
+        while name.casefold() in taken or name.endswith(field_endings):
             name, number = f"{own}_{number}", number + 1
         taken.add(name.casefold())
         names.append(name)
@@ -189,7 +255,7 @@ def columns_by_type(types: Iterable[DataType]) -> Signature:
     return tuple((data_type.name, data_type) for data_type in sorted(set(types)))
 
 
-def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precision, *, is_sparse: bool) -> Any:
+def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precision, form: FileForm) -> Any:
     """The Arrow schema of a file. TEXT measurements in `binary` get a binary column."""
     fields = [
         pa.field("device", pa.dictionary(pa.int32(), pa.string()), nullable=False),
@@ -197,8 +263,12 @@ def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precis
     ]
     for name, (measurement, data_type) in zip(column_names([m for m, _ in signature]), signature, strict=True):
         kind = pa.binary() if measurement in binary else ARROW[data_type]
-        cell = zip(CELL_FIELDS, (pa.int32(), kind), strict=True)
-        fields.append(pa.field(name, pa.list_(pa.struct(cell)) if is_sparse else kind))
+        if form is FileForm.SPARSE:
+            fields.append(pa.field(name, pa.list_(pa.struct(zip(CELL_FIELDS, (pa.int32(), kind), strict=True)))))
+        elif form is FileForm.SCALED and data_type in DECIMAL_TYPES:
+            fields.append(pa.field(name, scaled_type(data_type), nullable=False))
+        else:
+            fields.append(pa.field(name, kind))
     return pa.schema(fields)
 
 
@@ -209,21 +279,27 @@ def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: froz
     """
     encodings = {"time": "DELTA_BINARY_PACKED"}
     dictionaries = ["device"]
-    for column, (measurement, data_type) in zip(list(schema)[2:], signature, strict=True):
+    scaled: list[str] = []
+    for column, (measurement, data_type) in zip(list(schema)[len(FIXED_COLUMNS) :], signature, strict=True):
         name = column.name
         if pa.types.is_list(column.type):
             numbers, name = (f"{name}.list.element.{each}" for each in CELL_FIELDS)
             encodings[numbers] = "DELTA_BINARY_PACKED"
+        elif pa.types.is_struct(column.type):
+            numbers, name = (f"{name}.{each}" for each in SCALED_FIELDS)
+            encodings[numbers] = "DELTA_BINARY_PACKED"
+            scaled.append(numbers)
         if data_type is DataType.TEXT or measurement in repeating:
             dictionaries.append(name)
         elif data_type in _DELTA_TYPES:
             encodings[name] = "DELTA_BINARY_PACKED"
         else:
             encodings[name] = "PLAIN"
+    compressions = dict.fromkeys([*encodings, *dictionaries], COMPRESSION) | dict.fromkeys(scaled, SCALED_COMPRESSION)
     return pq.ParquetWriter(
         sink,
         schema,
-        compression=COMPRESSION,
+        compression=compressions if scaled else COMPRESSION,
         use_dictionary=dictionaries,
         column_encoding=encodings,
         write_statistics=True,
@@ -234,41 +310,93 @@ def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: froz
 
 
 def footer_texts(index: FileIndex, parts: Times, origin: Mapping[str, object]) -> dict[str, str]:
-    """Our data for the footer: format, columns, the parts of each device, and the origin of the file."""
-    return {
-        FORMAT_KEY: f"{DATA_FILE_FORMAT} {SPARSE_VERSION if index.is_sparse else DATA_FILE_VERSION}",
+    """Our data for the footer: all that `read_index` needs but the statistics, and the origin of the file."""
+    texts = {
+        FORMAT_KEY: f"{DATA_FILE_FORMAT} {index.form.value}",
         COLUMNS_KEY: json.dumps([[name, int(data_type)] for name, (_, data_type) in index.columns.items()]),
         PARTS_KEY: json.dumps({"devices": index.devices, "fills": index.fills, "parts": parts.tolist()}),
         ORIGIN_KEY: json.dumps(dict(origin), sort_keys=True),
     }
+    if index.form is FileForm.SCALED:
+        texts[DIGITS_KEY] = " ".join(index.digits)
+    if index.hours is not None:
+        segments = [
+            [each.first_part, each.end_part, each.hours, each.offsets.tolist()] for each in index.hours.segments
+        ]
+        texts[HOURS_KEY] = json.dumps({"length": index.hours.length, "segments": segments})
+    return texts
 
 
-def read_index(metadata: Any) -> FileIndex:
+def read_index(metadata: Any, file_bytes: int) -> FileIndex:
     """Read the index from the footer of a file. Raise `MalformedInput` if it is not a data file."""
-    texts = metadata.metadata or {}
     try:
-        stated = texts[FORMAT_KEY.encode()].decode()
-        version = int(stated.removeprefix(DATA_FILE_FORMAT))
-        if version not in (DATA_FILE_VERSION, SPARSE_VERSION):
-            refusal = UnknownVersion if version > SPARSE_VERSION else MalformedInput
-            raise refusal(f"a data file of the format {stated!r}")
-        columns = json.loads(texts[COLUMNS_KEY.encode()])
-        # The numbers are last. numpy reads them five times as fast as `json`.
-        names, _, table = texts[PARTS_KEY.encode()].rpartition(b', "parts": ')
-        placed = json.loads(names + b"}")
-        parts = np.fromstring(table.translate(None, b"[]}"), dtype=TIME, sep=",").reshape(-1, 6)
+        texts = {key.decode(): text for key, text in (metadata.metadata or {}).items()}
+        form = _read_form(texts[FORMAT_KEY].decode())
         row_groups = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
-        signature = tuple((name, DataType(data_type)) for name, data_type in columns)
-        fills = tuple(map(str, placed["fills"]))
-        numbers = parts[:, 5]
-        if any(len(fill) != len(signature) for fill in fills) or not 0 <= numbers.min() <= numbers.max() < len(fills):
-            raise MalformedInput("fill patterns that do not suit the columns or parts")
-        statistics = texts.get(STATISTICS_KEY.encode())
-        index = make_index(placed["devices"], signature, parts, row_groups, fills)
-        index = replace(index, is_sparse=version == SPARSE_VERSION)
-        return index if statistics is None else replace(index, statistics_rows=int(statistics.partition(b" ")[0]))
-    except (KeyError, ValueError, TypeError, IndexError) as error:
-        raise MalformedInput(f"the footer is not of a data file: {error!r}") from error
+        signature = tuple((name, DataType(data_type)) for name, data_type in json.loads(texts[COLUMNS_KEY]))
+        index = replace(_read_parts(texts[PARTS_KEY], signature, row_groups), form=form)
+        if form is FileForm.SCALED:
+            index = index.scaled_by(_read_digits(texts[DIGITS_KEY].decode(), index))
+        if metadata.num_columns != _leaf_count(index):
+            raise MalformedInput(f"{metadata.num_columns} columns instead of {_leaf_count(index)}")
+        if STATISTICS_KEY in texts:
+            index = replace(index, statistics_rows=int(texts[STATISTICS_KEY].partition(b" ")[0]))
+        if HOURS_KEY in texts:
+            index = replace(index, hours=_read_hour_index(json.loads(texts[HOURS_KEY]), index, file_bytes))
+        return index
+    except (KeyError, ValueError, TypeError, IndexError, OverflowError, RecursionError) as error:
+        raise MalformedInput(f"the footer is not of a data file: {error!r:.200}") from error
+
+
+def _read_form(stated: str) -> FileForm:
+    version = int(stated.removeprefix(DATA_FILE_FORMAT))
+    if not min(FileForm) <= version <= max(FileForm):
+        refusal = UnknownVersion if version > max(FileForm) else MalformedInput
+        raise refusal(f"a data file of the format {stated!r}")
+    return FileForm(version)
+
+
+def _read_parts(text: bytes, signature: Signature, row_groups: Sequence[int]) -> FileIndex:
+    # The numbers are last. numpy reads them five times as fast as `json`.
+    names, _, table = text.rpartition(b', "parts": ')
+    placed = json.loads(names + b"}")
+    parts = np.fromstring(table.translate(None, b"[]}"), dtype=TIME, sep=",").reshape(-1, 6)
+    fills, numbers = tuple(map(str, placed["fills"])), parts[:, 5]
+    if any(len(fill) != len(signature) for fill in fills) or not 0 <= numbers.min() <= numbers.max() < len(fills):
+        raise MalformedInput("fill patterns that do not suit the columns or parts")
+    return make_index(placed["devices"], signature, parts, row_groups, fills)
+
+
+def _read_digits(text: str, index: FileIndex) -> list[str]:
+    digits = text.split(" ")
+    suitable = re.compile(f"[0-9{NOT_SCALED}]{{{len(index.types)}}}")
+    if len(digits) != len(index.row_groups) or not all(map(suitable.fullmatch, digits)):
+        raise MalformedInput("decimal digits that do not suit the columns or row groups")
+    return digits
+
+
+def _leaf_count(index: FileIndex) -> int:
+    """The number of Parquet's columns, which counts each field of a struct."""
+    if index.form is FileForm.SCALED:
+        return index.leaves[-1]
+    return len(FIXED_COLUMNS) + (len(CELL_FIELDS) * len(set(index.types)) if index.is_sparse else len(index.types))
+
+
+def _read_hour_index(found: Mapping[str, Any], index: FileIndex, file_bytes: int) -> HourIndex:
+    length, parts = operator.index(found["length"]), index.part_starts.at(len(index.devices))
+    if not 0 < length <= GREATEST_TIME:
+        raise MalformedInput("hourly statistics with an impossible length of an hour")
+    segments: list[HourSegment] = []
+    for *numbers, listed in found["segments"]:
+        first_part, end_part, hours = map(operator.index, numbers)
+        offsets = np.array([*map(operator.index, listed)], TIME)
+        has_parts = (segments[-1].end_part if segments else 0) <= first_part < end_part <= parts
+        has_blocks = len(offsets) == len(index.types) + 2 and (offsets[:-1] <= offsets[1:]).all()
+        is_in_file = offsets[0] >= 0 and offsets[-1] <= file_bytes
+        if not (has_parts and has_blocks and is_in_file and 0 < hours <= SEGMENT_HOURS_MAX):
+            raise MalformedInput("hourly statistics that do not suit the parts, columns or size of the file")
+        segments.append(HourSegment(first_part, end_part, hours, offsets))
+    return HourIndex(length, tuple(segments))
 
 
 def make_index(
@@ -307,6 +435,12 @@ def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
 @lru_cache(_SHARED_MAX)
 def _first_equal(names: tuple[str, ...]) -> tuple[str, ...]:
     return names
+
+
+@lru_cache(_SHARED_MAX)
+def _leaves(types: tuple[DataType, ...]) -> tuple[int, ...]:
+    fields = [len(SCALED_FIELDS) if data_type in DECIMAL_TYPES else 1 for data_type in types]
+    return (*range(len(FIXED_COLUMNS)), *accumulate(fields, initial=len(FIXED_COLUMNS)))
 
 
 @lru_cache(_SHARED_MAX)

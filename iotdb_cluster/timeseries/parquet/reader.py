@@ -1,9 +1,10 @@
 """Reads data files: checksums, the index, and the points of a series in one part."""
 
 from collections import OrderedDict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Container, Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import takewhile
 from threading import Lock
 from typing import Any
@@ -13,27 +14,32 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.columns.arrow_arrays import cells_from_arrow, column_from_arrow
+from iotdb_cluster.columns.arrow_arrays import cells_from_arrow, column_from_arrow, field_from_arrow
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column, Mask, Points
 from iotdb_cluster.columns.runs import Positions, RunStatistics
 from iotdb_cluster.columns.sparse import SparseColumns
-from iotdb_cluster.columns.values import NUMBERS, Times
+from iotdb_cluster.columns.values import NATIVE, NUMBERS, Times
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, StorageFailure, UnknownVersion
+from iotdb_cluster.timeseries.parquet.decimals import DECIMAL_TYPES, unscale, with_plain
 from iotdb_cluster.timeseries.parquet.format import (
     FIXED_COLUMNS,
+    NOT_SCALED,
     STATISTICS_KEY,
+    FileForm,
     FileIndex,
     Fill,
     Part,
     columns_by_type,
     read_index,
 )
+from iotdb_cluster.timeseries.parquet.hours import Hours, read_hour_statistics, read_hours
 from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.statistics import read_table, statistics_in
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.schema import DataType
 
 WAY_OUT = (
     "the node pulls it from another member; without one, 'iotdb-cluster check DIR --set-aside' lets it start without "
@@ -90,14 +96,14 @@ def load_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
     """The index of a file with a verified footer. Raise `Corruption` if the file does not match the manifest."""
     path = f"{directory}/{file.directory_path}"
     try:
-        index = read_index(pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))))
+        index = read_index(pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))), file.size)
         if sum(index.row_groups) != file.rows or int(index.parts.rows[:].sum()) != file.rows:
             raise MalformedInput(f"its parts are not the {file.rows} rows of the manifest")
     except FileNotFoundError as error:
         raise Corruption(path, 0, "the file is missing", WAY_OUT) from error
     except UnknownVersion as error:
         raise release_too_old(f"{path} is {error.message}") from error
-    except (pa.ArrowException, MalformedInput) as error:
+    except (pa.ArrowException, OSError, MalformedInput) as error:  # pyarrow raises OSError for bad Thrift
         raise Corruption(path, max(0, file.size - 8), str(error), WAY_OUT) from error
     return index
 
@@ -198,14 +204,57 @@ class FileReader:
             )
         return statistics_in(found[1], found[0].searchsorted(parts), data_type, names)
 
+    def hours(self, segment: int) -> Hours:
+        """The hours of a segment of `FileIndex.hours`. They stay cached, because each measurement needs them."""
+        index, key = self.index.hours, (self._path, "hours", segment)
+        assert index is not None
+        found: Hours | None = self._access.cache.get(key)
+        if found is None:
+            with self._noticing_damage():
+                block = self._hour_block(segment, 0)
+                found = read_hours(block, index.segments[segment], self.index.parts, index.length)
+            self._access.cache.put(key, found, _ENTRY_BYTES + sum([each.nbytes for each in found]))
+        return found
+
+    def hour_statistics(
+        self, segment: int, column: ColumnKey, names: Sequence[str], *, keep: bool
+    ) -> RunStatistics | None:
+        """The hours of a segment in which a column has points, or None. With `keep`, they stay in the cache."""
+        position, data_type = self.index.columns.get(column[0], (0, None))
+        if data_type is not column[1]:
+            return None
+        key = self._path, "hours", segment, position, tuple(names)
+        found: RunStatistics | None = self._access.cache.get(key)
+        if found is None:
+            hours = self.hours(segment)
+            with self._noticing_damage():
+                block = self._hour_block(segment, 1 + position - len(FIXED_COLUMNS))
+                if not block:
+                    return None
+                found = read_hour_statistics(block, hours, column[1], names)
+            if keep:
+                arrays = [found.runs, found.counts, found.first, found.last, *found.partials.values()]
+                self._access.cache.put(key, found, _ENTRY_BYTES + sum([each.nbytes for each in arrays]))
+        return found
+
+    def _hour_block(self, segment: int, number: int) -> bytes:
+        assert self.index.hours is not None
+        start, end = self.index.hours.segments[segment].offsets[number : number + 2].tolist()
+        block = _bytes(self._access.opened.disk, self._full_path, start, end - start)
+        if len(block) < end - start:
+            raise MalformedInput("the file ends within its hourly statistics")
+        return block
+
     def points(self, part: Part, measurement: str, *, keep: bool = False) -> Points:
         """The points of a series in a part. The times stay cached, because a query often reads several series."""
         return self.column(part, measurement, keep=keep).present(self.times(part, keep=True))
 
-    def rows(self, row_group: int) -> DeviceRows:
-        """Read a whole row group."""
+    def rows(self, row_group: int, wanted: Container[ColumnKey] | None = None) -> DeviceRows:
+        """Read a whole row group. With `wanted`, other columns may be left out."""
         devices, ends = self.index.rows_in(row_group)
         keys = [] if self.index.is_sparse else list(zip(self.index.columns, self.index.types, strict=True))
+        if wanted is not None:
+            keys = [key for key in keys if key in wanted]
         times, *values = self.whole_columns(row_group, [None, *keys], keep=False)
         columns = self._sparse(row_group) if self.index.is_sparse else dict(zip(keys, values, strict=True))
         return DeviceRows(devices, ends.astype(ENDS), times.values, columns)
@@ -248,16 +297,48 @@ class FileReader:
 
     def _decoded(self, row_group: int, positions: list[int], *, keep: bool) -> dict[int, Column]:
         """Decode the columns at ascending positions."""
-        found: dict[int, Column] = {}
-        for at, array in zip(positions, self._read(row_group, positions).columns, strict=True):
-            found[at] = column_from_arrow(array, None if at == _TIMES else self.index.types[at - len(FIXED_COLUMNS)])
-            if keep:
-                self._access.cache.put((self._path, row_group, at), found[at], found[at].size_bytes)
+        if self.index.form is FileForm.SCALED:
+            with self._noticing_damage():
+                found = self._unscaled(row_group, positions)
+        else:
+            arrays = zip(positions, self._read(row_group, positions).columns, strict=True)
+            found = {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
+        if keep:
+            for at, column in found.items():
+                self._access.cache.put((self._path, row_group, at), column, column.size_bytes)
         return found
 
-    def _read(self, row_group: int, positions: list[int]) -> Any:
+    def _unscaled(self, row_group: int, positions: list[int]) -> dict[int, Column]:
+        """Decode columns of a scaled file. The field `plain` is read only if `scaled` lacks some rows."""
+        leaves, digits = self.index.leaves, NOT_SCALED * len(FIXED_COLUMNS) + self.index.digits[row_group]
+        decimals = {at: data_type for at in positions if (data_type := self._type_at(at)) in DECIMAL_TYPES}
+        # `plain` is the last field of its column.
+        first_read = [leaves[at + 1] - 1 if digits[at] == NOT_SCALED else leaves[at] for at in positions]
+        found: dict[int, Column] = {}
+        incomplete: list[int] = []
+        for at, array in zip(positions, self._read(row_group, first_read).columns, strict=True):
+            if at not in decimals:
+                found[at] = column_from_arrow(array, self._type_at(at))
+            elif digits[at] == NOT_SCALED:
+                found[at] = field_from_arrow(array, decimals[at])
+            else:
+                scaled = field_from_arrow(array, DataType.INT64)
+                found[at] = Column(unscale(scaled.values, int(digits[at]), NATIVE[decimals[at]]), scaled.valid)
+                if scaled.valid is not None:
+                    incomplete.append(at)
+        if incomplete:
+            table = self._read(row_group, [leaves[at + 1] - 1 for at in incomplete])
+            for at, array in zip(incomplete, table.columns, strict=True):
+                found[at] = with_plain(found[at], field_from_arrow(array, decimals[at]))
+        return found
+
+    def _type_at(self, position: int) -> DataType | None:
+        """The type of the column at a position. None for the times."""
+        return None if position == _TIMES else self.index.types[position - len(FIXED_COLUMNS)]
+
+    def _read(self, row_group: int, leaves: list[int]) -> Any:
         with self._parquet() as parquet:
-            table = parquet.reader.read_row_group(row_group, column_indices=positions, use_threads=False)
+            table = parquet.reader.read_row_group(row_group, column_indices=leaves, use_threads=False)
             # The header of a page has no checksum. If it is damaged, pyarrow may skip rows without an error.
             if len(table) != self.index.row_groups[row_group]:
                 raise MalformedInput(f"row group {row_group} of {self._path} has only {len(table)} rows")
@@ -270,15 +351,33 @@ class FileReader:
         Parquet's own checksums leave out the footer, and a flipped bit there can change results without an error.
         """
         opened = self._access.opened
-        path = f"{opened.directory}/{self._path}"
+        verify = partial(verify_footer, opened.disk, self._full_path, self.file)
+        with self._noticing_damage(), opened.borrow(self._path, verify) as parquet:
+            yield parquet
+
+    @contextmanager
+    def _noticing_damage(self) -> Iterator[None]:
+        """Turn an error that comes from damage into `FileDamaged`, and note the damage, so that it is repaired."""
         try:
-            with opened.borrow(self._path, lambda: verify_footer(opened.disk, path, self.file)) as parquet:
-                yield parquet
-        except (pa.ArrowException, OSError, MalformedInput, Corruption):
-            # Only checksums tell a damaged file from other errors, such as too little memory.
-            try:
-                verify_file(opened.disk, path, self.file)
-            except Corruption as damage:
-                opened.note_damage(self._path, damage)
-                raise FileDamaged(str(damage)) from damage
-            raise
+            yield
+        except (pa.ArrowException, OSError, MalformedInput, Corruption) as error:
+            damage = self._damage_behind(error)
+            if damage is None:
+                raise
+            self._access.opened.note_damage(self._path, damage)
+            raise FileDamaged(str(damage)) from damage
+
+    def _damage_behind(self, error: Exception) -> Corruption | None:
+        """The damage that caused an error. For errors of pyarrow, only checksums tell it from too little memory."""
+        try:
+            verify_file(self._access.opened.disk, self._full_path, self.file)
+        except Corruption as damage:
+            return damage
+        if isinstance(error, MalformedInput):
+            # A file that came from elsewhere may have right checksums over wrong content.
+            return Corruption(self._full_path, 0, error.message, WAY_OUT)
+        return error if isinstance(error, Corruption) else None
+
+    @property
+    def _full_path(self) -> str:
+        return f"{self._access.opened.directory}/{self._path}"

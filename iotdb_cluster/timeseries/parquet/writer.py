@@ -3,7 +3,7 @@
 import hashlib
 import io
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
@@ -15,16 +15,23 @@ from iotdb_cluster.columns.arrow_arrays import (
     cells_to_arrow,
     column_to_arrow,
     devices_to_arrow,
+    scaled_to_arrow,
     times_to_arrow,
 )
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, Ends, joined
 from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
 from iotdb_cluster.columns.values import TIME, Times, Values, blank
+from iotdb_cluster.timeseries.parquet.decimals import DECIMAL_TYPES, digits_for, distinct_if_few, split
 from iotdb_cluster.timeseries.parquet.format import (
+    NOT_SCALED,
     STATISTICS_KEY,
+    FileForm,
     FileIndex,
     Fill,
+    HourIndex,
+    HourSegment,
     Signature,
     arrow_schema,
     columns_by_type,
@@ -32,6 +39,7 @@ from iotdb_cluster.timeseries.parquet.format import (
     make_index,
     parquet_writer,
 )
+from iotdb_cluster.timeseries.parquet.hours import HoursWriter
 from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.timeseries.parquet.statistics import StatisticsWriter
 from iotdb_cluster.timeseries.settings import StoreSettings
@@ -63,7 +71,8 @@ class FilePlan:
     origin: Mapping[str, object]
     format: int = FORMAT_2
     """The format of the cluster. The file has nothing of a later one."""
-    statistics_rows: int = StoreSettings().statistics_rows
+    thresholds: StoreSettings = field(default_factory=StoreSettings)
+    """They say from which size on the file has statistics and scaled decimals."""
 
     @property
     def path(self) -> str:
@@ -184,7 +193,8 @@ class _Writer:
         self._plan = plan
         self._binary = binary
         self._stored = columns_by_type(of for _, of in plan.signature) if self.IS_SPARSE else plan.signature
-        self._schema = arrow_schema(self._stored, binary, plan.precision, is_sparse=self.IS_SPARSE)
+        self._form = FileForm.SPARSE if self.IS_SPARSE else FileForm.PLAIN
+        self._schema: Any = None
         self._sink = _Sink()
         # pyarrow writes hundreds of small pieces. Without a buffer, it would wait for the interpreter lock for each.
         self._buffer = pa.BufferedOutputStream(pa.PythonFile(self._sink, "w"), _BUFFER_BYTES)
@@ -195,7 +205,15 @@ class _Writer:
         self._parts: list[Times] = []
         self._fills: dict[str, int] = {}
         self._groups: list[int] = []
-        self._statistics = StatisticsWriter(plan.signature, _NO_PART_ROWS if self.IS_SPARSE else plan.statistics_rows)
+        self._digits: list[str] = []
+        self._part_count = 0
+        thresholds = plan.thresholds
+        least_rows = _NO_PART_ROWS if self.IS_SPARSE else thresholds.statistics_rows
+        self._statistics = StatisticsWriter(plan.signature, least_rows)
+        self._has_hours = supports(plan.format, Feature.HOURLY_STATISTICS) and not self.IS_SPARSE
+        hour = max(1, plan.precision.per_day // thresholds.hours_per_day)
+        self._hours = HoursWriter(plan.signature, hour, thresholds.hour_points)
+        self._segments: list[HourSegment] = []
 
     def run(self, pieces: Iterable[DeviceRows], *, only_if_dense: bool) -> tuple[DataFile, FileIndex] | None:
         points = rows = 0
@@ -223,30 +241,67 @@ class _Writer:
             widest = sum(max(map(len, piece.columns[key].values)) for key in piece.columns if key[1] is DataType.TEXT)
         return max(1, _GROUP_MAX_BYTES // max(1, widest))
 
+    def _open(self, first: DeviceRows) -> None:
+        """Begin the file. Its first row group decides the form and the encodings."""
+        plan = self._plan
+        may_scale = supports(plan.format, Feature.SCALED_DECIMALS) and not self.IS_SPARSE
+        has_decimals = any(data_type in DECIMAL_TYPES for _, data_type in plan.signature)
+        if may_scale and has_decimals and len(first) >= plan.thresholds.scaled_rows:
+            self._form = FileForm.SCALED
+        self._schema = arrow_schema(self._stored, self._binary, plan.precision, self._form)
+        path = plan.path + TEMPORARY_SUFFIX
+        self._file = self._disk.append(path, truncate_to=0) if self._disk.exists(path) else self._disk.append(path)
+        self._parquet = parquet_writer(self._buffer, self._schema, self._stored, self._repeating(first))
+
     def _write(self, rows: DeviceRows) -> None:
         """Write one row group."""
         if self._parquet is None:
-            path = self._plan.path + TEMPORARY_SUFFIX
-            self._file = self._disk.append(path, truncate_to=0) if self._disk.exists(path) else self._disk.append(path)
-            self._parquet = parquet_writer(self._buffer, self._schema, self._stored, self._repeating(rows))
+            self._open(rows)
         if self._devices and self._devices[-1] == rows.devices[0]:
             self._devices.pop()
         first = len(self._devices)
         self._devices += rows.devices
-        self._parts.append(self._parts_of(rows, first))
+        points = self._points_of(rows)
+        self._parts.append(self._parts_of(rows, first, points))
         self._groups.append(len(rows))
         self._statistics.add(rows)
+        if self._has_hours:
+            self._hours.add(rows, self._part_count, _points_per_series(rows, points))
+        self._part_count += len(rows.devices)
         at = np.repeat(np.arange(len(rows.devices), dtype=np.int32), rows.counts)
-        arrays = [devices_to_arrow(rows.devices, at), times_to_arrow(rows.times, self._plan.precision)]
-        for key in self._stored:
+        fixed = [devices_to_arrow(rows.devices, at), times_to_arrow(rows.times, self._plan.precision)]
+        table = pa.Table.from_arrays([*fixed, *self._arrays(rows)], schema=self._schema)
+        self._parquet.write_table(table, row_group_size=len(rows))
+        if self._hours.is_full:
+            self._write_hours()
+        self._drain()
+
+    def _arrays(self, rows: DeviceRows) -> list[Any]:
+        """The columns of the measurements in a row group. Notes the digits of those that are scaled."""
+        arrays: list[Any] = []
+        all_digits = [NOT_SCALED] * len(self._stored)
+        for at, key in enumerate(self._stored):
+            if self._form is FileForm.SCALED and key[1] in DECIMAL_TYPES:
+                column = _column_of(rows, key)
+                digits = digits_for(column)
+                arrays.append(scaled_to_arrow(*split(column, digits), key[1]))
+                if digits is not None:
+                    all_digits[at] = str(digits)
+                continue
             try:
                 arrays.append(self._array(rows, key, binary=key[0] in self._binary))
             except NotUtf8:
                 raise _BinaryNeeded(key[0]) from None
-        self._parquet.write_table(pa.Table.from_arrays(arrays, schema=self._schema), row_group_size=len(rows))
-        self._drain()
+        self._digits.append("".join(all_digits))
+        return arrays
 
-    def _parts_of(self, rows: DeviceRows, first: int) -> Times:
+    def _write_hours(self) -> None:
+        """Write a segment after the last row group. Parquet's writer asks the same stream for its position."""
+        segment, data = self._hours.take_segment(self._buffer.tell())
+        self._buffer.write(data)
+        self._segments.append(segment)
+
+    def _parts_of(self, rows: DeviceRows, first: int, points: Positions | None) -> Times:
         """One part for each device: row group, device, rows, first time, last time, fill."""
         ends, counts = rows.ends, rows.counts
         begins = ends - counts
@@ -255,20 +310,26 @@ class _Writer:
         parts[:, 1] = np.arange(first, first + len(ends))
         parts[:, 2] = counts
         parts[:, 3], parts[:, 4] = rows.times[begins], rows.times[ends - 1]
-        parts[:, 5] = self._fill_of(rows)
+        parts[:, 5] = self._fill_of(rows, points)
         return parts
 
-    def _fill_of(self, rows: DeviceRows) -> int | list[int]:
-        """The position of each device's fill pattern."""
-        counts, bounds = rows.counts, np.append(0, rows.ends)
+    def _points_of(self, rows: DeviceRows) -> Positions | None:
+        """The points of each measurement and device. None if each row has all measurements."""
         if rows.points == len(rows) * len(self._plan.signature):
-            return self._fills.setdefault(Fill.ALL * len(self._plan.signature), len(self._fills))
-        present = np.zeros((len(self._plan.signature), len(bounds)), np.int32)
+            return None
+        bounds = np.append(0, rows.ends)
+        before = np.zeros((len(self._plan.signature), len(bounds)), np.int32)
         for at, column in enumerate(map(rows.columns.get, self._plan.signature)):
             if column is not None:
-                present[at] = column.values_before(bounds)
-        present = np.diff(present)
-        fills = np.select([present == 0, present < counts], [ord(Fill.NONE), ord(Fill.SOME)], ord(Fill.ALL))
+                before[at] = column.values_before(bounds)
+        points: Positions = np.diff(before)
+        return points
+
+    def _fill_of(self, rows: DeviceRows, points: Positions | None) -> int | list[int]:
+        """The position of each device's fill pattern."""
+        if points is None:
+            return self._fills.setdefault(Fill.ALL * len(self._plan.signature), len(self._fills))
+        fills = np.select([points == 0, points < rows.counts], [ord(Fill.NONE), ord(Fill.SOME)], ord(Fill.ALL))
         return [self._fills.setdefault(each.tobytes().decode(), len(self._fills)) for each in fills.T.astype(np.uint8)]
 
     def _repeating(self, rows: DeviceRows) -> frozenset[str]:
@@ -276,8 +337,7 @@ class _Writer:
         return frozenset(key[0] for key, column in rows.columns.items() if _repeats(key[1], column.values))
 
     def _array(self, rows: DeviceRows, key: ColumnKey, *, binary: bool) -> Any:
-        column = rows.columns.get(key) or Column(blank(len(rows), key[1]), np.zeros(len(rows), np.bool_))
-        return column_to_arrow(column, key[1], binary=binary)
+        return column_to_arrow(_column_of(rows, key), key[1], binary=binary)
 
     def _drain(self) -> None:
         self._buffer.flush()
@@ -288,7 +348,14 @@ class _Writer:
     def _finish(self) -> tuple[DataFile, FileIndex]:
         plan = self._plan
         parts, fills = np.concatenate(self._parts), tuple(self._fills)
-        index = replace(make_index(self._devices, plan.signature, parts, self._groups, fills), is_sparse=self.IS_SPARSE)
+        index = replace(make_index(self._devices, plan.signature, parts, self._groups, fills), form=self._form)
+        if self._form is FileForm.SCALED:
+            index = index.scaled_by(self._digits)
+        # The heads of its blocks would outweigh a segment of a few rows.
+        if self._hours.rows >= plan.thresholds.statistics_rows:
+            self._write_hours()
+        if self._segments:
+            index = replace(index, hours=HourIndex(self._hours.length, tuple(self._segments)))
         self._parquet.add_key_value_metadata(footer_texts(index, parts, plan.origin))
         if supports(plan.format, Feature.FILE_STATISTICS):
             self._parquet.add_key_value_metadata({STATISTICS_KEY: self._statistics.text()})
@@ -333,16 +400,22 @@ class _SparseWriter(_Writer):
         return cells_to_arrow(replace(cells, columns=cells.columns_in(places)), len(rows), data_type, binary=binary)
 
 
+def _column_of(rows: DeviceRows, key: ColumnKey) -> Column:
+    """A column of some rows, with a cell for each row. It is empty if the rows lack it."""
+    column = rows.columns.get(key)
+    if column is None:
+        return Column(blank(len(rows), key[1]), np.zeros(len(rows), np.bool_))
+    return Column(column.values, column.valid)
+
+
+def _points_per_series(rows: DeviceRows, points: Positions | None) -> Positions:
+    """For each device, the average points of the series that have some. `points` is the result of `_points_of`."""
+    if points is None:
+        return rows.counts.astype(np.int64)
+    average: Positions = points.sum(axis=0) // np.maximum(1, np.count_nonzero(points, axis=0))
+    return average
+
+
 def _repeats(data_type: DataType, values: Values) -> bool:
-    """True for decimal numbers with few different values, such as those of simple sensors.
-
-    A dictionary then needs less than half the space, and is faster to read.
-    """
-    if data_type not in (DataType.FLOAT, DataType.DOUBLE):
-        return False
-    # Faster than `np.unique`, which hashes the values.
-    sample = np.sort(values[:: len(values) // _SAMPLE_VALUES + 1])
-    return 4 * (1 + int(np.count_nonzero(sample[1:] != sample[:-1]))) < len(sample)
-
-
-_SAMPLE_VALUES = 16_384
+    """True for decimal numbers with few different values, such as those of simple sensors."""
+    return data_type in DECIMAL_TYPES and distinct_if_few(values) is not None

@@ -66,6 +66,11 @@ class FileSource:
         self.clean, self.min_time, self.max_time = file.clean, file.min_time, file.max_time
         self.has_statistics = self._reader.has_statistics
 
+    @property
+    def reader(self) -> FileReader:
+        """For what only files have, such as hourly statistics."""
+        return self._reader
+
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
         index = self._reader.index
         starts, parts = index.part_starts, index.parts

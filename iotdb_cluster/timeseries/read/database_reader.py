@@ -174,6 +174,26 @@ class DatabaseReader:
             if isinstance(chunk.source, FileSource):
                 yield chunk.source, chunk.parts
 
+    def in_memory(self, parts: Positions) -> Positions:
+        """The parts of a table that are in no file."""
+        found: Positions = parts[parts[:, SOURCE] >= len(self._files)]
+        return found
+
+    def is_untouched(self, source: Source, parts: Positions) -> Mask:
+        """True for the parts of a source in which no point from `FIRST` to `LAST` may be deleted or replaced.
+
+        Unlike `WHOLE`, it is also true for a part of which only some times are wanted.
+        """
+        is_untouched: Mask = parts[:, WHOLE] == 1
+        if is_untouched.all():
+            return is_untouched
+        keys = _keys(parts)
+        is_untouched = self._covered.searchsorted(keys) == self._covered.searchsorted(keys, "right")
+        for deletion, is_matching, _ in self._deletions_in(source):
+            is_in_span = (parts[:, FIRST] <= deletion.until) & (parts[:, LAST] >= deletion.since)
+            is_untouched &= ~(is_in_span & is_matching[parts[:, DEVICE]])
+        return is_untouched
+
     def hidden(self, chunk: Chunk, keys: Sequence[ColumnKey]) -> Iterator[Mask | None]:
         """For each column, the rows of a chunk whose value is deleted or replaced; None if there are none."""
         parts = chunk.parts[chunk.parts[:, WHOLE] == 0]

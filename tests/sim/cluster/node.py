@@ -158,6 +158,10 @@ class Process:
                 memtable_limit_bytes=hardware.knobs.memtable_limit_bytes * hardware.knobs.groups,
                 # Clients write a few points at about 100 times.
                 statistics_rows=2,
+                scaled_rows=2,
+                hour_points=1,
+                hours_per_day=86_400_000 // 8,
+                kind_cells=2,
                 partition_cells=12,
                 partitions_per_day=86_400_000 // 32,
             ),
