@@ -12,10 +12,13 @@ from iotdb_cluster.timeseries.jobs.flush import Job, StoreDirectory, file_name, 
 from iotdb_cluster.timeseries.memory.deletions import Deletion, DeletionList, Span, spans_left, without_deleted
 from iotdb_cluster.timeseries.parquet.file_layout import (
     Layout,
-    devices_by_file,
+    Share,
     fits_one_file,
+    layout_of_shares,
     select_devices,
+    shares_of_file,
     split_layout,
+    suits_one_file,
 )
 from iotdb_cluster.timeseries.parquet.format import Signature
 from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
@@ -98,23 +101,36 @@ class CompactionJob(Job):
     def _outputs(self) -> Layout:
         inputs = self._task.choice.files
         keys = {(name, data_type) for _, index in inputs for name, (_, data_type) in index.columns.items()}
-        if fits_one_file(keys):
+        kind_cells = self._place.settings.kind_cells
+        shares = [(file, share) for file, index in inputs for share in shares_of_file(index)]
+        used_cells = sum([share.rows * len(share.columns) for _, share in shares])
+        if suits_one_file(keys, sum([file.rows for file, _ in inputs]), used_cells, kind_cells):
             return [(tuple(sorted(keys)), None)]
-        found: dict[str, set[ColumnKey]] = {}
-        for file, index in inputs:
-            late = DeletionList(deletion for deletion in self._task.base.deletions if deletion.number > file.clean)
-            for device, names in index.measurements_by_device():
-                for name in names:
-                    # A series that was deleted may exist again with another type.
-                    own = late.for_series(series_path(device, name))
-                    if not own or spans_left(own, file.clean):
-                        found.setdefault(device, set()).add((name, index.columns[name][1]))
-        return devices_by_file(found)
+        if fits_one_file(keys):
+            return layout_of_shares([share for _, share in shares], kind_cells)
+        return layout_of_shares((left for each in shares for left in self._without_deleted_series(*each)), kind_cells)
+
+    def _without_deleted_series(self, file: DataFile, share: Share) -> Iterator[Share]:
+        """Leave out the series that are deleted whole. Such a series may exist again with another type."""
+        later = [deletion for deletion in self._task.base.deletions if deletion.number > file.clean]
+        if not later:
+            yield share
+            return
+        deletions = DeletionList(later)
+
+        def is_left(device: str, key: ColumnKey) -> bool:
+            own = deletions.for_series(series_path(device, key[0]))
+            return not own or bool(spans_left(own, file.clean))
+
+        for device in share.devices:
+            columns = frozenset([key for key in share.columns if is_left(device, key)])
+            yield Share(columns, (device,), share.rows // len(share.devices))
 
     def _write(self, signature: Signature, devices: frozenset[str] | None, span: Span) -> Indexed | None:
         task = self._task
         plan = self._place.plan(task.choice.database, self._next_file, self._version, task.base, signature)
         files = [each for each in task.choice.files if devices is None or not devices.isdisjoint(each[1].devices)]
+        columns = frozenset(signature)
         self._next_file += 1
 
         def select(rows: DeviceRows) -> DeviceRows:
@@ -124,7 +140,7 @@ class CompactionJob(Job):
 
         def rows() -> Iterator[DeviceRows]:
             opened = OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
-            sources = [pieces_of(opened, each, task.base.deletions, span, select, devices) for each in files]
+            sources = [pieces_of(opened, each, task.base.deletions, span, select, devices, columns) for each in files]
             row_target = self._place.settings.rows_per_row_group_with(len(signature))
             return regrouped(merged(sources, row_target), row_target)
 
@@ -160,8 +176,12 @@ def pieces_of(
     span: Span,
     select: Callable[[DeviceRows], DeviceRows] = lambda rows: rows,
     devices: frozenset[str] | None = None,
+    columns: frozenset[ColumnKey] | None = None,
 ) -> Iterator[Piece]:
-    """The rows of a file within a span of time, without deleted ones, by row group. Skips those without `devices`."""
+    """The rows of a file within a span of time, without deleted ones, by row group.
+
+    With `devices`, row groups without any of them are skipped. With `columns`, others need not be decoded.
+    """
     file, index = source
     # Each column is read once, so there is no cache.
     reader = FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), file, index)
@@ -169,7 +189,7 @@ def pieces_of(
     reads = count(1)
 
     def read(row_group: int) -> DeviceRows:
-        rows = reader.rows(row_group)
+        rows = reader.rows(row_group, columns)
         if next(reads) % per_opening == 0 or row_group == len(index.row_groups) - 1:
             opened.forget(file.directory_path)
         return without_deleted(rows_within(select(rows), span), file.clean, deletions)

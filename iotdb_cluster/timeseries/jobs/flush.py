@@ -15,15 +15,7 @@ from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
-from iotdb_cluster.timeseries.parquet.file_layout import (
-    Layout,
-    columns_by_device,
-    devices_by_file,
-    fits_one_file,
-    joined_by_kind,
-    select_devices,
-    split_layout,
-)
+from iotdb_cluster.timeseries.parquet.file_layout import joined_by_kind, layout_of_blocks, select_for_file, split_layout
 from iotdb_cluster.timeseries.parquet.format import Signature
 from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, Manifest, save_manifest
 from iotdb_cluster.timeseries.parquet.merging import rows_within
@@ -186,11 +178,10 @@ class FlushJob(Job):
         blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in group.memory.parts()]
         by_kind = joined_by_kind([rows for rows in blocks if len(rows)])
         for parts in _by_partition(by_kind, group.files, self._place.settings):
-            keys = sorted({key for part in parts for key in part.columns})
-            files: Layout = [(tuple(keys), None)] if fits_one_file(keys) else devices_by_file(columns_by_device(parts))
+            files = layout_of_blocks(parts, self._place.settings.kind_cells)
             split = self._place.splits.get(group.path)
             for signature, devices in split_layout(files, [part.devices for part in parts], split):
-                own = parts if devices is None else [select_devices(part, devices) for part in parts]
+                own = parts if devices is None else select_for_file(parts, signature, devices)
                 yield from self._write_file(group.path, signature, own)
 
     def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[Indexed]:

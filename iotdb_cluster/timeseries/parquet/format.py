@@ -217,15 +217,6 @@ class FileIndex:
         """The position of the device of a part."""
         return int(np.searchsorted(self.part_starts[:], part, "right")) - 1
 
-    def measurements_by_device(self) -> Iterator[tuple[str, list[str]]]:
-        """Each device with the measurements of which it has a value here."""
-        names = list(self.columns)
-        known = [[name for name, fill in zip(names, fills, strict=True) if fill != Fill.NONE] for fills in self.fills]
-        device_of = np.repeat(np.arange(len(self.devices)), np.diff(self.part_starts[:]))
-        pairs = np.unique(np.column_stack([device_of, self.parts.fill[:]]), axis=0)
-        for device, fill in pairs.tolist():
-            yield self.devices[device], known[fill]
-
     def time_ranges(self) -> list[tuple[str, int, int]]:
         """The first and last time of each device, sorted by device."""
         first, last, parts = self.part_starts[:-1], self.part_starts[1:] - 1, self.parts
