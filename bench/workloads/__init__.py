@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from bench.run import Run
-from bench.workloads import cardinality, history, membership, queries, spread, writes
+from bench.workloads import cardinality, files, history, membership, queries, spread, writes
 
 
 class Workload(NamedTuple):
@@ -27,6 +27,8 @@ WORKLOADS = {
     "dashboard": Workload(queries.dashboard, beside=("release", "iotdb")),
     "queries": Workload(queries.queries),
     "dense": Workload(history.dense),
+    "walk": Workload(files.walk),
+    "kinds": Workload(files.kinds),
     "history": Workload(history.history, beside=("release", "duckdb")),
     "sparse": Workload(cardinality.sparse),
     "series": Workload(cardinality.series),
