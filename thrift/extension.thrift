@@ -104,6 +104,40 @@ struct FindSeriesRequest {
 struct FindSeriesAnswer {
   1: required list<binary> schemas  // for each pattern as in `schemaBytes`, in the order of creation
   2: optional bool is_moving  // one of the slots is not read here; the schemas count for nothing
+  3: optional i64 schema_version  // since format 5: grows with each series that the group creates or deletes
+}
+
+// Since format 5: asks for rows of distinct devices, at most 8,192.
+struct DeviceScan {
+  1: required list<string> devices
+  2: optional list<string> measurements  // absent: all
+  3: required i64 first  // both times are included
+  4: required i64 last
+  5: required i32 rows  // 0: those with a value of the measurements; 1: all rows; 2: the newest of all rows of each device
+  6: optional i64 resume  // the rows of the first device begin at this time
+}
+
+// The first page of a scan whose devices all lie in one database and one data group.
+struct ScanGroupRequest {
+  1: required cluster.Node header
+  2: required string database
+  3: required DeviceScan scan
+  4: optional list<string> readable  // other measurements count as missing; absent: all are readable
+  5: required i32 max_cells
+  6: required list<i32> slots  // of the devices
+  7: required i32 slot_count  // how many slots the caller knows
+  8: required string consistency
+  9: required i64 deadline_ms
+}
+
+// Since format 5: the last point of each of many series of one data group.
+struct LastPointsRequest {
+  1: required cluster.Node header
+  2: required binary series  // as `query/remote/last_point_bytes.py` packs them
+  3: required i64 first  // both times are included
+  4: required i64 last
+  5: required string consistency
+  6: required i64 deadline_ms
 }
 
 // Functions over the points of one series that fulfil a filter.
@@ -274,6 +308,12 @@ service DataExtension extends cluster.TSDataService {
   RowsAnswer openRows(1: OpenRowsRequest request)
   RowsAnswer fetchRows(1: FetchRowsRequest request)
 
+  // From format 5 on: a page of devices (payloads.md). The node keeps nothing open.
+  binary scanGroup(1: ScanGroupRequest request)
+
+  // From format 5 on: the points of the first series, as many as fit into a response.
+  binary lastPoints(1: LastPointsRequest request)
+
   // The open queries of the node's clients: those of `user`, or of all if it is empty, and the one with this id, or any if
   // it is empty. With `kill` they are stopped.
   list<RunningQuery> runningQueries(1: string user, 2: string id, 3: bool kill)
@@ -332,6 +372,23 @@ struct ClaimedTagKeys {
   4: required bool separatesPolicies  // false for a database of a release in which retention policies shared their series
 }
 
+struct SchemaVersionAnswer {
+  1: required rpc.TSStatus status
+  2: optional i64 version
+}
+
+struct DevicesAnswer {
+  1: required rpc.TSStatus status
+  2: optional binary devices  // a list of devices (payloads.md)
+}
+
+struct ScanAnswer {
+  1: required rpc.TSStatus status
+  2: optional list<i32> positions  // of the page's devices in the request, ascending; the first is 0
+  3: optional binary page  // a page of devices (payloads.md)
+  4: optional bool isFull  // the page ended because of its size
+}
+
 struct CatalogAnswer {
   1: required binary state  // a snapshot of the meta group
   2: required list<string> nodes  // client ports, as HOST:PORT
@@ -367,6 +424,15 @@ service ClientExtension extends rpc.TSIService {
   // As tagKeys, for many paths in a database. Claims that tagKeys would refuse are ignored. Asks no other node unless a
   // claim is new, so a gateway can check its cache before each write.
   ClaimedTagKeys claimTagKeys(1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion)
+
+  // From format 5 on. `pattern` matches series as in the current dialect. Only series that the user may read count.
+  // The version changes whenever the result of listDevices may have changed, and is the same on all nodes.
+  SchemaVersionAnswer schemaVersion(1: i64 sessionId, 2: string pattern)
+  DevicesAnswer listDevices(1: i64 sessionId, 2: string pattern)
+
+  // From format 5 on: rows of the first device and of some others. The node keeps nothing open. The client asks again for
+  // the devices that were not read, and first for the last one of the page if that has a time to resume at.
+  ScanAnswer scanDevices(1: i64 sessionId, 2: DeviceScan scan)
 
   // For backup, restore and publish. Each one may be repeated. services/backups.py says who may call them.
   // `bucket` and `groupLimit` are for spread databases, and may be absent.

@@ -1,7 +1,7 @@
 """Reads and writes data through the client port of a cluster."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from functools import partial
@@ -12,6 +12,7 @@ import pyarrow as pa
 from numpy.typing import ArrayLike
 
 from iotdb_cluster.client.cluster_secrets import tls_for
+from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.client.logins import Account, Login, Logins
@@ -23,8 +24,10 @@ from iotdb_cluster.client.tables.arrow import Table, arrow_table, is_table, time
 from iotdb_cluster.client.tables.blocks import blocks_of
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
 from iotdb_cluster.client.values import packed_column, text_of, time_of, type_of
+from iotdb_cluster.columns.device_pages import Devices
 from iotdb_cluster.errors import WARNING, RemoteError, ValueRefused
 from iotdb_cluster.tls import File
+from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
@@ -111,6 +114,7 @@ class Session:
         self.warning: str | None = None
         """The warning of the node, if any, about the last statement of `execute`."""
         self._sql = SqlCalls(self._logins, timeout_ms)
+        self._devices = DeviceCalls(self._logins)
         self._repeatable = repeatable
 
     # -- login ---------------------------------------------------------------------------------------------------------
@@ -352,6 +356,50 @@ class Session:
         given = [paths] if isinstance(paths, str) else list(paths)
         request = _request(structs.TSDeleteDataReq, paths=given, timestamp=time_of(time, self._zone, self.precision))
         self._call("deleteData", request)
+
+    # -- many devices --------------------------------------------------------------------------------------------------
+
+    def devices(self, pattern: str = "root.**") -> Devices:
+        """The devices that have matching series which the user may read, with these series and their tags.
+
+        The pattern matches whole paths of series, as in the current dialect: `root.plant.**`.
+        """
+        return self._devices.devices(pattern)
+
+    def schema_version(self, pattern: str = "root.**") -> int:
+        """A number that changes whenever `devices(pattern)` may have changed. It is cheap, and equal on all nodes."""
+        return self._devices.schema_version(pattern)
+
+    def scan(
+        self,
+        devices: Sequence[str] | str,
+        measurements: Sequence[str] | None = None,
+        first: Time | None = None,
+        last: Time | None = None,
+        *,
+        all_rows: bool = False,
+    ) -> Iterator[DeviceBlock]:
+        """The rows of many devices from `first` to `last`, both included, in blocks of about a million cells.
+
+        `devices` are distinct paths, or one pattern as for `devices`. Without `measurements`, all are read. A row has a
+        value in at least one of them; with `all_rows`, in any series of its device. Unknown devices, and series that
+        the user may not read, are left out. Each block is one request, so the blocks are not one snapshot.
+        """
+        rows = RowChoice.ALL if all_rows else RowChoice.WITH_VALUES
+        return self._devices.scan(devices, measurements, self._bound(first), self._bound(last), rows)
+
+    def newest_rows(
+        self,
+        devices: Sequence[str] | str,
+        measurements: Sequence[str] | None = None,
+        first: Time | None = None,
+        last: Time | None = None,
+    ) -> Iterator[DeviceBlock]:
+        """As `scan` with `all_rows`, but only the last row of each device."""
+        return self._devices.scan(devices, measurements, self._bound(first), self._bound(last), RowChoice.NEWEST)
+
+    def _bound(self, time: Time | None) -> int | None:
+        return None if time is None else time_of(time, self._zone, self.precision)
 
     # -- SQL -----------------------------------------------------------------------------------------------------------
 

@@ -14,7 +14,7 @@ from functools import cached_property
 from hashlib import blake2b
 
 from iotdb_cluster.payloads.reader import PayloadReader, each, read_all, text
-from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of
+from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of, split_series
 from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.tag_paths import split_keyed_name
 
@@ -54,21 +54,26 @@ class TagKeys:
 
         These tags are not stored with the series, so that similar devices still share their measurements.
         """
-        tags = self._tags_of(schema.path)
-        return replace(schema, props=tuple(sorted((tags | dict(schema.props)).items()))) if tags else schema
+        device = split_series(schema.path)[0]
+        keys = self.keys_of(device)
+        if not keys:
+            return schema
+        tags = {TAG + key: name_of(value) for key, value in zip(keys, nodes_of(device)[3:], strict=True)}
+        return replace(schema, props=tuple(sorted((tags | dict(schema.props)).items())))
 
-    def _tags_of(self, series: str) -> dict[str, str]:
-        nodes = nodes_of(series) if self.entries else ()
-        values = nodes[3:-1]
+    def keys_of(self, device: str) -> tuple[str, ...]:
+        """The keys of the tags for which the last nodes of a device's path stand."""
+        nodes = nodes_of(device) if self.entries else ()
+        values = nodes[3:]
         if not values:
-            return {}
+            return ()
         database, name = ".".join(nodes[:2]), name_of(nodes[2])
         keys = self.owners.get((f"{database}.{nodes[2]}", len(values)))
         if keys is None and (keyed := split_keyed_name(name, len(values))):
             # A measurement with a comma is never an owner.
             is_of_lines = "," in keyed[0] or (f"{database}.{node_of(keyed[0])}", len(values)) in self.owners
             keys = keyed[1] if is_of_lines else None
-        return {TAG + key: name_of(value) for key, value in zip(keys or (), values, strict=False)}
+        return keys or ()
 
     def without(self, path: str) -> "TagKeys":
         return replace(self, entries=tuple(entry for entry in self.entries if not is_prefix(path, entry[0])))

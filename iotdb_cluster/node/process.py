@@ -38,6 +38,7 @@ from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.listener import ThriftServer
 from iotdb_cluster.services.backups import BackupService
 from iotdb_cluster.services.current.record_batches import current_codec
+from iotdb_cluster.services.devices import DeviceService
 from iotdb_cluster.services.methods import client_service, current_client_service, data_service, meta_service
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.services.v2020.row_batches import node_codec
@@ -141,7 +142,7 @@ class NodeProcess:
         settings, node = self._settings, self._node
         parts = node.parts()
         clients = Clients(parts.node, parts.writes, node, self._gateway_key)
-        client = client_service(ClientService(clients, node), BackupService(parts))
+        client = client_service(ClientService(clients, node), BackupService(parts), DeviceService(clients))
         current = current_codec(codec.limits)
         dialects = {
             dialect: (current_client_service(clients, dialect), current)

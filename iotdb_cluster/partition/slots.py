@@ -113,6 +113,11 @@ class SlotMap:
         first = self._firsts.get(database)
         return slot_of(database) if first is None else first + bucket_of(device)
 
+    def slots_of_devices(self, database: str, devices: Iterable[str]) -> set[Slot]:
+        """The slots of one or more devices of a database."""
+        first = self._firsts.get(database)
+        return {slot_of(database)} if first is None else {first + bucket_of(device) for device in devices}
+
     def buckets_in(self, database: str, slots: Iterable[Slot]) -> Buckets | None:
         """The buckets of a database among some slots; None if it is not spread."""
         first = self._firsts.get(database)

@@ -1,13 +1,14 @@
 """The parts of this node that queries and requests use."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.query.caches import QueryCaches
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.replication.context import Context
@@ -32,6 +33,7 @@ class NodeParts:
     """The readers that other nodes have open on this one."""
     calls: FragmentCalls
     """Calls to other nodes for series and rows."""
+    caches: QueryCaches = field(default_factory=QueryCaches)
 
     @property
     def precision(self) -> Precision:

@@ -88,9 +88,13 @@ class Permissions:
             raise NotLoggedIn(f"the user {self._user} was dropped")
         return accounts
 
+    def places(self, privilege: str) -> frozenset[str]:
+        """The paths at and below which the user, who is not the main account, has a privilege."""
+        return self._checked_accounts().places(self._user, privilege)
+
     def on_paths(self, privilege: str) -> Callable[[str], bool]:
         """Return a function that tells whether the user, who is not the main account, has a privilege on a path."""
-        places = self._checked_accounts().places(self._user, privilege)
+        places = self.places(privilege)
         return lambda path: any(is_prefix(place, path) for place in places)
 
     def visible(self, privileges: Sequence[str] = SHOW_SCHEMA) -> Callable[[str], bool] | None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from enum import IntEnum
 from typing import Any, TypeVar
 
 from iotdb_cluster.errors import MalformedInput, RequestError, StatusCode
@@ -26,10 +27,9 @@ from iotdb_cluster.rpc.transport import Invocation
 from iotdb_cluster.types.history import CommittedHistory, decode_history, encode_history
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.links import Links
-from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from iotdb_cluster.wire import structs
 
-E = TypeVar("E", DataType, Encoding, Compression)
+E = TypeVar("E", bound=IntEnum)
 
 TERM_MAX = 2**62
 """No group reaches this term. A greater one would leave no term for the next election."""

@@ -14,6 +14,7 @@ from iotdb_cluster.services.backups import BackupService
 from iotdb_cluster.services.convert import status, status_of
 from iotdb_cluster.services.current.client import PROTOCOL_V3, CurrentClientService
 from iotdb_cluster.services.current.writes import CurrentWriteService
+from iotdb_cluster.services.devices import DeviceService
 from iotdb_cluster.services.peers.data import DataService
 from iotdb_cluster.services.peers.error_kinds import kind_to_send
 from iotdb_cluster.services.peers.fragments import FragmentService
@@ -91,12 +92,14 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         "extent": Method(queries.extent, NODE),
         "openRows": Method(queries.open_rows, NODE),
         "fetchRows": Method(queries.fetch_rows, NODE),
+        "scanGroup": Method(queries.scan_group, NODE),
+        "lastPoints": Method(queries.last_points, NODE),
         "runningQueries": Method(queries.running_queries, NODE),
     }
     return Service("DataExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts))
 
 
-def client_service(service: ClientService, backups: BackupService) -> Service:
+def client_service(service: ClientService, backups: BackupService, devices: DeviceService) -> Service:
     """The client port of 2020: `TSIService`, with the extension."""
     executed = _in_answer(structs.TSExecuteStatementResp)
     batch_executed = _in_answer(structs.TSExecuteBatchStatementResp)
@@ -138,6 +141,9 @@ def client_service(service: ClientService, backups: BackupService) -> Service:
         "claimTagKeys": Method(
             service.claim_tag_keys, SESSION, _in_answer(structs.ClaimedTagKeys, version=0, separatesPolicies=False)
         ),
+        "schemaVersion": Method(devices.schema_version, SESSION, _in_answer(structs.SchemaVersionAnswer)),
+        "listDevices": Method(devices.list_devices, SESSION, _in_answer(structs.DevicesAnswer)),
+        "scanDevices": Method(devices.scan_devices, SESSION, _in_answer(structs.ScanAnswer)),
         "backupCatalog": Method(backups.catalog, SESSION),
         "backupOffer": Method(backups.offer, SESSION),
         "backupRead": Method(backups.read, SESSION),

@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import TypeVar
 
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.filters import check_filter
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
@@ -13,12 +14,14 @@ from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETE
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.timeseries.read.device_scan import DeviceScanner, PageLimits
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader
 from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.timeseries.state import StoreState
 from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.patterns import Pattern
@@ -107,6 +110,12 @@ class StoreReads:
     def listed(self, database: str, listing: Listing) -> Iterator[Listed]:
         return listed(self._content.schema, self._content.lock, database, listing)
 
+    @property
+    def schema_version(self) -> int:
+        """A number that changes when a series is created or deleted. Replicas with the same series have the same."""
+        with self._content.lock:
+            return self._content.schema.change_count
+
     def find(self, path: str) -> TimeseriesSchema | None:
         with self._content.lock:
             found = self._content.schema.find(path)
@@ -144,6 +153,10 @@ class StoreReads:
         """
         views = self._content.database_views(devices, series)
         return [self._pinned(DatabaseReader(view, self._access), view.pinned) for view in views]
+
+    def scan_devices(self, scan: DeviceScan, limits: PageLimits, check: Callable[[], None]) -> DevicePage:
+        """The first page of a scan whose devices lie in one database. `check` may stop it between two chunks."""
+        return DeviceScanner(scan, self.open_devices, self.known_series, check).page(limits)
 
     def _pinned(self, reader: Reader, paths: list[str]) -> Reader:
         """The reader, which releases these files when it is closed."""

@@ -62,6 +62,8 @@ class Feature(Enum):
     BACKUP_PRIVILEGE = FORMAT_5, "grants of BACKUP"
     BLOCK_LISTS = FORMAT_5, "entries with several blocks"
 
+    DEVICE_SCANS = FORMAT_5, "scans and listings of many devices"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -103,6 +103,13 @@ Properties = tuple[tuple[str, str], ...]
 """The properties of a series, sorted by key."""
 
 
+def logical_type_in(props: Properties) -> LogicalType | None:
+    for key, value in props:
+        if key == LOGICAL_TYPE:
+            return LogicalType.__members__.get(value)
+    return None
+
+
 def properties_of(kind: DataType | LogicalType, *, aligned: bool) -> Properties:
     """The properties of a series that an insert of a current client creates."""
     logical = ((LOGICAL_TYPE, kind.name),) if isinstance(kind, LogicalType) else ()
@@ -130,10 +137,7 @@ class TimeseriesSchema:
 
     @property
     def logical_type(self) -> LogicalType | None:
-        for key, value in self.props:
-            if key == LOGICAL_TYPE:
-                return LogicalType.__members__.get(value)
-        return None
+        return logical_type_in(self.props)
 
     @property
     def type_name(self) -> str:

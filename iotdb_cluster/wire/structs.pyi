@@ -41,6 +41,18 @@ class CommittedHistory(_Struct):
     history: bytes
     commit_index: int
 
+class DeviceScan(_Struct):
+    devices: Sequence[str]
+    measurements: Sequence[str] | None = ...
+    first: int
+    last: int
+    rows: int
+    resume: int | None = ...
+
+class DevicesAnswer(_Struct):
+    status: TSStatus
+    devices: bytes | None = ...
+
 class ElectionRequest(_Struct):
     term: int
     lastLogTerm: int
@@ -76,6 +88,7 @@ class FetchRowsRequest(_Struct):
 class FindSeriesAnswer(_Struct):
     schemas: Sequence[bytes]
     is_moving: bool | None = ...
+    schema_version: int | None = ...
 
 class FindSeriesRequest(_Struct):
     header: Node
@@ -162,6 +175,14 @@ class Introduction(_Struct):
     time_ms: int | None = ...
     newest_format: int | None = ...
     release: str | None = ...
+
+class LastPointsRequest(_Struct):
+    header: Node
+    series: bytes
+    first: int
+    last: int
+    consistency: str
+    deadline_ms: int
 
 class Links(_Struct):
     answering: Sequence[int]
@@ -262,6 +283,27 @@ class RunningQuery(_Struct):
     started: int
     elapsed_ms: int
     statement: str
+
+class ScanAnswer(_Struct):
+    status: TSStatus
+    positions: Sequence[int] | None = ...
+    page: bytes | None = ...
+    isFull: bool | None = ...
+
+class ScanGroupRequest(_Struct):
+    header: Node
+    database: str
+    scan: DeviceScan
+    readable: Sequence[str] | None = ...
+    max_cells: int
+    slots: Sequence[int]
+    slot_count: int
+    consistency: str
+    deadline_ms: int
+
+class SchemaVersionAnswer(_Struct):
+    status: TSStatus
+    version: int | None = ...
 
 class SendSnapshotRequest(_Struct):
     snapshotBytes: bytes

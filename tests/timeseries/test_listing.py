@@ -73,6 +73,12 @@ def test_a_listing_has_what_the_pattern_matches(steps, pattern, below, level):
             assert totals([(path, 1) for path in wanted], level) == summed
     in_tree_order = [row.path for row in rows(tree, Listing(pattern, below, Kind.SERIES, in_creation_order=False))]
     assert list(filter(matches, [series[at] for at in tree_order(series)])) == in_tree_order
+    for order in ({}, {"in_creation_order": False}, {"by_path": True}):
+        listing = Listing(pattern, below, Kind.SERIES, **order)
+        runs = decode_rows(encode_rows(rows(tree, replace(listing, in_runs=True))))
+        assert [row.schema for row in rows(tree, listing)] == [
+            row.schema for run in runs for row in run.single_series()
+        ]
     tree.remove_database(DATABASE)
     assert {} == tree.branches
 

@@ -120,7 +120,7 @@ def test_other_fields_have_no_defaults() -> None:
 
 def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_of_the_data_port() -> None:
     shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "probe", "report", "checkLog"}
-    queries = {"findSeries", "gather", "extent", "openRows", "fetchRows", "runningQueries"}
+    queries = {"findSeries", "gather", "extent", "openRows", "fetchRows", "scanGroup", "lastPoints", "runningQueries"}
     queries |= {"offerStore", "pullMove", "nearlyFull", "committedHistory"}
     described_methods = {}
     for name, mirrored in (("MetaExtension", "TSMetaService"), ("DataExtension", "TSDataService")):
@@ -134,6 +134,7 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
 
 
 def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() -> None:
+    for_devices = {"schemaVersion", "listDevices", "scanDevices"}
     for_backups = {"backupCatalog", "backupOffer", "backupRead", "backupStep", "restorePlans"}
     assert {
         "report",
@@ -143,6 +144,7 @@ def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() ->
         "insertBlocks",
         "tagKeys",
         "claimTagKeys",
+        *for_devices,
         *for_backups,
     } == set(described_service(EXTENSION.ClientExtension)["methods"])
 

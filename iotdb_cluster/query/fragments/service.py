@@ -4,7 +4,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from functools import partial, reduce
 
+import numpy as np
+
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused
 from iotdb_cluster.payloads.schemas import encode_schemas
@@ -22,19 +25,23 @@ from iotdb_cluster.query.operators.streams import project
 from iotdb_cluster.query.predicates import PointFilters, tested_positions
 from iotdb_cluster.query.remote import calls
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
+from iotdb_cluster.query.remote.last_point_bytes import encode_last_points
 from iotdb_cluster.query.remote.listing_bytes import decode_listing, encode_rows
 from iotdb_cluster.query.result_bytes import packed_rows
+from iotdb_cluster.query.scan.devices import check_scan, read_page
 from iotdb_cluster.query.scan.listings import held_rows
 from iotdb_cluster.query.scan.row_scan import skip_unmatched
 from iotdb_cluster.query.scan.slot_checks import check_held, check_known, check_readable, slots_here
-from iotdb_cluster.query.scan.sources import LocalRows, batch_rows
+from iotdb_cluster.query.scan.sources import LocalRows, batch_rows, open_held_devices
 from iotdb_cluster.replication.runtime import unknown_group
 from iotdb_cluster.sql.statements import ConsistencyLevel
 from iotdb_cluster.timeseries.read.extent import Extent
+from iotdb_cluster.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.schema import DataType
 
@@ -48,13 +55,15 @@ class Fragments:
     def __init__(self, node: NodeParts) -> None:
         self._node = node
 
-    async def find_series(self, request: calls.SeriesRequest) -> Sequence[bytes]:
+    async def find_series(self, request: calls.SeriesRequest) -> calls.SeriesAnswer:
         """The matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
         for pattern in request.patterns:
             paths.check_pattern(pattern)
         context = self._context(request)
         member = await self._level(request, context.deadline, request.slots)
         store, patterns, slots = member.store, request.patterns, set(request.slots)
+        has_versions = supports(self._node.cluster.state.format, Feature.DEVICE_SCANS)
+        version = store.schema_version if has_versions else None
         if request.listing is None:
             found = [encode_schemas(store.series(each, in_creation_order=True, by_alias=True)) for each in patterns]
         else:
@@ -62,7 +71,30 @@ class Fragments:
             found = [encode_rows(await held_rows(member, each, listing, slots, context)) for each in patterns]
         check_known(member, slots, request.slot_count)
         check_held(member, request.slots)
-        return found
+        return calls.SeriesAnswer(found, version)
+
+    async def scan_devices(self, request: calls.ScanRequest) -> DevicePage:
+        """The first page of a scan. Raises `SlotMoving` if a slot cannot be read here."""
+        check_scan(request.scan)
+        paths.check_database(request.database)
+        if not all(paths.is_prefix(request.database, device) for device in request.scan.devices):
+            raise MalformedInput(f"scanDevices: a device does not lie in {request.database}")
+        context = self._context(request)
+        member = await self._level(request, context.deadline, request.slots)
+        return read_page(self._node, member, request, context)
+
+    async def last_points(self, request: calls.LastPointsRequest) -> bytes:
+        """The last points of the first series, encoded. Raises `SlotMoving` if a slot cannot be read here."""
+        series, context = request.series, self._context(request)
+        for device in series.devices:
+            paths.check_device(device)
+        member = await self._level(request, context.deadline)
+        known = (paths.series_path(device, paths.WILDCARD) for device in series.devices)
+        slots = {slot for path in known for slot in slots_here(self._node, member, path)}
+        await check_readable(self._node, member, sorted(slots), context.deadline, is_strong=context.is_strong)
+        points, open_devices = LastPoints(series), partial(open_held_devices, self._node, member)
+        LastPointSearch(points, open_devices, request.first, request.last, context.check).run(np.arange(len(series)))
+        return encode_last_points(points, self._node.page_max_bytes)
 
     async def windows(self, request: calls.WindowsRequest) -> Sequence[bytes]:
         """Partial aggregates of some series, encoded. If one series fails, the whole call does."""

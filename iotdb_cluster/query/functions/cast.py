@@ -8,7 +8,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.columns.arrow_arrays import ARROW
-from iotdb_cluster.columns.values import DECIMALS
+from iotdb_cluster.columns.values import DECIMALS, Values, object_array
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.types.schema import DataType, LogicalType
 
@@ -77,3 +77,18 @@ def decimal_text(value: float, data_type: DataType = DataType.DOUBLE) -> str:
         return np.format_float_positional(number, trim="0")
     mantissa, exponent = np.format_float_scientific(number, trim="0").split("e")
     return f"{mantissa}E{int(exponent)}"
+
+
+def decimal_texts(values: Values, data_type: DataType) -> Values:
+    """`decimal_text` of each value, as bytes. For numbers without an exponent, Python and numpy print the same."""
+    sizes = np.abs(values.astype(np.float64))
+    is_plain = (sizes == 0) | ((sizes >= _LEAST_PLAIN) & (sizes < _LEAST_WITH_EXPONENT))
+    if data_type is DataType.FLOAT:
+        printed = values.astype(np.bytes_)
+        is_plain &= np.char.find(printed, b"e") < 0
+        texts = printed.astype(object)
+    else:
+        texts = object_array(" ".join(map(repr, values.tolist())).encode().split())
+    for at in np.flatnonzero(~is_plain).tolist():
+        texts[at] = decimal_text(float(values[at]), data_type).encode()
+    return texts

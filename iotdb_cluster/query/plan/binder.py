@@ -54,6 +54,8 @@ MAX_READS_APART = 20_000
 """The most series to open at once with DISABLE ALIGN, where each column opens all series of the condition."""
 MAX_CELLS_OF_PARTS = 40 * MAX_MATCHES
 """The most devices times columns. Each device has a place for each column, also if it lacks the series."""
+_MOST_LISTED_PATTERNS = 16
+"""Each pattern needs a listing of its own, whereas single series are found for all patterns at once."""
 
 Part = TypeVar("Part", bound=Hashable)
 """A device, or the values of some tags."""
@@ -67,22 +69,24 @@ class Binder:
     Clients repeat statements with other times. So the times are set aside, and the rest is cached.
     """
 
-    def __init__(self, query: Query, rules: Rules) -> None:
+    def __init__(self, query: Query, rules: Rules, cache: "StatementCache") -> None:
         self._query = query
+        self._cache = cache
         self._times, where = without_times(query.where, rules)
         grouping = _ANY_WINDOWS if isinstance(query.grouping, TimeGroups) else query.grouping
         is_same = where is query.where and grouping is query.grouping
         self._key = query if is_same else replace(query, where=where, grouping=grouping), rules
-        self._known = _KNOWN.get(self._key)
-        self._shape = _shape_of(self._key[0]) if self._known is None else self._known[0]
+        self._known = cache.get(self._key)
+        self._shape = _shape_of(self._key[0]) if self._known is None else self._known.shape
         self.patterns = [*self._shape.patterns]
         """The patterns whose series the catalog must have."""
 
     @property
-    def may_bind_in_parts(self) -> bool:
-        """True for SELECT LAST of one pattern, whose rows do not depend on each other."""
+    def may_read_runs(self) -> bool:
+        """True for SELECT LAST of a few patterns. It treats all series alike, so a sample is enough to bind it."""
         query = self._query
-        return query.last and query.series_limit is None and not query.series_offset and len(self.patterns) == 1
+        has_all_series = query.series_limit is None and not query.series_offset
+        return query.last and has_all_series and len(self.patterns) <= _MOST_LISTED_PATTERNS
 
     def device_patterns(self, catalog: Catalog) -> Sequence[str]:
         """More such patterns. If paths match below, the devices of a query are only known from the first ones."""
@@ -96,8 +100,8 @@ class Binder:
 
     def bind(self, catalog: Catalog) -> BoundQuery:
         """The query with its series. Without any, it has no scope."""
-        if self._known is not None and self._known[1] == catalog:
-            found = self._known[2]
+        if self._known is not None and self._known.catalog == catalog:
+            found = self._known.bound
         else:
             query, rules = self._key
             check_matches(sum([len(catalog[each]) * uses for each, uses in self._shape.patterns.items()]))
@@ -105,7 +109,7 @@ class Binder:
             characters = query.characters or sum(map(len, self.patterns))  # Some calls have paths, but no text.
             size = len(catalog) + characters // _CHARACTERS_PER_SERIES + sum(map(len, catalog.values()))
             if size <= BOUND_MATCHES:
-                _KNOWN.put(self._key, (self._shape, catalog, found), size)
+                self._cache.put(self._key, _KnownStatement(self._shape, catalog, found), size)
         return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self._times)
 
 
@@ -116,8 +120,19 @@ class _Shape(NamedTuple):
     other_paths: list[str]
 
 
-_KNOWN: BoundedCache[tuple[Query, Rules], tuple[_Shape, Catalog, BoundQuery]] = BoundedCache(4 * BOUND_MATCHES)
-"""Bound statements, with the series that they were bound to. The size counts series."""
+class _KnownStatement(NamedTuple):
+    shape: _Shape
+    catalog: Catalog
+    bound: BoundQuery
+
+
+class StatementCache(BoundedCache[tuple[Query, Rules], _KnownStatement]):
+    """Bound statements, with the series that they were bound to. The size counts series."""
+
+    def __init__(self) -> None:
+        super().__init__(4 * BOUND_MATCHES)
+
+
 _CHARACTERS_PER_SERIES = 4
 """The tree of so many characters of a statement takes about as much memory as a series."""
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import astuple
+from itertools import chain
 
 from iotdb_cluster.columns.filters import time_bounds
 from iotdb_cluster.pending import gather
@@ -31,10 +32,14 @@ async def explain(bound: BoundQuery, sources: Sources) -> Answer:
     calendar = AggregatePlanner(bound, sources).calendar
     times = bound.times if calendar is None else time_range(*calendar.span, bound.times)
     reads: dict[GroupId, set[Read]] = {}
-    for scope in (*bound.scopes, *bound.later_scopes):
+    for scope in bound.scopes:
         filters = PointFilters(all_of(times, scope.pushed[0]))
         for position, series in enumerate(scope.series):
             reads.setdefault(series.group, set()).add((series.path, *time_bounds(filters.of(position))))
+    if bound.runs is not None:
+        bounds = time_bounds(PointFilters(all_of(times, bound.scopes[0].pushed[0])).of(0))
+        for run in chain.from_iterable(bound.runs):
+            reads.setdefault(run.group, set()).update((path, *bounds) for path in run.paths)
     return table_answer(COLUMNS, await gather([_row(group, sorted(reads[group]), sources) for group in sorted(reads)]))
 
 

@@ -1,6 +1,7 @@
 """Plans a SELECT: a chain of operators for each scope, and operators over all scopes."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
 
@@ -8,7 +9,7 @@ from iotdb_cluster.columns.filters import LAST_TIME, time_bounds
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregate_scan import aggregate_once
 from iotdb_cluster.query.aggregate.fill_at_time import filled_row
-from iotdb_cluster.query.aggregate.select_last import last_point_rows
+from iotdb_cluster.query.aggregate.select_last import MANY_SERIES, LastSeries, rows_of_few, rows_of_many
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.evaluation import Layout, needs_all_rows
@@ -20,23 +21,29 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.operators.evaluate import evaluate, filter_rows
 from iotdb_cluster.query.operators.fill import fill_gaps
 from iotdb_cluster.query.operators.sort import SortColumn, materialize
-from iotdb_cluster.query.operators.streams import Computed, Concat, Limit, Pages, RowStream, in_memory
+from iotdb_cluster.query.operators.streams import Computed, Concat, Limit, Pages, RowStream, Step, in_memory
 from iotdb_cluster.query.plan.aggregate_planner import AggregatePlanner, filtered_rows
-from iotdb_cluster.query.plan.binder import Binder
+from iotdb_cluster.query.plan.binder import Binder, StatementCache
+from iotdb_cluster.query.plan.by_device import DeviceBatches, plain_devices
 from iotdb_cluster.query.plan.explain import explain
+from iotdb_cluster.query.plan.row_order import RowOrder
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.query.predicates import PointFilters, all_of, time_range
-from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.query.rows import DataTypes, empty_rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.scan.reverse_scan import LastRow, ReverseScan
+from iotdb_cluster.query.scan.routes import RouteFinder
+from iotdb_cluster.query.scan.series_runs import RunFinder, SeriesRun, in_batches, without_repeats
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import Catalog, KnownSeries
 from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
+from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.types.schema import DataType
 
 MayRead = Callable[[str], bool] | None
+Require = Callable[[Iterable[str]], None]
 
 _SCOPES_TOGETHER = 1_000
 """So many devices are measured at once. Calls to other nodes take a limited number of series."""
@@ -57,30 +64,19 @@ class QueryPlanner:
         self._catalog = CatalogReader(node, context)
         self._sources = Sources(node, context, self._catalog.members)
 
-    async def bound(
-        self, query: Query, may_read: MayRead = None, require: Callable[[Iterable[str]], None] = lambda paths: None
-    ) -> BoundQuery:
+    async def bound(self, query: Query, may_read: MayRead = None, require: Require = lambda paths: None) -> BoundQuery:
         """Find the series of the query and bind it to them. Without `may_read`, all series count.
 
         `require` gets the series that will be read, and raises an error to refuse them.
         """
-        binder = Binder(query, self._rules)
-
-        def bind(catalog: Catalog) -> BoundQuery:
-            self._context.check()
-            bound = binder.bind(catalog)
-            require(series.path for scope in bound.scopes for series in scope.series)
-            return bound
-
-        if binder.may_bind_in_parts:
-            parts = await self._catalog.in_parts(binder.patterns[0], self._rules)
-            readable = (_readable(part, may_read) for part in parts)
-            bounds = (bind(part) for part in readable if any(part.values()))
-            if (first := next(bounds, None)) is None:
-                return bind({binder.patterns[0]: ()})
-            later = (scope for bound in bounds for scope in bound.scopes)
-            return BoundQuery(query, first.columns, first.distinct, first.scopes, first.times, later)
-        catalog = _readable(await self._catalog.matching(binder.patterns, self._rules), may_read)
+        binder = Binder(query, self._rules, self._node.caches.of(StatementCache))
+        runs = RunFinder(self._catalog, binder.patterns, self._rules) if binder.may_read_runs else None
+        if runs is not None and await runs.has_many():
+            return await self._bound_to_runs(binder, runs, may_read, require)
+        catalog = await self._catalog.matching(binder.patterns, self._rules)
+        if runs is not None and not runs.remember(sum(map(len, catalog.values()))):
+            return await self._bound_to_runs(binder, runs, may_read, require)
+        catalog = _readable(catalog, may_read)
         if more := binder.device_patterns(catalog):
             catalog = {**catalog, **_readable(await self._catalog.matching(more, self._rules), may_read)}
         if query.tags:
@@ -89,7 +85,33 @@ class QueryPlanner:
                 pattern: [KnownSeries(with_tags(each.schema), each.group) for each in found]
                 for pattern, found in catalog.items()
             }
-        return bind(catalog)
+        self._context.check()
+        bound = binder.bind(catalog)
+        require(series.path for scope in bound.scopes for series in scope.series)
+        return bound
+
+    async def _bound_to_runs(
+        self, binder: Binder, finder: RunFinder, may_read: MayRead, require: Require
+    ) -> BoundQuery:
+        """Bind SELECT LAST to the first series of each pattern. The others are found while the rows are read."""
+        sample: dict[str, Sequence[KnownSeries]] = {}
+        sources: list[Iterable[SeriesRun]] = []
+        for pattern in binder.patterns:
+            runs = await finder.runs(pattern, may_read)
+            first = next(runs, None)
+            if first is None:
+                sample[pattern] = ()
+            else:
+                sample[pattern] = first._replace(measurements=first.measurements[:1]).series
+                sources.append(chain([first], runs))
+        bound = binder.bind(sample)
+
+        def permitted(batch: Sequence[SeriesRun]) -> Sequence[SeriesRun]:
+            require(path for run in batch for path in run.paths)
+            return batch
+
+        every = sources[0] if len(sources) == 1 else without_repeats(chain.from_iterable(sources))
+        return replace(bound, runs=map(permitted, in_batches(every))) if sources else bound
 
     async def explain(self, bound: BoundQuery) -> Answer:
         """What the query would read, and where."""
@@ -100,13 +122,21 @@ class QueryPlanner:
         query = bound.query
         if not bound.scopes:
             return Answer(bound.columns, "QUERY", (Pages(in_memory(empty_rows(()), ())),))
-        plan = _Plan(bound, self._sources)
+        plan = _Plan(bound, self._sources, self._catalog.finder)
         if query.last:
             return Answer(bound.columns, "LAST", (Pages(plan.last_points()),), on_close=self._sources.close)
         pages = tuple(map(Pages, [plan.rows()] if query.aligned else plan.columns_apart()))
-        is_total = bool(bound.scopes[0].aggregates) and query.grouping is None
-        operation = "AGGREGATION" if is_total else "GROUPBY" if query.grouping else "FILL" if query.fill_at else "QUERY"
-        return Answer(bound.columns, operation, pages, not is_total, query.aligned, self._sources.close)
+        operation = _operation_of(bound)
+        return Answer(bound.columns, operation, pages, operation != "AGGREGATION", query.aligned, self._sources.close)
+
+
+def _operation_of(bound: BoundQuery) -> str:
+    """The kind of a query, as clients are told."""
+    if bound.query.grouping is not None:
+        return "GROUPBY"
+    if bound.scopes[0].aggregates:
+        return "AGGREGATION"
+    return "FILL" if bound.query.fill_at else "QUERY"
 
 
 def _readable(catalog: Catalog, may_read: MayRead) -> Catalog:
@@ -121,26 +151,21 @@ class _Plan:
     Within a scope, rows have its labels, its outputs, and then the expressions of ORDER BY, which only sorts need.
     """
 
-    def __init__(self, bound: BoundQuery, sources: Sources) -> None:
+    def __init__(self, bound: BoundQuery, sources: Sources, finder: RouteFinder) -> None:
         self._bound = bound
+        self._finder = finder
         self._query = query = bound.query
         self._context = sources.context
         self._sources = sources
-        self.groups = AggregatePlanner(bound, sources)
+        self._aggregates = AggregatePlanner(bound, sources)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
         """How many of the first rows the answer needs. None means all, as FILL may."""
         self._last_rows: dict[Scope, LastRow | None] = {}
 
     def last_points(self) -> RowStream:
         """SELECT LAST."""
-        query, bound = self._query, self._bound
-
-        async def rows_of(scope: Scope) -> Rows:
-            plan, condition = scope.stored or AggregatePlan((), ()), all_of(bound.times, scope.pushed[0])
-            return await last_point_rows(self._sources, plan, condition, scope.rules)
-
-        steps = (partial(rows_of, scope) for scope in chain(bound.scopes, bound.later_scopes))
-        stream = Computed((DataType.TEXT,) * 3, steps)
+        query = self._query
+        stream = Computed((DataType.TEXT,) * 3, self._last_point_steps())
         keys: list[SortColumn] = []
         for key in query.order:
             name = str(key.by) if isinstance(key.by, SortBy) else text_of(key.by)
@@ -149,68 +174,84 @@ class _Plan:
             keys.append(SortColumn(_LAST_PLACES[name.lower()], key.descending))
         return self._limited(materialize(stream, self._context, keys) if keys else stream)
 
+    def _last_point_steps(self) -> Iterable[Step]:
+        bound, sources = self._bound, self._sources
+        (scope,) = bound.scopes
+        condition = all_of(bound.times, scope.pushed[0])
+        if bound.runs is not None:
+            return (partial(rows_of_many, sources, LastSeries.of(runs, scope.rules), condition) for runs in bound.runs)
+        if len(scope.series) >= MANY_SERIES:
+            return [partial(rows_of_many, sources, scope.last_series, condition)]
+        return [partial(rows_of_few, sources, scope.stored or AggregatePlan((), ()), condition, scope.rules)]
+
     def columns_apart(self) -> list[RowStream]:
         """DISABLE ALIGN: an independent stream for each column."""
-        bound = self._bound
-        return [
-            _Plan(BoundQuery(self._query, (column,), (column,), (scope,), bound.times), self._sources).rows()
-            for column, scope in zip(bound.distinct, bound.scopes, strict=True)
-        ]
+        streams = []
+        for column, scope in zip(self._bound.distinct, self._bound.scopes, strict=True):
+            alone = BoundQuery(self._query, (column,), (column,), (scope,), self._bound.times)
+            streams.append(_Plan(alone, self._sources, self._finder).rows())
+        return streams
 
     def rows(self) -> RowStream:
         """The rows of all scopes, after FILL, ORDER BY and LIMIT."""
-        query, scopes = self._query, list(self._bound.scopes)
+        scopes = self._bound.scopes
         shown = tuple([column.data_type for column in self._bound.distinct])
         types = shown + tuple([_type_of_key(scopes, place) for place in range(len(scopes[0].keys))])
-        keys = _sort_columns(query, len(shown))
-        own_keys = [key for key in keys if key.place != 0 or not query.by_device]
-        if own_keys == [SortColumn(None)]:
-            own_keys = []
-        if query.by_device and keys and keys[0].place == 0:
-            scopes.sort(key=lambda scope: scope.labels, reverse=keys[0].descending)
-            keys = []
-        elif len(scopes) == 1:
-            keys = []
-        # Each window is a row, even without points. So LIMIT and OFFSET can choose them before any point is read.
-        is_cut = self.groups.calendar is not None and not (keys or own_keys or query.fill or query.having)
-        is_cut = is_cut and not any(scope.needs_all_rows for scope in scopes)
-        streams = self._scopes(scopes, types, own_keys, is_sorted_later=bool(keys), is_cut=is_cut)
-        stream: RowStream = Concat(types, streams)
-        if keys:
-            stream = materialize(stream, self._context, keys, self._needed_rows)
+        order = RowOrder.of(self._query, scopes, len(shown))
+        stream: RowStream = Concat(types, self._scope_streams(order, types))
+        if order.across_scopes:
+            stream = materialize(stream, self._context, order.across_scopes, self._needed_rows)
         if len(types) > len(shown):
             stream = evaluate(stream, Layout((), {}), range(len(shown)), shown)
-        return stream if is_cut else self._limited(stream)
+        return stream if self._limit_chooses_windows(order) else self._limited(stream)
+
+    def _limit_chooses_windows(self, order: RowOrder) -> bool:
+        """Each window is a row, even without points. So LIMIT and OFFSET may choose them before any point is read."""
+        if self._aggregates.calendar is None or order.needs_sort or self._query.fill or self._query.having:
+            return False
+        return not any(scope.needs_all_rows for scope in order.scopes)
 
     def _limited(self, stream: RowStream) -> RowStream:
         query = self._query
         return Limit(stream, query.offset, query.limit) if query.offset or query.limit is not None else stream
 
-    # ---- one scope
+    # ---- scopes
 
-    def _scopes(
-        self, scopes: Sequence[Scope], types: DataTypes, keys: list[SortColumn], *, is_sorted_later: bool, is_cut: bool
-    ) -> Iterator[RowStream]:
-        """The filled rows of each scope, so that FILL never takes a value from another one. `keys` sort within it."""
-        query, fill = self._query, self._query.fill
-        inputs: Iterator[tuple[Scope, RowStream | None]] = ((scope, None) for scope in scopes)
+    def _scope_streams(self, order: RowOrder, types: DataTypes) -> Iterator[RowStream]:
+        """The rows of the scopes, one after the other. Each is filled alone, so it never gets a value of another."""
+        query, scopes = self._query, order.scopes
+        alone = partial(self._raw_rows, order, types)
         if scopes[0].aggregates:
-            inputs = self.groups.streams(scopes, *((query.offset, query.limit) if is_cut else (0, None)))
-        for scope, groups in inputs:
-            is_sorted = not keys
-            if groups is not None:
-                stream = self._results(scope, groups, types)
-            elif keys == [_NEWEST_FIRST] and self._can_read_backwards(scope):
-                stream, is_sorted = self._backwards(scope, scopes, types), True
-            else:
-                stream = self._plain(scope, types, None if keys else self._needed_rows)
-            # A line between two points needs the order of time. The previous row is the one above in the answer.
-            fills_first = fill is not None and fill.method is not FillMethod.PREVIOUS
-            if fills_first:
-                stream = self._filled(scope, stream)
-            if not is_sorted and (not is_sorted_later or (fill is not None and not fills_first)):
-                stream = materialize(stream, self._context, keys, self._needed_rows)
-            yield stream if fills_first else self._filled(scope, stream)
+            offset, limit = (query.offset, query.limit) if self._limit_chooses_windows(order) else (0, None)
+            for scope, groups in self._aggregates.streams(scopes, offset, limit):
+                yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
+            return
+        may_scan = query.by_device and not (order.within_scope or query.fill or query.fill_at)
+        plain = plain_devices(self._finder, scopes, self._bound.times) if may_scan else None
+        if plain is None:
+            yield from map(alone, scopes)
+        else:
+            needed_rows = None if order.across_scopes else self._needed_rows
+            yield from DeviceBatches(self._finder, plain, types, needed_rows).streams(alone)
+
+    def _raw_rows(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
+        """The rows of a scope without aggregates."""
+        if order.within_scope == [_NEWEST_FIRST] and self._can_read_backwards(scope):
+            return self._filled(scope, self._backwards(scope, order.scopes, types))
+        limit = None if order.within_scope else self._needed_rows
+        return self._sorted_and_filled(scope, self._plain(scope, types, limit), order)
+
+    def _sorted_and_filled(self, scope: Scope, stream: RowStream, order: RowOrder) -> RowStream:
+        """Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after it."""
+        fill = self._query.fill
+        if fill is not None and fill.method is FillMethod.PREVIOUS:
+            return self._filled(scope, self._sorted(stream, order.within_scope))
+        stream = self._filled(scope, stream)
+        # A sort over all scopes orders the rows of each one, too.
+        return stream if order.across_scopes else self._sorted(stream, order.within_scope)
+
+    def _sorted(self, stream: RowStream, keys: list[SortColumn]) -> RowStream:
+        return materialize(stream, self._context, keys, self._needed_rows) if keys else stream
 
     def _filled(self, scope: Scope, stream: RowStream) -> RowStream:
         if self._query.fill is None:
@@ -230,13 +271,14 @@ class _Plan:
         is_sparse = not scope.rules.keeps_empty_rows and self._query.grouping is None
         return self._outputs(scope, stream, types, is_sparse=is_sparse)
 
-    def _plain(self, scope: Scope, types: DataTypes, limit: int | None, *span: int) -> RowStream:
-        """The outputs of a scope without aggregates, in order of time. `span` are a first and a last time."""
+    def _plain(self, scope: Scope, types: DataTypes, limit: int | None, span: Span | None = None) -> RowStream:
+        """The outputs of a scope without aggregates, in order of time. `span` further limits their times."""
         fill_at, times = self._query.fill_at, self._bound.times
         if fill_at is not None:
             row = partial(filled_row, scope.series, fill_at, self._sources)
             return self._outputs(scope, Computed(tuple([each.data_type for each in scope.series]), [row]), types)
-        times = time_range(span[0], span[1], times) if span else times
+        if span is not None:
+            times = time_range(*span, times)
         stream = filtered_rows(scope, times, self._sources, limit)
         if scope.needs_all_rows:
             stream = materialize(Limit(stream, 0, None if scope.scanned is None else limit), self._context)
@@ -272,7 +314,9 @@ class _Plan:
                 self._last_rows |= await self._last_rows_of(scopes[first : first + _SCOPES_TOGETHER], time)
             return self._last_rows[scope]
 
-        between = partial(self._plain, scope, types, None)
+        def between(first: int, last: int) -> RowStream:
+            return self._plain(scope, types, None, (first, last))
+
         return Limit(ReverseScan(types, between, last_until, self._context, self._needed_rows), 0, self._needed_rows)
 
     async def _last_rows_of(self, scopes: Sequence[Scope], until: int) -> dict[Scope, LastRow | None]:
@@ -301,15 +345,3 @@ def _type_of_key(scopes: Sequence[Scope], place: int) -> DataType:
             f"a key of ORDER BY is {' and '.join(sorted(each.name for each in types))} in the devices"
         )
     return DataType.DOUBLE if len(types) > 1 else next(iter(types), DataType.TEXT)
-
-
-def _sort_columns(query: Query, hidden: int) -> list[SortColumn]:
-    """The keys of ORDER BY. The columns of its expressions begin at `hidden`."""
-    keys: list[SortColumn] = []
-    for key in query.order:
-        if isinstance(key.by, SortBy):
-            keys.append(SortColumn(0 if key.by is SortBy.DEVICE else None, key.descending))
-        else:
-            keys.append(SortColumn(hidden, key.descending, key.nulls_first))
-            hidden += 1
-    return keys or ([SortColumn(None)] if query.tags and query.grouping else [])

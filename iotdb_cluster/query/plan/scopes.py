@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
+from iotdb_cluster.query.aggregate.select_last import LastSeries
 from iotdb_cluster.query.functions.aggregates import STANDARD, must_be_exact
 from iotdb_cluster.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.query.functions.partial_aggregates import Function
@@ -18,6 +19,7 @@ from iotdb_cluster.query.operators.evaluate import Output
 from iotdb_cluster.query.plan.pushdown import push_down
 from iotdb_cluster.query.predicates import Predicate, tested_positions
 from iotdb_cluster.query.remote.condition_bytes import MAX_DEPTH
+from iotdb_cluster.query.scan.series_runs import SeriesRun, runs_of
 from iotdb_cluster.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, MergedSeries, Path, depth_of, parts_of
 from iotdb_cluster.sql.rules import Rules
@@ -118,6 +120,11 @@ class Scope:
         needs_rows = residual is not None or (len(plan.wanted) > 1 and tested_positions(pushed))
         return plan if calls and not needs_rows else None
 
+    @cached_property
+    def last_series(self) -> LastSeries:
+        """The series, arranged for SELECT LAST."""
+        return LastSeries.of(runs_of(self.series), self.rules)
+
 
 @value
 class BoundQuery:
@@ -132,8 +139,8 @@ class BoundQuery:
     distinct: tuple[OutputColumn, ...]
     scopes: tuple[Scope, ...]
     times: Predicate | None = None
-    later_scopes: Iterable[Scope] = ()
-    """SELECT LAST of many series has more scopes. Each is bound when it is taken."""
+    runs: Iterable[Sequence[SeriesRun]] | None = None
+    """For SELECT LAST of very many series: all of them, in batches that can be taken once. The scope has a sample."""
 
     @property
     def series(self) -> list[KnownSeries]:

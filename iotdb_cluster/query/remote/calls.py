@@ -4,11 +4,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.result_bytes import PackedRows
+from iotdb_cluster.timeseries.read.last_points import LastPoints, SeriesTable
+from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
@@ -37,6 +40,36 @@ class SeriesRequest(ReadRequest):
     """With it, the patterns are databases in which this is listed (`query/remote/listing_bytes.py`)."""
     slot_count: int = SLOT_COUNT
     """How many slots the caller knows, and so which spread databases."""
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesAnswer:
+    """For each pattern, its series in the order of creation, or the rows of the listing."""
+
+    found: Sequence[bytes]
+    schema_version: int | None = None
+    """Since format 5: the version of the group's schema, from before the search."""
+
+
+@dataclass(frozen=True, slots=True)
+class ScanRequest(ReadRequest):
+    """Read the first page of a scan. All its devices lie in one region of a database."""
+
+    database: str
+    scan: DeviceScan
+    max_cells: int
+    slots: Sequence[Slot]
+    slot_count: int
+    """As in `SeriesRequest`."""
+
+
+@dataclass(frozen=True, slots=True)
+class LastPointsRequest(ReadRequest):
+    """Find the last point of each series between two times, both included."""
+
+    series: SeriesTable
+    first: int
+    last: int
 
 
 @value
@@ -110,8 +143,14 @@ class RunningQuery:
 class FragmentCalls(Protocol):
     """The calls to a member on another node. They change no data, so another member may be tried after a failure."""
 
-    async def find_series(self, at: Node, request: SeriesRequest) -> Sequence[bytes]:
-        """The series of each pattern in the order of creation, or its rows. Raises `SlotMoving`."""
+    async def find_series(self, at: Node, request: SeriesRequest) -> SeriesAnswer:
+        """Raises `SlotMoving`."""
+
+    async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
+        """Since format 5. Raises `SlotMoving`."""
+
+    async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
+        """Since format 5. The points of the first series, as many as fit into a response. Raises `SlotMoving`."""
 
     async def windows(self, at: Node, request: WindowsRequest) -> Sequence[bytes]:
         """Partial aggregates of each series, as bytes (`query/remote/aggregate_bytes.py`)."""

@@ -1,24 +1,29 @@
 """Opens series: in a store of this node, or by calls to another member of their data group."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 
 from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.predicates import Predicate
-from iotdb_cluster.query.remote.calls import RowsPage, RowsRequest
+from iotdb_cluster.query.remote.calls import LastPointsRequest, RowsPage, RowsRequest
 from iotdb_cluster.query.result_bytes import unpacked_rows
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.query.scan.local_members import LocalMembers
 from iotdb_cluster.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node
+from iotdb_cluster.types.paths import WILDCARD, series_path
 from iotdb_cluster.types.schema import DataType
 
 BATCH_ROWS = 65_536
@@ -28,6 +33,24 @@ BATCH_ROWS = 65_536
 def batch_rows(limit: int | None) -> int:
     """The rows to read at once if at most `limit` are needed."""
     return BATCH_ROWS if limit is None else min(BATCH_ROWS, limit)
+
+
+def open_held_devices(
+    node: NodeParts, member: DataGroupMember, devices: Collection[str], count: int
+) -> list[DatabaseReader]:
+    """Open devices to read `count` series. Raises `SlotMoving` if the slot of one has left the member's group."""
+    readers = member.store.open_devices(devices, count)
+    try:
+        slot_map = member.slots.states.slot_map
+        for reader in readers:
+            check_held(member, slot_map.slots_of_devices(reader.database, reader.devices))
+        for device in set(devices).difference(*[reader.devices for reader in readers]):
+            check_held(member, slots_here(node, member, series_path(device, WILDCARD)))
+    except SlotMoving:
+        for reader in readers:
+            reader.close()
+        raise
+    return readers
 
 
 class LocalRows:
@@ -129,28 +152,37 @@ class Sources:
         reader.close()
         return SeriesReader(None, [], None)
 
-    def open_devices(self, by_group: Mapping[GroupId, Mapping[str, KnownSeries]], count: int) -> list[DatabaseReader]:
-        """Open devices of local data groups, each given with one of its series, to read `count` series.
+    def open_devices(self, by_group: Mapping[GroupId, Collection[str]], count: int) -> list[DatabaseReader]:
+        """Open devices of local data groups, to read `count` series.
 
         Devices whose series were deleted have no reader.
         """
         found: list[DatabaseReader] = []
         try:
-            for group, members in by_group.items():
-                member = self._member(group)
-                readers = member.store.open_devices(members, count)
-                found += readers
-                names = member.slots.states.slot_map
-                for reader in readers:
-                    devices = reader.devices if names.is_spread(reader.database) else reader.devices[:1]
-                    check_held(member, {names.slot_of(reader.database, device) for device in devices})
-                for device in set(members).difference(*[reader.devices for reader in readers]):
-                    check_held(member, slots_here(self.node, member, members[device].path))
+            for group, devices in by_group.items():
+                found += open_held_devices(self.node, self._member(group), devices, count)
         except BaseException:
             for reader in found:
                 reader.close()
             raise
         return found
+
+    def can_search_last_points(self, group: GroupId) -> bool:
+        return self.is_local(group) or supports(self.node.cluster.state.format, Feature.DEVICE_SCANS)
+
+    async def find_last_points(
+        self, group: GroupId, points: LastPoints, wanted: Positions, first: int, last: int
+    ) -> None:
+        """Find the last points between two times of the series at some positions, which lie in one data group."""
+        if self.is_local(group):
+            open_devices = partial(open_held_devices, self.node, self._member(group))
+            LastPointSearch(points, open_devices, first, last, self.context.check).run(wanted)
+            return
+        while len(wanted):
+            request = LastPointsRequest(group, self.context.consistency, 0, points.series.take(wanted), first, last)
+            _, found = await self.node.ask_remote_member(self.node.calls.last_points, request, self.context)
+            points.put(wanted[: len(found.series)], found)
+            wanted = wanted[len(found.series) :]
 
     def last_point(self, series: KnownSeries, first: int, last: int) -> tuple[int, Value] | None:
         """The last point of a series of this node between two times, both included."""

@@ -99,8 +99,8 @@ class SchemaListing:
 
     async def _listed(self, listing: Listing, take: Callable[[Iterable[Listed]], T]) -> T:
         if (sees := self._sees) is None:
-            return await self._catalog.listed(listing, take)
-        return await self._catalog.listed(listing, lambda rows: take(row for row in rows if sees(row.path)))
+            return await self._catalog.listings.listed(listing, take)
+        return await self._catalog.listings.listed(listing, lambda rows: take(row for row in rows if sees(row.path)))
 
     def _listing(self, kind: Kind, summed_level: int | None) -> Listing:
         """Without a condition, a data group only finds the rows that are shown, and sums up what is counted."""

@@ -2,10 +2,12 @@
 
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import Any
+from typing import Any, Protocol
 
+from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.partition.slots import SLOT_COUNT
+from iotdb_cluster.payloads.devices import decode_page, encode_page
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.query.cursors import OpenQueries
 from iotdb_cluster.query.fragments.service import Fragments
@@ -15,20 +17,27 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import (
     ExtentAnswer,
     ExtentRequest,
+    LastPointsRequest,
     RowsPage,
     RowsRequest,
     RunningQuery,
+    ScanRequest,
+    SeriesAnswer,
     SeriesRequest,
     WindowsOfSeries,
     WindowsRequest,
 )
 from iotdb_cluster.query.remote.condition_bytes import decode_condition, encode_condition
+from iotdb_cluster.query.remote.last_point_bytes import decode_last_points, decode_series, encode_series
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services import convert
 from iotdb_cluster.services.convert import ordinal
+from iotdb_cluster.services.devices import scan_of
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.services.peers.raft import Caller
+from iotdb_cluster.timeseries.read.last_points import LastPoints
+from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
@@ -41,7 +50,7 @@ class RemoteFragments:
     def __init__(self, peers: PeerCalls) -> None:
         self._peers = peers
 
-    async def find_series(self, at: Node, request: SeriesRequest) -> Sequence[bytes]:
+    async def find_series(self, at: Node, request: SeriesRequest) -> SeriesAnswer:
         struct = structs.FindSeriesRequest(
             header=self._header(request.group),
             patterns=request.patterns,
@@ -54,7 +63,36 @@ class RemoteFragments:
         answer: structs.FindSeriesAnswer = await self._call(at, "findSeries", struct, request.timeout_ms)
         if answer.is_moving:
             raise SlotMoving(f"the data group of header {request.group} is not read for all of its slots now")
-        return answer.schemas
+        return SeriesAnswer(answer.schemas, answer.schema_version)
+
+    async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
+        readable = request.scan.readable
+        struct = structs.ScanGroupRequest(
+            header=self._header(request.group),
+            database=request.database,
+            scan=_scan_struct(request.scan),
+            readable=None if readable is None else sorted(readable),
+            max_cells=request.max_cells,
+            slots=request.slots,
+            slot_count=request.slot_count,
+            consistency=request.consistency,
+            deadline_ms=request.timeout_ms,
+        )
+        page = decode_page(await self._call(at, "scanGroup", struct, request.timeout_ms))
+        if len(page.counts) > len(request.scan.devices):
+            raise MalformedInput(f"the other node read {len(page.counts)} of {len(request.scan.devices)} devices")
+        return page
+
+    async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
+        struct = structs.LastPointsRequest(
+            header=self._header(request.group),
+            series=encode_series(request.series),
+            first=request.first,
+            last=request.last,
+            consistency=request.consistency,
+            deadline_ms=request.timeout_ms,
+        )
+        return decode_last_points(await self._call(at, "lastPoints", struct, request.timeout_ms), request.series)
 
     async def windows(self, at: Node, request: WindowsRequest) -> Sequence[bytes]:
         windows = request.windows
@@ -137,10 +175,25 @@ class FragmentService:
         slot_count = max(request.slot_count or 0, SLOT_COUNT)
         asked = SeriesRequest(*_read(request), request.patterns, request.slots or (), request.listing, slot_count)
         try:
-            found = await self._fragments.find_series(asked)
+            answer = await self._fragments.find_series(asked)
         except SlotMoving:
             return structs.FindSeriesAnswer(schemas=[], is_moving=True)
-        return structs.FindSeriesAnswer(schemas=found)
+        return structs.FindSeriesAnswer(schemas=answer.found, schema_version=answer.schema_version)
+
+    async def scan_group(self, request: structs.ScanGroupRequest, caller: Caller) -> bytes:
+        asked = ScanRequest(
+            *_read(request),
+            database=request.database,
+            scan=scan_of(request.scan, request.readable),
+            max_cells=request.max_cells,
+            slots=request.slots,
+            slot_count=max(request.slot_count, SLOT_COUNT),
+        )
+        return encode_page(await self._fragments.scan_devices(asked))
+
+    async def last_points(self, request: structs.LastPointsRequest, caller: Caller) -> bytes:
+        asked = LastPointsRequest(*_read(request), decode_series(request.series), request.first, request.last)
+        return await self._fragments.last_points(asked)
 
     async def gather(self, request: structs.GatherRequest, caller: Caller) -> structs.GatherAnswer:
         series = [_windows_of_series(one) for one in request.series]
@@ -180,10 +233,31 @@ class FragmentService:
         return [structs.RunningQuery(**asdict(each)) for each in found]
 
 
-def _read(
-    request: structs.FindSeriesRequest | structs.GatherRequest | structs.ExtentRequest | structs.OpenRowsRequest,
-) -> tuple[GroupId, str, int]:
+class _ReadStruct(Protocol):
+    """The fields that all requests to read a data group have."""
+
+    @property
+    def header(self) -> structs.Node: ...
+    @property
+    def consistency(self) -> str: ...
+    @property
+    def deadline_ms(self) -> int: ...
+
+
+def _read(request: _ReadStruct) -> tuple[GroupId, str, int]:
     return convert.group_of(request.header), request.consistency, request.deadline_ms
+
+
+def _scan_struct(scan: DeviceScan) -> structs.DeviceScan:
+    measurements = None if scan.measurements is None else sorted(scan.measurements)
+    return structs.DeviceScan(
+        devices=scan.devices,
+        measurements=measurements,
+        first=scan.first,
+        last=scan.last,
+        rows=int(scan.rows),
+        resume=scan.resume,
+    )
 
 
 def _page(answer: structs.RowsAnswer) -> RowsPage:

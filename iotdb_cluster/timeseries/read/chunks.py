@@ -111,6 +111,15 @@ class FileSource:
         at, fills = position - len(FIXED_COLUMNS), set(index.parts.fill[parts[:, NUMBER]].tolist())
         return data_type is key[1] and all(index.fills[fill][at] == Fill.ALL for fill in fills)
 
+    def is_empty(self, parts: Positions, key: ColumnKey) -> bool:
+        """True if no row of these parts has a value of a column."""
+        index = self._reader.index
+        position, data_type = index.columns.get(key[0], (0, None))
+        if data_type is not key[1]:
+            return True
+        at, fills = position - len(FIXED_COLUMNS), set(index.parts.fill[parts[:, NUMBER]].tolist())
+        return all(index.fills[fill][at] == Fill.NONE for fill in fills)
+
     def rows(self, chunk: int) -> int:
         return self._reader.index.row_groups[chunk]
 

@@ -221,6 +221,13 @@ class DatabaseReader:
                     is_hidden[rows if column.valid is None else rows[column.valid[theirs]]] = True
             yield is_hidden if is_hidden.any() else None
 
+    def has_deleted_series(self, chunk: Chunk) -> bool:
+        """True if a deletion of single series may affect a chunk. Rows may then have lost their only values."""
+        return any(
+            measurement != WILDCARD and is_matching[chunk.parts[:, DEVICE]].any()
+            for _, is_matching, measurement in self._deletions_in(chunk.source)
+        )
+
     def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
         """Newer chunks that have rows with the device and time of a row in these parts, and the rows in both."""
         low, high = (self._covered.searchsorted(_keys(parts), side) for side in ("left", "right"))

@@ -1,23 +1,33 @@
 """Lists and counts the matches of a pattern in a database. Only what is taken from a list is looked at."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from enum import IntEnum
-from functools import lru_cache, reduce
+from functools import cached_property, lru_cache, reduce
 from heapq import heappop, heappush
-from itertools import chain
+from itertools import chain, pairwise
 from math import inf
 from typing import NamedTuple
 
-from iotdb_cluster.timeseries.schema.tree import NO_BRANCH, NO_MEASUREMENTS, SchemaTree, Template, schema_of
+from iotdb_cluster.timeseries.schema.tree import (
+    NO_BRANCH,
+    NO_MEASUREMENTS,
+    Branch,
+    SchemaTree,
+    Template,
+    measurement_of,
+    schema_of,
+)
 from iotdb_cluster.types.hash_order import in_hash_order
-from iotdb_cluster.types.paths import nodes_of, series_path
+from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import NodePattern, Places
-from iotdb_cluster.types.schema import TimeseriesSchema
+from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 HASH_ORDER_MAX = 1_000
 """A node with more children lists them in the order of creation, so that the first ones are found without a sort."""
+
+_CACHED_TEMPLATES = 4_096
 
 
 class Kind(IntEnum):
@@ -44,6 +54,8 @@ class Listing:
     """No more rows will be taken."""
     by_path: bool = False
     """Instead of both orders: by the nodes of the device, then by creation. Such lists of groups can be merged."""
+    in_runs: bool = False
+    """One row stands for consecutive series of one device, so that the work depends on devices and not on series."""
 
 
 class Listed(NamedTuple):
@@ -54,6 +66,19 @@ class Listed(NamedTuple):
     kind: Kind
     matches: int = 1
     schema: TimeseriesSchema | None = None
+    run: tuple[Measurement, ...] = ()
+    """For `in_runs`: these series of the device at `path`. Similar devices mostly share this object."""
+
+    def single_series(self) -> Iterator["Listed"]:
+        """A row for each series of a run."""
+        for measurement in self.run:
+            schema = schema_of(self.path, measurement)
+            yield Listed(self.created, schema.path, Kind.SERIES, 1, schema)
+
+    def as_run(self) -> "Listed":
+        """The row of one series as a run."""
+        assert self.schema is not None, "only series form runs"
+        return Listed(self.created, split_series(self.path)[0], Kind.SERIES, 1, None, (measurement_of(self.schema),))
 
 
 def listed(tree: SchemaTree, lock: AbstractContextManager[object], database: str, listing: Listing) -> Iterator[Listed]:
@@ -67,12 +92,64 @@ def total(rows: Iterable[Listed]) -> int:
     return sum(row.matches for row in rows)
 
 
+class _Matches:
+    """The measurements of a template that a pattern matches. An alias counts if no series has that name."""
+
+    def __init__(self, template: Template, places: Places) -> None:
+        self._template = template
+        self._runs: dict[tuple[int, int], tuple[Measurement, ...]] = {}
+        self.names: Collection[str] = template.measurements
+        """In the order of creation."""
+        if not places.matches_all_below:
+            last = places.last_name
+            aliased = None if last in template.measurements else template.aliases.get(last)
+            self.names = {
+                name: None for name in template.measurements if places.after(last if name == aliased else name).is_match
+            }
+
+    @cached_property
+    def in_creation_order(self) -> tuple[Measurement, ...]:
+        return tuple([self._template.measurements[name] for name in self.names])
+
+    @cached_property
+    def in_hash_order(self) -> tuple[Measurement, ...]:
+        """For a device without children. The order depends on the number of all names, not only of those that match."""
+        every = self._template.measurements
+        return tuple([every[name] for name in in_hash_order(every) if name in self.names])
+
+    def runs(self, created: Sequence[int]) -> Iterator[tuple[int, tuple[Measurement, ...]]]:
+        """The matches in the order of creation, divided where other series may have been created in between.
+
+        `created` has the positions of all series of a device. Each run comes with that of its first series.
+        """
+        if not self.names:
+            return
+        if created[-1] - created[0] < len(created):
+            yield created[0], self.in_creation_order
+            return
+        own = [created[self._template.positions[name]] for name in self.names]
+        gaps = [at for at in range(1, len(own)) if own[at] != own[at - 1] + 1]
+        for low, high in pairwise([0, *gaps, len(own)]):
+            yield own[low], self._runs.setdefault((low, high), self.in_creation_order[low:high])
+
+
+class _Node(NamedTuple):
+    """A node of the tree, as it was at one moment of a walk."""
+
+    path: str
+    level: int
+    places: Places
+    template: Template
+    created: Sequence[int]
+    branch: Branch
+
+
 class _Walk:
     def __init__(self, tree: SchemaTree, lock: AbstractContextManager[object], listing: Listing) -> None:
         self._tree = tree
         self._lock = lock
         self._listing = listing
-        self._matching = lru_cache(256)(_matching)
+        self._matches = lru_cache(_CACHED_TEMPLATES)(_Matches)
 
     def at(self, path: str, level: int, places: Places, first: int) -> Iterator[Listed]:
         """The rows at and below a node. Nothing there was created before `first`."""
@@ -87,48 +164,62 @@ class _Walk:
         if wanted is not Kind.SERIES and places.is_match and (device or (children and wanted is Kind.INTERNAL)):
             kind = Kind.INTERNAL if device is None else Kind.ALIGNED_DEVICE if template.is_aligned else Kind.DEVICE
             own = [Listed(created[0] if created else first, path, kind)]
-        names = () if wanted is Kind.DEVICE else self._matching(template, places)
-        if listing.summed_level is not None and level >= listing.summed_level:
-            matches = len(own) + len(names)
-            if places.matches_all_below and (own or wanted is not Kind.INTERNAL):
-                matches += branch.devices if wanted is Kind.DEVICE else branch.series
+        matches = self._matches(NO_MEASUREMENTS if wanted is Kind.DEVICE else template, places)
+        # An inner node that does not match itself cannot stand for the nodes below it.
+        can_be_summed = bool(own) or wanted is not Kind.INTERNAL
+        if listing.summed_level is not None and level >= listing.summed_level and can_be_summed:
+            count = len(own) + len(matches.names)
+            if places.matches_all_below:
+                count += branch.devices if wanted is Kind.DEVICE else branch.series
                 children = []
-            if own or wanted is not Kind.INTERNAL:
-                own, names = [Listed(first, path, wanted, matches)] if matches else [], ()
+            own = [Listed(first, path, wanted, count)] if count else []
+            matches = self._matches(NO_MEASUREMENTS, places)
         if children and (only := places.only_names) is not None:
             children = [child for name in only if (child := series_path(path, name)) in branch.children]
-
-        def series(name: str) -> Listed:
-            schema = schema_of(path, template.measurements[name])
-            return Listed(created[template.positions[name]], schema.path, Kind.SERIES, 1, schema)
-
-        def below(child: str) -> tuple[int, Iterator[Listed]]:
-            since = branch.children.get(child, 0)
-            return since, self.at(child, level + 1, places.after(child[len(path) + 1 :]), since)
-
+        node = _Node(path, level, places, template, created, branch)
         if listing.by_path:
-            yield from chain(own, map(series, names), chain.from_iterable(below(each)[1] for each in sorted(children)))
-            return
-        if listing.in_creation_order or len(created) + len(branch.children) > HASH_ORDER_MAX:
-            rows = chain(own, map(series, names))
-            yield from _merged(rows, map(below, children)) if children else rows
-            return
-        yield from own
-        inner = {child[len(path) + 1 :]: child for child in children}
-        for name in in_hash_order({*template.measurements, *(each[len(path) + 1 :] for each in [*branch.children])}):
-            if name in names:
-                yield series(name)
-            if name in inner:
-                yield from below(inner[name])[1]
+            yield from chain(own, self._in_creation_order(node, matches))
+            for child in sorted(children):
+                yield from self._below(node, child)
+        elif listing.in_creation_order or len(created) + len(branch.children) > HASH_ORDER_MAX:
+            rows = chain(own, self._in_creation_order(node, matches))
+            later = ((branch.children.get(child, 0), self._below(node, child)) for child in children)
+            yield from _merged(rows, later) if children else rows
+        else:
+            yield from own
+            yield from self._in_hash_order(node, matches, children)
 
+    def _below(self, node: _Node, child: str) -> Iterator[Listed]:
+        places = node.places.after(child[len(node.path) + 1 :])
+        return self.at(child, node.level + 1, places, node.branch.children.get(child, 0))
 
-def _matching(template: Template, places: Places) -> Collection[str]:
-    """The matching measurements, in the order of creation. An alias counts if no series has that name."""
-    if places.matches_all_below:
-        return template.measurements
-    last = places.last_name
-    aliased = None if last in template.measurements else template.aliases.get(last)
-    return {name: None for name in template.measurements if places.after(last if name == aliased else name).is_match}
+    def _series(self, node: _Node, name: str) -> Listed:
+        measurement, created = node.template.measurements[name], node.created[node.template.positions[name]]
+        if self._listing.in_runs:
+            return Listed(created, node.path, Kind.SERIES, 1, None, (measurement,))
+        schema = schema_of(node.path, measurement)
+        return Listed(created, schema.path, Kind.SERIES, 1, schema)
+
+    def _in_creation_order(self, node: _Node, matches: _Matches) -> Iterable[Listed]:
+        if not self._listing.in_runs:
+            return (self._series(node, name) for name in matches.names)
+        return [Listed(first, node.path, Kind.SERIES, len(run), None, run) for first, run in matches.runs(node.created)]
+
+    def _in_hash_order(self, node: _Node, matches: _Matches, children: Sequence[str]) -> Iterator[Listed]:
+        """The series and the rows of the children of a node, mixed by their names."""
+        if self._listing.in_runs and not node.branch.children:
+            if run := matches.in_hash_order:
+                yield Listed(node.created[0], node.path, Kind.SERIES, len(run), None, run)
+            return
+        begin = len(node.path) + 1
+        wanted = {child[begin:]: child for child in children}
+        # The children are copied first, because another thread may add one.
+        names = {*node.template.measurements, *(child[begin:] for child in [*node.branch.children])}
+        for name in in_hash_order(names):
+            if name in matches.names:
+                yield self._series(node, name)
+            if name in wanted:
+                yield from self._below(node, wanted[name])
 
 
 def _merged(rows: Iterator[Listed], later: Iterable[tuple[int, Iterator[Listed]]]) -> Iterator[Listed]:

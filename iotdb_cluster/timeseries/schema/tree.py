@@ -17,6 +17,7 @@ from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import (
+    ROOT,
     WILDCARD,
     check_database,
     check_series,
@@ -287,6 +288,13 @@ class SchemaTree:
         self._layouts: BoundedCache[tuple[Sequence[str], ColumnKeys], CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
         """Results of `checked` since the last change of a series."""
         self.branches: dict[str, Branch] = {}
+
+    @property
+    def change_count(self) -> int:
+        """Grows with each series that is created or deleted. It is the same after a restart."""
+        created = self.next_created - 1
+        deleted = created - self.branches.get(ROOT, NO_BRANCH).series
+        return created + deleted
 
     def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
         """The series of some devices. For any thread, without a lock."""

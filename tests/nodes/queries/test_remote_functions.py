@@ -154,7 +154,8 @@ def test_every_node_lists_the_same_schema(trio, devices, monkeypatch, can_list):
 def test_select_last_in_parts_has_the_same_rows(trio, devices, monkeypatch, rest):
     asked = [f"SELECT LAST d.* FROM root.* {rest}"]
     at_once = at_every_node(trio, asked)
-    monkeypatch.setattr("iotdb_cluster.query.scan.catalog.PART_SERIES", 5)
+    monkeypatch.setattr("iotdb_cluster.query.scan.series_runs.FEW_SERIES", 5)
+    monkeypatch.setattr("iotdb_cluster.query.scan.series_runs.BATCH_SERIES", 5)
     monkeypatch.setattr("iotdb_cluster.query.plan.scope_binder.MAX_MATCHES", 5)
     assert at_once == at_every_node(trio, asked)
     assert len(at_once[0][0][2]) >= 7

@@ -18,9 +18,12 @@ from iotdb_cluster.payloads.scalars import encode_value
 from iotdb_cluster.payloads.schemas import decode_schemas
 from iotdb_cluster.pending import drive
 from iotdb_cluster.query.fragments.service import Fragments
-from iotdb_cluster.query.scan import catalog, listings
+from iotdb_cluster.query.remote.calls import SeriesRequest
+from iotdb_cluster.query.remote.listing_bytes import encode_listing
+from iotdb_cluster.query.scan import listings, routes, series_runs
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.requests.writes import row_plan
+from iotdb_cluster.timeseries.schema.listing import Kind, Listing
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes import rig
@@ -155,8 +158,8 @@ def test_the_dialect_of_2020_sorts_by_device_and_then_by_creation(old, db):
 
 def test_pages_of_a_long_listing_fit_together(sessions, db, monkeypatch):
     monkeypatch.setattr(listings, "HASH_ORDER_MAX", 4)
-    monkeypatch.setattr(catalog, "PART_SERIES", 5)
-    monkeypatch.setattr(catalog._HAD_FEW, "get", lambda listing: False)
+    monkeypatch.setattr(series_runs, "FEW_SERIES", 5)
+    monkeypatch.setattr(series_runs, "BATCH_SERIES", 5)
     expected = [f"{path_of(db, device)}.{name}" for device in DEVICES for name in "ab"]
     for session in sessions:
         pages = [rows(session, f"SHOW TIMESERIES {db}.** LIMIT 3 OFFSET {at}") for at in range(0, len(expected), 3)]
@@ -169,7 +172,7 @@ def test_a_group_refuses_a_reader_that_does_not_know_its_buckets(nodes, db):
     home = next(node for node in nodes if node.node == header)
     own = next(region.slots for region in table(nodes).regions_of(db) if region.group == header.identifier)
     known = table(nodes).slot_map.slot_count
-    listing = catalog.encode_listing(catalog.Listing(db, True, catalog.Kind.SERIES))
+    listing = encode_listing(Listing(db, True, Kind.SERIES))
 
     def is_refused(slots, slot_count, listing=None):
         request = IDL.FindSeriesRequest(struct_of(header), [db], "strong", 10_000, list(slots), listing, slot_count)
@@ -189,14 +192,15 @@ def test_a_node_that_is_behind_never_answers_with_a_part(nodes, sessions, db, qu
     state = parts(nodes[0]).cluster.state
     slot_map = replace(state.slot_map, spread=state.slot_map.spread[: state.slot_map.spread.index(db)])
     before = replace(state.table, slot_map=slot_map, owners=state.table.owners[: slot_map.slot_count])
-    behind, routes, uses = replace(state, roster=replace(state.roster, table=before)), catalog._Routes, []
+    behind, new_routes, uses = replace(state, roster=replace(state.roster, table=before)), routes.Routes, []
 
     def routes_at_first_old(state, *arguments):
         uses.append(state)
-        return routes(behind if len(uses) <= 4 else state, *arguments)
+        return new_routes(behind if len(uses) <= 4 else state, *arguments)
 
-    monkeypatch.setattr(catalog._ROUTES, "get", lambda key: None)
-    monkeypatch.setattr(catalog, "_Routes", routes_at_first_old)
+    for node in nodes:
+        monkeypatch.setattr(parts(node).caches.of(routes.RouteCache), "get", lambda lookup: None)
+    monkeypatch.setattr(routes, "Routes", routes_at_first_old)
     for session in sessions:
         uses.clear()
         assert expected == answers(session, db, [question])
@@ -206,8 +210,8 @@ def test_a_listing_ends_if_buckets_arrive_while_it_is_read(nodes, db, monkeypatc
     node = parts(nodes[0])
     member = node.groups.serving(node.context.me.identifier)
     foreign = next(region for region in table(nodes).regions_of(db) if region.group != member.group)
-    context = Fragments(node)._context(catalog.SeriesRequest(member.group, "strong", 10_000, (), ()))
-    listing, held = catalog.Listing(db, True, catalog.Kind.SERIES), member.slots.states.held(db)
+    context = Fragments(node)._context(SeriesRequest(member.group, "strong", 10_000, (), ()))
+    listing, held = Listing(db, True, Kind.SERIES), member.slots.states.held(db)
     found = drive(listings.held_rows(member, db, listing, held, context), node.context.clock)
     next(found)
     monkeypatch.setattr(member.slots, "states", member.slots.states.after(MoveStep.INSTALL, 999, foreign.slots)[0])

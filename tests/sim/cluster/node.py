@@ -19,6 +19,7 @@ from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.runtime import Runtime, Steppable
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.services.backups import BackupService
+from iotdb_cluster.services.devices import DeviceService
 from iotdb_cluster.services.methods import client_service, data_service, meta_service
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.settings import Settings
@@ -170,7 +171,7 @@ class Process:
         self.node.introductions.newest_format = owner.newest_format
         parts = self.node.parts()
         clients = Clients(parts.node, parts.writes, self.node)
-        client = client_service(ClientService(clients, self.node), BackupService(parts))
+        client = client_service(ClientService(clients, self.node), BackupService(parts), DeviceService(clients))
         services = {
             settings.local_meta_port: meta_service(parts),
             settings.local_data_port: data_service(parts, clients.statements.queries),

@@ -1,0 +1,130 @@
+"""The matches of patterns as runs: consecutive series of one device. Very many series then need few objects."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby
+from typing import NamedTuple
+
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.query.scan.catalog import CatalogReader
+from iotdb_cluster.query.scan.slot_checks import owner_of
+from iotdb_cluster.query.selection import KnownSeries
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
+from iotdb_cluster.timeseries.schema.tree import measurement_of, schema_of
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.identity import META_GROUP, GroupId
+from iotdb_cluster.types.paths import series_path, split_series
+from iotdb_cluster.types.schema import Measurement
+
+FEW_SERIES = 5_000
+"""Up to so many matches are found as single series. A repeated statement then finds them in the caches."""
+BATCH_SERIES = 20_000
+"""About so many series are read together."""
+_CACHED_PATTERNS = 4_000
+
+
+class SeriesRun(NamedTuple):
+    device: str
+    measurements: tuple[Measurement, ...]
+    """Similar devices mostly share this object."""
+    group: GroupId
+
+    @property
+    def paths(self) -> Iterator[str]:
+        return (series_path(self.device, each.name) for each in self.measurements)
+
+    @property
+    def series(self) -> list[KnownSeries]:
+        return [KnownSeries(schema_of(self.device, each), self.group) for each in self.measurements]
+
+    def where(self, keep: Iterable[bool]) -> "SeriesRun":
+        """The run with only some of its series."""
+        kept = tuple([each for each, is_kept in zip(self.measurements, keep, strict=True) if is_kept])
+        return self if len(kept) == len(self.measurements) else self._replace(measurements=kept)
+
+
+class SmallPatterns(BoundedCache[tuple[tuple[str, ...], Rules], bool]):
+    """Remembers patterns with few matches, so that the next query skips the count. That saves a third of its time."""
+
+    def __init__(self) -> None:
+        super().__init__(_CACHED_PATTERNS)
+
+
+class RunFinder:
+    """Finds the matches of a statement's patterns as runs, if they are many."""
+
+    def __init__(self, catalog: CatalogReader, patterns: Sequence[str], rules: Rules) -> None:
+        self._catalog = catalog
+        self._node = catalog.finder.node
+        self._rules = rules
+        self._patterns = tuple(patterns)
+        self._small = self._node.caches.of(SmallPatterns)
+
+    async def has_many(self) -> bool:
+        """False also if the patterns had few matches the last time."""
+        if self._small.get((self._patterns, self._rules)):
+            return False
+        if self._rules.matches_below and await self._catalog.spread_series(self._patterns):
+            return False  # Such a path means only itself, but a listing would also find what lies below it.
+        counts = [
+            await self._catalog.listings.listed(replace(self._listing(pattern), summed_level=0), total)
+            for pattern in self._patterns
+        ]
+        return sum(counts) > FEW_SERIES
+
+    def remember(self, matches: int) -> bool:
+        """Record how many single series were found. Returns True if they are few."""
+        return self._small.put((self._patterns, self._rules), matches <= FEW_SERIES, len(self._patterns))
+
+    async def runs(self, pattern: str, may_read: Callable[[str], bool] | None) -> Iterator[SeriesRun]:
+        """The readable matches of a pattern. The schema is searched while they are taken."""
+        rows = await self._catalog.listings.listed(replace(self._listing(pattern), in_runs=True), iter)
+        return _readable_runs(rows, self._node.cluster.ready_state(), may_read)
+
+    def _listing(self, pattern: str) -> Listing:
+        return Listing(pattern, self._rules.matches_below, Kind.SERIES, self._rules.in_creation_order)
+
+
+def _readable_runs(
+    rows: Iterable[Listed], state: MetaState, may_read: Callable[[str], bool] | None
+) -> Iterator[SeriesRun]:
+    for row in rows:
+        run = SeriesRun(row.path, row.run, owner_of(state, row.path) or META_GROUP)
+        if may_read is not None:
+            run = run.where(map(may_read, run.paths))
+        if run.measurements:
+            yield run
+
+
+def runs_of(series: Iterable[KnownSeries]) -> list[SeriesRun]:
+    by_device = groupby(series, key=lambda each: (split_series(each.path)[0], each.group))
+    return [
+        SeriesRun(device, tuple([measurement_of(each.schema) for each in own]), group)
+        for (device, group), own in by_device
+    ]
+
+
+def without_repeats(runs: Iterable[SeriesRun]) -> Iterator[SeriesRun]:
+    """Leave out the series that an earlier run had."""
+    earlier: dict[str, list[tuple[Measurement, ...]]] = {}
+    for run in runs:
+        of_device = earlier.setdefault(run.device, [])
+        names = {each.name for measurements in of_device for each in measurements}
+        new = run.where(each.name not in names for each in run.measurements) if names else run
+        if new.measurements:
+            of_device.append(new.measurements)
+            yield new
+
+
+def in_batches(runs: Iterable[SeriesRun]) -> Iterator[list[SeriesRun]]:
+    batch: list[SeriesRun] = []
+    count = 0
+    for run in runs:
+        batch.append(run)
+        count += len(run.measurements)
+        if count >= BATCH_SERIES:
+            yield batch
+            batch, count = [], 0
+    if batch:
+        yield batch
