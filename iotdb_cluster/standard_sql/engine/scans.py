@@ -9,9 +9,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from iotdb_cluster.client.device_calls import DeviceBlock
 from iotdb_cluster.columns.arrow_arrays import column_to_arrow
 from iotdb_cluster.standard_sql.engine.column_types import converted, stored_type
-from iotdb_cluster.standard_sql.engine.reader import DeviceBlock, NodeReader
+from iotdb_cluster.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.standard_sql.engine.tables import TIME, Field, Table
 from iotdb_cluster.standard_sql.engine.times import TimeRange, to_timestamps
 

@@ -129,7 +129,7 @@ def test_many_windows_come_in_several_requests(plant, monkeypatch):
 
 
 def test_plain_aggregates_read_no_rows(plant, monkeypatch):
-    monkeypatch.setattr(plant.session, "scan", None, raising=False)
+    monkeypatch.setattr(plant.session, "scan", None)
     sql = f"SELECT avg(flow) FROM pump WHERE id = 'a' AND {LATE} GROUP BY date_trunc('hour', time) ORDER BY 1"
     assert [(2.25,), (3.25,), (None,), (None,)] == plant.rows(sql)
 
