@@ -16,8 +16,9 @@ from iotdb_cluster.requests.permissions import Permissions, permitted_rows
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
+from iotdb_cluster.sql.rules import rules_at_login
 from iotdb_cluster.types.block import database_runs
-from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.dialect import SQL, ClientProtocol
 from iotdb_cluster.types.gateway_proof import forwarded_address
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.time_zones import normalised
@@ -52,12 +53,13 @@ class Clients:
         username: str | None,
         password: str | None,
         configuration: Mapping[str, str],
-        dialect: ClientProtocol,
+        protocol: ClientProtocol,
     ) -> Session:
         """Open a session; raises `WrongLogin`."""
         await self._learn_accounts()
         address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
-        return self.sessions.open(caller, await self._logins.check(address, username or "", password or ""), dialect)
+        login = await self._logins.check(address, username or "", password or "")
+        return self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
 
     async def has_default_password(self, caller: Caller) -> bool:
         """True if `root` can log in with the password `root`."""

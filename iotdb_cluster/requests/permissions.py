@@ -15,7 +15,6 @@ from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import Grantee
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
 
 SET_STORAGE_GROUP = "SET_STORAGE_GROUP"
@@ -55,7 +54,7 @@ class Permissions:
         self._node = node
         self._login = session.login
         self._user = session.user
-        self._is_current = session.rules is CURRENT
+        self._has_current_names = session.rules.has_current_privileges
 
     @property
     def is_unlimited(self) -> bool:
@@ -73,7 +72,7 @@ class Permissions:
 
     def refusal(self, privilege: str, lacking: Sequence[str]) -> NotPermitted:
         """The error for a user who lacks a privilege on some paths."""
-        if not self._is_current:
+        if not self._has_current_names:
             return NotPermitted(f"user {self._user} lacks {privilege} on {lacking[0]}")
         needed = next((name for name, contained in CURRENT_PRIVILEGES.items() if privilege in contained), privilege)
         shown = [current_path_text(path) for path in lacking[:_MOST_SHOWN]]
@@ -118,7 +117,7 @@ class Permissions:
     def require_all(self) -> None:
         if self.is_unlimited:
             return
-        if self._is_current:
+        if self._has_current_names:
             raise NotPermitted("Only the admin user can perform this operation")
         raise NotPermitted(f"user {self._user} may not do this: only {self._node.context.settings.username} may")
 
@@ -145,7 +144,7 @@ class Permissions:
                 self.require(SET_STORAGE_GROUP, [path])
             case sql.SetTtl(path) | sql.UnsetTtl(path):
                 if not self.on_paths(SET_STORAGE_GROUP)(path) and not self.on_paths(WRITE_SCHEMA)(path):
-                    self.require(WRITE_SCHEMA if self._is_current else SET_STORAGE_GROUP, [path])
+                    self.require(WRITE_SCHEMA if self._has_current_names else SET_STORAGE_GROUP, [path])
             case sql.DropDatabases(databases):
                 self.require(SET_STORAGE_GROUP, databases)
             case sql.AlterTimeseries(path):

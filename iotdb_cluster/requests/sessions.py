@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.metagroup.accounts import Accounts
-from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020, V2020, Rules
+from iotdb_cluster.sql.rules import PLAIN_2020, Rules
 from iotdb_cluster.types.dialect import ClientProtocol
 
 SESSIONS_MAX_COUNT = 100_000
@@ -56,10 +56,10 @@ class Session:
     id: int
     login: Login
     time_zone: str
-    dialect: ClientProtocol = ClientProtocol.V2020
-    """Sessions of 2020 end after a long idle time. Those of later clients live as long as their connection."""
-    sql: ClientProtocol = ClientProtocol.V2020
+    rules: Rules = PLAIN_2020
     """The dialect of its statements and their answers."""
+    protocol: ClientProtocol = ClientProtocol.V2020
+    """Sessions of 2020 end after a long idle time. Those of later clients live as long as their connection."""
     last_used_ms: int = 0
     follows_redirects: bool = True
     """False if the client must not be redirected to the leaders of its devices."""
@@ -67,22 +67,10 @@ class Session:
     """The read consistency; None for the setting `read_consistency`."""
     is_abandoned: Callable[[], bool] = lambda: False
     """True if the client has closed the connection with which the session ends."""
-    has_chosen_sql: bool = False
-    """The client has asked for a dialect at its login, as our own client does."""
 
     @property
     def user(self) -> str:
         return self.login.user
-
-    @property
-    def rules(self) -> Rules:
-        """The meaning of its statements."""
-        return PLAIN_2020 if self.is_strict else V2020 if self.sql is ClientProtocol.V2020 else CURRENT
-
-    @property
-    def is_strict(self) -> bool:
-        """True for a plain client of 2020. It gets the refusals of 2020 for all later clauses."""
-        return self.sql is ClientProtocol.V2020 and not self.has_chosen_sql
 
 
 class Sessions:
@@ -102,7 +90,9 @@ class Sessions:
     def __len__(self) -> int:
         return len(self._sessions)
 
-    def open(self, caller: Caller, login: Login, dialect: ClientProtocol = ClientProtocol.V2020) -> Session:
+    def open(
+        self, caller: Caller, login: Login, rules: Rules = PLAIN_2020, protocol: ClientProtocol = ClientProtocol.V2020
+    ) -> Session:
         """Raises `Busy` when there are too many sessions."""
         now_ms = self._clock.now_ms()
         self._expire(now_ms)
@@ -110,7 +100,7 @@ class Sessions:
             raise Busy(f"{SESSIONS_MAX_COUNT} sessions are open on this node: close those that are not needed")
         # Any connection may use a session of 2020 by its id, so nobody must be able to guess one.
         session_id = self._last_of_connection[caller] = secrets.randbelow(SESSION_ID_MAX) + 1
-        session = self._sessions[session_id] = Session(session_id, login, self._time_zone, dialect, dialect, now_ms)
+        session = self._sessions[session_id] = Session(session_id, login, self._time_zone, rules, protocol, now_ms)
         session.is_abandoned = lambda: self._last_of_connection.get(caller) == session_id and caller.has_hung_up()
         caller.add_close_callback(self.connection_closed)
         return session
@@ -122,7 +112,7 @@ class Sessions:
         # Any connection may use a session of 2020 by its id. Other sessions belong to their connection.
         if (
             session is not None
-            and session.dialect is ClientProtocol.V2020
+            and session.protocol is ClientProtocol.V2020
             and now_ms - session.last_used_ms <= self._idle_ms
         ):
             session.last_used_ms = now_ms
@@ -153,7 +143,7 @@ class Sessions:
             raise NotLoggedIn("")
 
     def connection_closed(self, caller: Caller) -> None:
-        """Close the session last opened on a connection that ends. Its other sessions stay open (interface page)."""
+        """Close the session last opened on a connection that ends. Its other sessions stay open, as in IoTDB 0.10."""
         self._end(self._last_of_connection.pop(caller, 0))
 
     def statement_id(self) -> int:
@@ -161,7 +151,7 @@ class Sessions:
 
     def _expire(self, now_ms: int) -> None:
         for each in self._sessions.copy().values():
-            if each.dialect is ClientProtocol.V2020 and now_ms - each.last_used_ms > self._idle_ms:
+            if each.protocol is ClientProtocol.V2020 and now_ms - each.last_used_ms > self._idle_ms:
                 self._end(each.id)
 
     def _end(self, session_id: int) -> bool:

@@ -70,7 +70,7 @@ class Writes:
         return Writes(self._context, self._cluster, self._group_client, spreads=False)
 
     def of(self, session: Session) -> "Writes":
-        return self.plain if session.is_strict else self
+        return self.plain if session.rules.is_strict else self
 
     async def execute(self, kind: int, path: str, plan: bytes, deadline: Deadline) -> None:
         """Carry out one plan, whose target is `path`; returns when it is applied, or raises why not."""

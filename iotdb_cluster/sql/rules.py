@@ -4,13 +4,13 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.sql.names import current_path_text, v2020_path_text
-from iotdb_cluster.types.dialect import SqlDialect
+from iotdb_cluster.types.dialect import ClientProtocol, SqlDialect
 from iotdb_cluster.types.patterns import ANY_NODES, NodePattern
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Rules:
-    """The meaning of statements in one dialect. There are `V2020`, its variant `PLAIN_2020`, and `CURRENT`."""
+    """The meaning of statements in one dialect. A session gets its rules at the login, and keeps them."""
 
     matches_below: bool
     """A path also matches all series below it. Otherwise it must match the whole path of a series."""
@@ -42,10 +42,18 @@ class Rules:
     """INSERT sends its values as written. 21 creates an INT64 series, and a value of a wrong type refuses its row."""
     refuses_existing: bool
     """CREATE looks for the database or series first, and refuses an existing one in the words of IoTDB 2."""
+    drops_by_pattern: bool
+    """DROP DATABASE takes patterns, of which one must match. Otherwise each path must be that of a database."""
+    has_current_privileges: bool
+    """Refusals and LIST name privileges as IoTDB 2 does. Otherwise they use the names of 2020."""
+    columns_of: ClientProtocol
+    """SHOW and COUNT have the columns that clients of this interface expect."""
     path_text: Callable[[str], str]
     """Writes a stored path for the name of a column, with the quotes that the dialect needs."""
     rounds_integers: bool = False
     """`sum`, `avg` and writes may round an integer beyond 2^53. Otherwise they are refused."""
+    is_strict: bool = False
+    """Clauses and wildcards that came after 2020 get the refusals of 2020."""
 
     def matcher(self, pattern: str) -> Callable[[str], bool]:
         """A function that tells whether a pattern matches a path. Raises `PathIllegal`."""
@@ -70,11 +78,14 @@ V2020 = Rules(
     calendar_times=False,
     inserts_texts=True,
     refuses_existing=False,
+    drops_by_pattern=False,
+    has_current_privileges=False,
+    columns_of=ClientProtocol.V2020,
     path_text=v2020_path_text,
 )
 
-PLAIN_2020 = replace(V2020, rounds_integers=True)
-"""For clients that have not asked for a dialect."""
+PLAIN_2020 = replace(V2020, rounds_integers=True, is_strict=True)
+"""For the clients of IoTDB 0.10, which know of no dialects."""
 
 CURRENT = Rules(
     matches_below=False,
@@ -92,8 +103,25 @@ CURRENT = Rules(
     calendar_times=True,
     inserts_texts=False,
     refuses_existing=True,
+    drops_by_pattern=True,
+    has_current_privileges=True,
+    columns_of=ClientProtocol.V1,
     path_text=current_path_text,
 )
 
+CURRENT_0_13 = replace(CURRENT, columns_of=ClientProtocol.V0_13)
+"""For the clients of IoTDB 0.13."""
+
 RULES: dict[str, Rules] = {SqlDialect.V2020: V2020, SqlDialect.CURRENT: CURRENT}
 """The rules by the name of their dialect."""
+
+
+def rules_at_login(protocol: ClientProtocol, asked_for: str | None) -> Rules:
+    """The rules of a new session. `asked_for` is the dialect that this project's own client sends with its login."""
+    if protocol is ClientProtocol.V1:
+        return CURRENT
+    if protocol is ClientProtocol.V0_13:
+        return CURRENT_0_13
+    if asked_for is None:
+        return PLAIN_2020
+    return CURRENT if asked_for == SqlDialect.CURRENT.on_wire else V2020

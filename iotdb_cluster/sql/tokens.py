@@ -72,7 +72,7 @@ def pieces(text: str, rules: Rules, start: int = 0) -> Iterator[tuple[str, int, 
             return
 
 
-def split(text: str, rules: Rules, *, is_strict: bool) -> tuple[list[Token], ParseError | None]:
+def split(text: str, rules: Rules) -> tuple[list[Token], ParseError | None]:
     """The tokens of one statement, without comments. The last one has the kind `end`.
 
     If a token is invalid, it is the last one, has the kind `invalid`, and comes with its error. The parser raises that
@@ -80,7 +80,7 @@ def split(text: str, rules: Rules, *, is_strict: bool) -> tuple[list[Token], Par
     """
     tokens: list[Token] = []
     try:
-        _read(text, rules, tokens, is_strict=is_strict)
+        _read(text, rules, tokens)
     except ParseError as error:
         return [*tokens, Token("invalid", "", "", error.start, error.end)], error
     while tokens and tokens[-1].kind == "semicolon":
@@ -89,7 +89,7 @@ def split(text: str, rules: Rules, *, is_strict: bool) -> tuple[list[Token], Par
     return [*tokens, Token("end", "", "", end, end)], None
 
 
-def _read(text: str, rules: Rules, tokens: list[Token], *, is_strict: bool) -> None:
+def _read(text: str, rules: Rules, tokens: list[Token]) -> None:
     is_2020 = rules.has_2020_syntax
     if is_2020:
         v2020.check_characters(text)
@@ -109,13 +109,13 @@ def _read(text: str, rules: Rules, tokens: list[Token], *, is_strict: bool) -> N
             key = word.upper() if word.isascii() else word
             if key == "ROOT" and is_2020:
                 v2020.check_root(word, start)
-            elif key == "VALUES" and tokens and tokens[0].key == "INSERT" and not is_strict:
+            elif key == "VALUES" and tokens and tokens[0].key == "INSERT" and not rules.is_strict:
                 limit = MAX_TOKENS_OF_ROWS
         elif kind == "path":
             word = v2020.stored_path(word, start)
         elif kind == "end":
             break
-        elif kind == "comment" and not is_strict and (word[0] == "-" or word[2:].endswith("*/")):
+        elif kind == "comment" and not rules.is_strict and (word[0] == "-" or word[2:].endswith("*/")):
             continue
         elif kind in ("unknown", "comment") or word == "``":
             raise _unexpected(text, word, start)

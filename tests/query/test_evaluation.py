@@ -29,7 +29,7 @@ def values(text, times=(1,), s=(0,), x=(0.0,)):
     count = max(map(len, (times, s, x)))
     times, s, x = (np.resize(np.array(each, kind), count) for each, kind in ((times, "i8"), (s, "i8"), (x, "f8")))
     batch = Batch(Rows(times, (Column(s), Column(x))), Layout(list(KINDS), KINDS))
-    column = batch.column(parse_expression(Reader(Source(text, CURRENT, UTC, 0, Precision.NS, is_strict=False))))
+    column = batch.column(parse_expression(Reader(Source(text, CURRENT, UTC, 0, Precision.NS))))
     return column.values.tolist()
 
 

@@ -16,6 +16,7 @@ from iotdb_cluster.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.requests.sessions import Login, Session
 from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.services.current.writes import CurrentWriteService
+from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from iotdb_cluster.types.schema import DataType
@@ -32,9 +33,7 @@ def first_writes(node):
     parts = node.node.parts()
     clients = Clients(parts.node, parts.writes, Mock())
     service = CurrentWriteService(clients, ClientProtocol.V1)
-    current, old = (
-        Session(1, Login("root", b"", ""), "Z", sql=sql) for sql in (ClientProtocol.V1, ClientProtocol.V2020)
-    )
+    current, old = (Session(1, Login("root", b"", ""), "Z", rules) for rules in (CURRENT, PLAIN_2020))
     prefix, time, value = f"{DATABASE}.{node.place}", struct.pack(">q", 1), struct.pack(">d", 1.5)
 
     async def insert(device, session):

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import CURRENT, V2020
+from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020, V2020
 from iotdb_cluster.sql.statements import Statement
 
 ZONE = timezone(timedelta(hours=8))
@@ -36,14 +36,13 @@ WORKS_HERE = frozenset(
 _TRANSCRIPTS = Path(__file__).parents[1] / "golden" / "client_transcripts.json"
 _NO_STATEMENT = "fetchResults"
 
-GRAMMARS = {"strict": (V2020, True), "2020": (V2020, False), "current": (CURRENT, False)}
+GRAMMARS = {"strict": PLAIN_2020, "2020": V2020, "current": CURRENT}
 """The rules of plain clients of 2020, and those of our own client in each dialect."""
 
 
 def read(text: str, grammar: str = "strict", **more: Any) -> Statement:
     """Parse a statement at a fixed time, in the time zone of the recordings."""
-    rules, strict = GRAMMARS[grammar]
-    return parse(text, rules, strict=strict, **{"zone": ZONE, "now": NOW_MS, **more})
+    return parse(text, GRAMMARS[grammar], **{"zone": ZONE, "now": NOW_MS, **more})
 
 
 @dataclass(frozen=True)

@@ -47,7 +47,7 @@ _CURRENT_BELOW = replace(CURRENT, matches_below=True)
 
 
 class SchemaListing:
-    """Answers one `Show`. The rules say what a pattern matches, and the dialect which columns the client gets."""
+    """Answers one `Show`. The rules say what a pattern matches, and which columns the client gets."""
 
     def __init__(
         self,
@@ -55,7 +55,6 @@ class SchemaListing:
         node: NodeParts,
         context: QueryContext,
         rules: Rules,
-        dialect: ClientProtocol,
         sees: Callable[[str], bool] | None,
     ) -> None:
         """`sees` tells whether the user sees a path. None: all."""
@@ -65,7 +64,7 @@ class SchemaListing:
         self._node = node
         self._context = context
         self._rules = rules
-        self._dialect = dialect
+        self._protocol = rules.columns_of
         self._text = rules.path_text
         self._catalog = CatalogReader(node, context)
         self._end = None if statement.limit is None else min(statement.offset + statement.limit, sys.maxsize)
@@ -78,21 +77,21 @@ class SchemaListing:
             case ShowTarget.DATABASES:
                 details = columns.DATABASE_DETAILS if statement.with_details else []
                 rows = map(self._database_row, await self._databases())
-                return answer_of(columns.DATABASES[self._dialect] + details, rows)
+                return answer_of(columns.DATABASES[self._protocol] + details, rows)
             case ShowTarget.REGIONS:
                 return await show_regions(self._node, {path: self._text(path) for path in await self._databases()})
             case ShowTarget.TIMESERIES:
                 return self._answer(columns.TIMESERIES, map(self._series_row, await self._series(self._cut)))
             case ShowTarget.DEVICES:
-                first, *others = columns.DEVICES[self._dialect]
-                database = columns.DATABASES[self._dialect][:1] if statement.with_database else []
+                first, *others = columns.DEVICES[self._protocol]
+                database = columns.DATABASES[self._protocol][:1] if statement.with_database else []
                 return answer_of([first, *database, *others], map(self._device_row, await self._devices(self._cut)))
             case ShowTarget.TTL:
                 return await self._ttls()
         return await self._children()
 
-    def _answer(self, of_dialect: Columns, rows: Iterable[Row]) -> Answer:
-        return answer_of(of_dialect[self._dialect], rows)
+    def _answer(self, by_protocol: Columns, rows: Iterable[Row]) -> Answer:
+        return answer_of(by_protocol[self._protocol], rows)
 
     def _cut(self, found: Iterable[T]) -> list[T]:
         return list(islice(found, self._statement.offset, self._end))
@@ -149,7 +148,7 @@ class SchemaListing:
     async def _ttls(self) -> Answer:
         """In 2020 the statement names whole databases, and those without a time to live have a row, too."""
         state, named = await self._catalog.sync_meta(), self._statement.patterns
-        is_2020, ttls = self._dialect is ClientProtocol.V2020, dict(state.ttls)
+        is_2020, ttls = self._protocol is ClientProtocol.V2020, dict(state.ttls)
         wanted = [NodePattern.parse(each) for each in named if not is_2020 or ANY_NODES in each]
         named += tuple(path for path in state.databases if path + BELOW in named)
         known = sorted({*ttls, *(state.databases if is_2020 else ())})
@@ -191,7 +190,7 @@ class SchemaListing:
             value = dict(self._with_tags(schema).props).get(wanted.subject)
         elif wanted.subject == "datatype":
             return wanted.text.upper() == (
-                schema.type_name if self._dialect is ClientProtocol.V1 else schema.data_type.name
+                schema.type_name if self._protocol is ClientProtocol.V1 else schema.data_type.name
             )
         elif wanted.subject == "timeseries":
             value = self._text(schema.path)

@@ -27,7 +27,6 @@ from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, Constant, Path, Time, parts_of
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
-from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.paths import ROOT, WILDCARD, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -53,7 +52,7 @@ class ContinuousQueryRun:
             0,
             Login(continuous_query.user, continuous_query.identity, ""),
             continuous_query.time_zone,
-            sql=ClientProtocol.V1,
+            CURRENT,
         )
         self._permissions = Permissions(node, creator)
         self._permissions.require(READ_TIMESERIES, continuous_query.reads)

@@ -25,7 +25,7 @@ from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import CURRENT, Rules
+from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.time_zones import zone_of
 
@@ -51,9 +51,7 @@ class Statements:
         """Parse a statement. `tree_code` is the error code for a text that parses but makes no sense."""
         try:
             zone, node = zone_of(session.time_zone), self._node
-            return parse(
-                text, session.rules, zone=zone, now=node.now(), precision=node.precision, strict=session.is_strict
-            )
+            return parse(text, session.rules, zone=zone, now=node.now(), precision=node.precision)
         except SqlTreeRefused as refusal:
             if tree_code is not None:
                 refusal.code = tree_code
@@ -134,12 +132,12 @@ class Statements:
             permissions.check_list(statement)
             state = await CatalogReader(self._node, context).sync_meta()
             accounts = AccountStatements(self._node)
-            answer = accounts.current_answer if session.rules is CURRENT else accounts.answer
+            answer = accounts.current_answer if session.rules.has_current_privileges else accounts.answer
             return answer(statement, state.accounts)
         if isinstance(statement, sql.Show):
             if isinstance(statement.filter, sql.TimeFilter):
                 permissions.require(READ_TIMESERIES, statement.patterns)
-            listing = SchemaListing(statement, self._node, context, session.rules, session.sql, permissions.visible())
+            listing = SchemaListing(statement, self._node, context, session.rules, permissions.visible())
             return await listing.answer()
         assert isinstance(statement, sql.ShowInfo), "there is no other kind of query"
         if statement.what == "continuous queries":
@@ -147,7 +145,7 @@ class Statements:
             return show_continuous_queries(self._node.cluster.ready_state(), self._node, session)
         if statement.what == "queries":
             return await self._running.answer(session)
-        return await show_server(statement.what, self._node, session.sql, session.user)
+        return await show_server(statement.what, self._node, session.rules.columns_of, session.user)
 
     async def _select(
         self, statement: Query | ExplainQuery, context: QueryContext, permissions: Permissions, rules: Rules

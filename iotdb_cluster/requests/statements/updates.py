@@ -255,7 +255,7 @@ class UpdateExecutor:
 
     async def _targets(self, pattern: str) -> Sequence[str]:
         """A pattern as patterns for `Writes`, which match all series below them, and have no `**`."""
-        if self._session.is_strict or (self._rules.matches_below and ANY_NODES not in pattern):
+        if self._rules.is_strict or (self._rules.matches_below and ANY_NODES not in pattern):
             self._series.update(await self._finder.spread_series([pattern]))
             return [pattern]
         wide, matches = NodePattern.parse(pattern).wide, self._rules.matcher(pattern)
@@ -267,21 +267,21 @@ class UpdateExecutor:
         return series
 
     async def _delete_databases(self, patterns: Sequence[str]) -> None:
-        """Delete databases with everything in them. If the rules need a match, each must be named, and must exist."""
+        """Delete databases with everything in them."""
         state = await self._finder.sync_meta()
         restoring = [each.path for each in state.backups.restores if not each.is_done]
         # A DROP that is repeated after a timeout waits for the purge of the first one.
         known = (*state.databases, *restoring, *sorted(each.database for each in state.generations.purges))
-        if self._rules.needs_match:
-            found = list(dict.fromkeys(patterns))
-            for path in found:
-                if path not in known:
-                    raise MetadataRefused(f"{path} is not a database; nothing was deleted")
-        else:
+        if self._rules.drops_by_pattern:
             wanted = [NodePattern.parse(pattern) for pattern in patterns]
             found = [path for path in known if any(each.matches(path) for each in wanted)]
             if not found:
                 raise PathNotFound(f"Path [{', '.join(patterns)}] does not exist")
+        else:
+            found = list(dict.fromkeys(patterns))
+            for path in found:
+                if path not in known:
+                    raise MetadataRefused(f"{path} is not a database; nothing was deleted")
         self._affected += found
         await self._writes.databases.drop(found, self._deadline)
 
@@ -334,7 +334,7 @@ class UpdateExecutor:
 
     async def _set_ttl(self, path: str, ttl_ms: int | None) -> None:
         state = await self._finder.sync_meta()
-        if self._session.is_strict:
+        if self._rules.is_strict:
             paths.check_database(path)
             if path not in state.databases:
                 raise MetadataRefused(f"{path} is not a database")

@@ -32,7 +32,7 @@ from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, r
 from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.dialect import SQL, ClientProtocol, SqlDialect
+from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
@@ -66,10 +66,6 @@ class ClientService(ClientCalls[structs.TSStatus]):
         session = await self._clients.log_in(
             connection, request.username, request.password, configuration, ClientProtocol.V2020
         )
-        chosen = configuration.get(SQL)
-        session.has_chosen_sql = chosen is not None
-        if chosen == SqlDialect.CURRENT.on_wire:
-            session.sql = ClientProtocol.V1
         precision = self._node.precision
         return structs.TSOpenSessionResp(
             status=status(message="Login successfully"),

@@ -49,7 +49,6 @@ class Source(NamedTuple):
     zone: tzinfo
     now: int
     precision: Precision
-    is_strict: bool
 
 
 class Reader:
@@ -62,12 +61,12 @@ class Reader:
     def __init__(self, source: Source) -> None:
         self.source = source
         self.is_2020 = source.rules.has_2020_syntax
-        self.is_strict = source.is_strict
+        self.is_strict = source.rules.is_strict
         self.is_continuous = False
         """True in a continuous query, whose GROUP BY has no range of times."""
         self.position = 0
         """The index of the next token."""
-        self._tokens, self._invalid = split(source.text, source.rules, is_strict=source.is_strict)
+        self._tokens, self._invalid = split(source.text, source.rules)
         self.starts: dict[str, Token] = {}
         """The first token of some clauses, for error messages."""
         self._depth = 0

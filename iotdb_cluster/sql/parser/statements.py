@@ -14,7 +14,7 @@ from iotdb_cluster.sql.limits import MAX_CACHED_CHARACTERS, MAX_CACHED_STATEMENT
 from iotdb_cluster.sql.parse_error import ParseError
 from iotdb_cluster.sql.parser import accounts, continuous, data, schema, select, show
 from iotdb_cluster.sql.parser.reader import Reader, Source, raise_semantic_error
-from iotdb_cluster.sql.rules import CURRENT, V2020, Rules
+from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020, Rules
 from iotdb_cluster.sql.statements import Statement
 from iotdb_cluster.sql.tree import ExplainQuery
 from iotdb_cluster.sql.v2020 import STRING
@@ -32,13 +32,10 @@ _ALSO_AS_IN_2020 = re.compile(r"\s*+(?:FLUSH|GRANT|REVOKE|LIST|LINK|UNLINK|(?:CR
 """Both dialects accept these statements with the quotes and escapes of 2020."""
 
 
-def parse(
-    text: str, rules: Rules, *, zone: tzinfo, now: int, precision: Precision = Precision.MS, strict: bool = False
-) -> Statement:
+def parse(text: str, rules: Rules, *, zone: tzinfo, now: int, precision: Precision = Precision.MS) -> Statement:
     """Parse a statement. Times without an offset are in `zone`. `now()` is `now`, which counts in `precision`.
 
-    `strict` is for plain clients of 2020: it refuses all that their SQL did not have. Equal texts may return the same
-    object, which threads can share.
+    Equal texts may return the same object, which threads can share.
 
     Raises `SqlError`, with line and column, for wrong syntax. Raises `RequestError` for statements without a valid
     meaning, and `Unsupported` for features of Apache IoTDB that this project does not have.
@@ -47,8 +44,8 @@ def parse(
         raise SqlError(f"the statement is longer than {MAX_STATEMENT_CHARACTERS} characters", line=1, column=1)
     # The cache is for queries. Clients rarely repeat other statements, which may also contain passwords.
     if len(text) <= MAX_CACHED_CHARACTERS and text.lstrip()[:7].upper().startswith(_CACHED) and not _NOW.search(text):
-        return _parse_cached(Source(text, rules, zone, 0, precision, strict))
-    return _parse(Source(text, rules, zone, now, precision, strict))
+        return _parse_cached(Source(text, rules, zone, 0, precision))
+    return _parse(Source(text, rules, zone, now, precision))
 
 
 def _parse(source: Source) -> Statement:
@@ -59,7 +56,7 @@ def _parse(source: Source) -> Statement:
     except ParseError as error:
         if not source.rules.has_2020_syntax and _ALSO_AS_IN_2020.match(source.text):
             with suppress(ParseError):
-                return _statement(Reader(source._replace(rules=V2020, is_strict=True)))
+                return _statement(Reader(source._replace(rules=PLAIN_2020)))
         raise error.to_error(source.text) from None
 
 

@@ -13,7 +13,7 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.requests.sessions import Login, Session
 from iotdb_cluster.requests.statements.executor import Statements
-from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.identity import GroupId, Node
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.growth import SPARES, Growing
@@ -101,7 +101,7 @@ class MovingScene(Scene):
             parts = node.node.parts()
             statements, session = (
                 Statements(parts.node, parts.writes, Mock()),
-                Session(1, Login("root", b"", ""), "Z", sql=ClientProtocol.V1),
+                Session(1, Login("root", b"", ""), "Z", CURRENT),
             )
             statement = statements.parsed(text, session)
             if not statement.is_query:
