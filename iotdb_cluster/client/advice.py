@@ -22,7 +22,7 @@ from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.sql.tokens import pieces
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.paths import ROOT, WILDCARD, nodes_of, stored_path
-from iotdb_cluster.types.patterns import ANY_NODES, BELOW, NodePattern
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.wording import counted
 
@@ -155,7 +155,7 @@ class _Schema:
 
     def databases(self, patterns: Sequence[str]) -> list[str]:
         """The databases that the patterns name."""
-        wanted = [NodePattern.parse(pattern) for pattern in patterns]
+        wanted = [Pattern.of_statement(pattern) for pattern in patterns]
         known = map(stored_path, self._column("SHOW DATABASES"))
         return [path for path in known if any(each.matches(path) for each in wanted)]
 

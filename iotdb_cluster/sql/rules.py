@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from iotdb_cluster.sql.names import current_path_text, v2020_path_text
 from iotdb_cluster.types.dialect import ClientProtocol, SqlDialect
-from iotdb_cluster.types.patterns import ANY_NODES, NodePattern
+from iotdb_cluster.types.patterns import Pattern
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -57,9 +57,7 @@ class Rules:
 
     def matcher(self, pattern: str) -> Callable[[str], bool]:
         """A function that tells whether a pattern matches a path. Raises `PathIllegal`."""
-        itself = NodePattern.parse(pattern)
-        below = NodePattern((*itself.nodes, ANY_NODES))
-        return (lambda path: itself.matches(path) or below.matches(path)) if self.matches_below else itself.matches
+        return Pattern.of_statement(pattern, matches_below=self.matches_below).matches
 
 
 V2020 = Rules(

@@ -1,9 +1,9 @@
-"""The two kinds of path pattern.
+"""Patterns of paths.
 
-`NodePattern` is that of clients since IoTDB 0.13. `*` matches one node, `**` one or more, and `a*` a name that begins
-with `a`. It must match the whole path.
+`*` matches one node, `**` one or more, and `a*` a name that begins with `a`. A pattern of the current dialect must
+match the whole path. One of 2020 also matches all paths below a match.
 
-`Pattern` is that of the 2020 interface. It knows only `*`, and also matches everything below a match.
+Plans and stores know only the patterns of the 2020 interface, whose only wildcard is `*`.
 """
 
 from collections.abc import Sequence
@@ -19,21 +19,37 @@ BELOW = f".{ANY_NODES}"
 
 
 @dataclass(frozen=True, slots=True)
-class NodePattern:
+class Pattern:
     """A checked pattern."""
 
+    path: str
     nodes: tuple[str, ...]
+    matches_below: bool = True
+    has_newer_wildcard: bool = False
+    """True if it has `**` or a wildcard such as `a*`."""
 
-    @classmethod
-    def parse(cls, text: str) -> "NodePattern":
-        """Parse a stored path with wildcards. Raise `PathIllegal` if it can match nothing."""
-        nodes = nodes_of(text)
-        check_pattern(".".join([WILDCARD if is_wildcard(node) else node for node in nodes]) if "*" in text else text)
-        return cls(nodes)
+    @staticmethod
+    @lru_cache(1024)
+    def parse(path: str) -> "Pattern":
+        """Parse a pattern as plans and stores have it. Raises `PathIllegal` if it can match nothing."""
+        return Pattern(path, check_pattern(path))
+
+    @staticmethod
+    def of_statement(path: str, *, matches_below: bool = False) -> "Pattern":
+        """Parse a stored path with any wildcards. Raises `PathIllegal` if it can match nothing."""
+        nodes = nodes_of(path)
+        if WILDCARD not in path:
+            return Pattern(path, check_pattern(path), matches_below)
+        simplified = check_pattern(".".join([WILDCARD if is_wildcard(node) else node for node in nodes]))
+        return Pattern(path, nodes, matches_below, has_newer_wildcard=simplified != nodes)
+
+    @property
+    def has_wildcard(self) -> bool:
+        return self.has_newer_wildcard or WILDCARD in self.nodes
 
     @property
     def wide(self) -> str:
-        """A pattern of the 2020 interface that matches at least the same paths."""
+        """A pattern for plans and stores that matches at least the same paths."""
         nodes: list[str] = []
         for node in self.nodes:
             if node == ANY_NODES:
@@ -42,26 +58,36 @@ class NodePattern:
         return ".".join(nodes)
 
     def matches(self, path: str) -> bool:
-        """True if the pattern matches the whole path."""
-        wanted, nodes = self.nodes, nodes_of(path)
-        at = place = 0
-        # The position of the last `**`, and the end of the nodes it matches. After a mismatch, it takes one more node.
-        again: tuple[int, int] | None = None
-        while place < len(nodes):
-            if at < len(wanted) and wanted[at] == ANY_NODES:
-                again = (at, place + 1)
-            elif at == len(wanted) or not _agree(wanted[at], nodes[place]):
-                if again is None:
-                    return False
-                at, place = again
-                again = (at, place + 1)
-            at += 1
-            place += 1
-        return at == len(wanted)
+        return self.matches_nodes(nodes_of(path))
 
-    def start(self, *, matches_below: bool) -> "Places":
-        """For a walk through the tree, before its root. With `matches_below`, all paths below a match match, too."""
-        return Places((*self.nodes, ANY_NODES) if matches_below else self.nodes, len(self.nodes), frozenset({0}))
+    def matches_nodes(self, nodes: tuple[str, ...]) -> bool:
+        if self.has_newer_wildcard:
+            parent = _places_at(self, nodes[:-1])
+            return parent.matches_all_below or parent.after(nodes[-1]).is_match
+        has_length = len(self.nodes) <= len(nodes) if self.matches_below else len(self.nodes) == len(nodes)
+        return has_length and self.may_match_below(nodes)
+
+    def may_match_below(self, nodes: tuple[str, ...]) -> bool:
+        """True if the pattern, which has no newer wildcard, can match something at or below these nodes."""
+        return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
+
+    def measurement_of(self, device_nodes: tuple[str, ...]) -> str | None:
+        """The measurements of a device that a pattern of a plan matches: one name, `*` for all, or None."""
+        levels = len(device_nodes)
+        if len(self.nodes) > levels + 1 or not self.may_match_below(device_nodes):
+            return None
+        return self.nodes[levels] if len(self.nodes) == levels + 1 else WILDCARD
+
+    def start(self) -> "Places":
+        """The places for a walk through the tree, before its root."""
+        nodes = (*self.nodes, ANY_NODES) if self.matches_below else self.nodes
+        return Places(nodes, len(self.nodes), frozenset({0}))
+
+
+@lru_cache(1024)
+def _places_at(pattern: Pattern, nodes: tuple[str, ...]) -> "Places":
+    """Cached, because the paths that are tested in a row mostly have the same parents."""
+    return _places_at(pattern, nodes[:-1]).after(nodes[-1]) if nodes else pattern.start()
 
 
 class Places(NamedTuple):
@@ -138,39 +164,3 @@ def _agree(wanted: str, node: str) -> bool:
             return False
         at += len(part)
     return at <= end
-
-
-@dataclass(frozen=True, slots=True)
-class Pattern:
-    """A checked pattern. It is compared with a path node by node."""
-
-    path: str
-    nodes: tuple[str, ...]
-
-    @staticmethod
-    @lru_cache(1024)
-    def parse(path: str) -> "Pattern":
-        """Raise `PathIllegal` if the pattern can match nothing. Cached, because clients repeat their patterns."""
-        return Pattern(path, check_pattern(path))
-
-    @property
-    def has_wildcard(self) -> bool:
-        return WILDCARD in self.nodes
-
-    def matches(self, path: str) -> bool:
-        """True if the pattern matches a series or a path above it."""
-        return self.matches_nodes(nodes_of(path))
-
-    def matches_nodes(self, nodes: tuple[str, ...]) -> bool:
-        return len(self.nodes) <= len(nodes) and self.may_match_below(nodes)
-
-    def may_match_below(self, nodes: tuple[str, ...]) -> bool:
-        """True if the pattern can match something at or below the path with these nodes."""
-        return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
-
-    def measurement_of(self, device_nodes: tuple[str, ...]) -> str | None:
-        """The matching measurements of a device: one name, `*` for all, or None."""
-        levels = len(device_nodes)
-        if len(self.nodes) > levels + 1 or not self.may_match_below(device_nodes):
-            return None
-        return self.nodes[levels] if len(self.nodes) == levels + 1 else WILDCARD

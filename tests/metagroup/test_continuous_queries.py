@@ -14,7 +14,7 @@ from iotdb_cluster.metagroup.continuous_queries import (
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, Span
-from iotdb_cluster.types.patterns import NodePattern, Pattern, overlap
+from iotdb_cluster.types.patterns import Pattern, overlap
 
 TIMES = st.integers(ALL_TIMES.first, ALL_TIMES.last)
 QUERY = ContinuousQuery("c", "text", "anna", b"id", "Z", 5, 10, ("root.a.**.s",), ("root.b.d.s",))
@@ -79,6 +79,6 @@ PATTERNS = st.lists(st.sampled_from(["a", "b", "ab", "a*", "*b", "*", "**"]), mi
 @given(PATTERNS, PATTERNS, st.lists(st.sampled_from(["a", "b", "ab"]), min_size=1, max_size=4))
 def test_patterns_with_a_common_path_overlap(one, other, nodes):
     one, other, path = (".".join(["root", *each]) for each in (one, other, nodes))
-    matches = NodePattern.parse(one).matches(path)
+    matches = Pattern.of_statement(one).matches(path)
     assert matches == overlap([one], [path])
-    assert overlap([one], [other]) or not (matches and NodePattern.parse(other).matches(path))
+    assert overlap([one], [other]) or not (matches and Pattern.of_statement(other).matches(path))

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import PathIllegal
-from iotdb_cluster.types.patterns import NodePattern, Pattern
+from iotdb_cluster.types.patterns import Pattern
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ from iotdb_cluster.types.patterns import NodePattern, Pattern
     ],
 )
 def test_a_pattern_matches_what_it_names_and_nothing_below(pattern, matched, not_matched):
-    parsed = NodePattern.parse(pattern)
+    parsed = Pattern.of_statement(pattern)
     assert [True] * len(matched) == [parsed.matches(path) for path in matched]
     assert [False] * len(not_matched) == [parsed.matches(path) for path in not_matched]
 
@@ -28,7 +28,7 @@ def test_a_pattern_matches_what_it_names_and_nothing_below(pattern, matched, not
 @pytest.mark.parametrize("text", ["", "a.b", "root..b", "root.`a"])
 def test_what_can_match_nothing_is_refused(text):
     with pytest.raises(PathIllegal):
-        NodePattern.parse(text)
+        Pattern.of_statement(text)
 
 
 def matches_by_definition(wanted, nodes):
@@ -41,11 +41,11 @@ def matches_by_definition(wanted, nodes):
 
 @given(st.lists(st.sampled_from(["a", "b", "*", "**"]), max_size=6), st.lists(st.sampled_from("ab"), max_size=7))
 def test_any_number_of_wildcards_matches_by_definition(wanted, nodes):
-    pattern, path = NodePattern.parse(".".join(["root", *wanted])), ".".join(["root", *nodes])
+    pattern, path = Pattern.of_statement(".".join(["root", *wanted])), ".".join(["root", *nodes])
     assert matches_by_definition(wanted, nodes) == pattern.matches(path)
     assert not pattern.matches(path) or Pattern.parse(pattern.wide).matches(path)
 
 
 def test_many_wildcards_take_no_longer_than_the_path():
-    pattern = NodePattern.parse(".".join(["root", *["**", "*a*a*a*a*a*a*a*a*"] * 30]))
+    pattern = Pattern.of_statement(".".join(["root", *["**", "*a*a*a*a*a*a*a*a*"] * 30]))
     assert not pattern.matches(".".join(["root", *["a" * 30] * 62, "b"]))

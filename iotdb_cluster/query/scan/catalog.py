@@ -20,7 +20,7 @@ from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
-from iotdb_cluster.types.patterns import NodePattern
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 Found = dict[str, dict[GroupId, Sequence[KnownSeries]]]
@@ -50,7 +50,7 @@ class MatchCache:
 
     def wide(self, pattern: str) -> str:
         """A pattern that stores know, and that matches at least the same paths."""
-        return self._wide.get(pattern) or self._wide.put(pattern, NodePattern.parse(pattern).wide)
+        return self._wide.get(pattern) or self._wide.put(pattern, Pattern.of_statement(pattern).wide)
 
     def in_group(self, pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> Sequence[KnownSeries]:
         """The matches of a pattern in a data group."""

@@ -17,7 +17,7 @@ from iotdb_cluster.query.scan.slot_checks import check_known, check_readable, da
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.patterns import NodePattern
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import Measurement, logical_type_in
 
 _VERSION_BYTES = 7
@@ -56,7 +56,7 @@ def _devices_of(tag_keys: TagKeys, grants: ReadGrants | None, rows: Iterable[Lis
 
 async def schema_version(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> int:
     """A hash of everything on which `list_devices` depends. Other series of the same data groups count, too."""
-    wide = NodePattern.parse(pattern).wide
+    wide = Pattern.of_statement(pattern).wide
 
     async def attempt() -> int:
         await finder.sync_meta()

@@ -23,7 +23,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.paths import nodes_of, split_series
-from iotdb_cluster.types.patterns import NodePattern
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 T = TypeVar("T")
@@ -50,7 +50,7 @@ class ListingReader:
 
     async def _rows(self, listing: Listing) -> Iterator[Listed]:
         """The rows of all databases, one after the other."""
-        wide = NodePattern.parse(listing.pattern).wide
+        wide = Pattern.of_statement(listing.pattern).wide
         is_narrow = listing.kind is Kind.SERIES and not listing.matches_below and names_device(listing.pattern)
         routes = await self._finder.fresh_routes(Lookup((wide,), frozenset([wide] if is_narrow else ())))
         slots: dict[GroupId, dict[str, Sequence[Slot]]] = {group: {} for group in routes.slots}
@@ -81,7 +81,7 @@ class ListingReader:
             check_known(member, slots, state.slot_map.slot_count)
             return found
         if not supports(state.format, Feature.REMOTE_LISTINGS):
-            answer = await finder.ask_for_series(routes, group, [NodePattern.parse(listing.pattern).wide], slots)
+            answer = await finder.ask_for_series(routes, group, [Pattern.of_statement(listing.pattern).wide], slots)
             tree = _tree_of(state, decode_schemas(answer.found[0]))
             return [listed(tree, nullcontext(), database, listing) for database in regions]
         asked = listing if supports(state.format, Feature.DEVICE_SCANS) else replace(listing, in_runs=False)

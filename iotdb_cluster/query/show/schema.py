@@ -28,7 +28,7 @@ from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, split_series
-from iotdb_cluster.types.patterns import ANY_NODES, BELOW, NodePattern
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, TimeseriesSchema
 from iotdb_cluster.types.ttl_rules import rule_for
@@ -149,7 +149,7 @@ class SchemaListing:
         """In 2020 the statement names whole databases, and those without a time to live have a row, too."""
         state, named = await self._catalog.sync_meta(), self._statement.patterns
         is_2020, ttls = self._protocol is ClientProtocol.V2020, dict(state.ttls)
-        wanted = [NodePattern.parse(each) for each in named if not is_2020 or ANY_NODES in each]
+        wanted = [Pattern.of_statement(each) for each in named if not is_2020 or ANY_NODES in each]
         named += tuple(path for path in state.databases if path + BELOW in named)
         known = sorted({*ttls, *(state.databases if is_2020 else ())})
         found = [path for path in known if path in named or any(each.matches(path) for each in wanted)]
@@ -269,7 +269,7 @@ class SchemaListing:
         return kinds
 
     async def _children(self) -> Answer:
-        children, above = NodePattern.parse(f"{self._pattern}.*"), NodePattern.parse(self._pattern)
+        children, above = Pattern.of_statement(f"{self._pattern}.*"), Pattern.of_statement(self._pattern)
         kinds = await self._tree(Listing(f"{self._pattern}.*", False, Kind.INTERNAL))
         found = sorted(nodes for nodes in kinds if children.matches(".".join(nodes)))
         self._check_found(found or [nodes for nodes in kinds if above.matches(".".join(nodes))])

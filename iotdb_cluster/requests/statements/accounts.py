@@ -30,7 +30,7 @@ from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.passwords import hashed
-from iotdb_cluster.types.patterns import NodePattern
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import DataType
 
 EVERYWHERE = "root.**"
@@ -164,7 +164,7 @@ class AccountStatements:
 
     def _check_grantee(self, grantee: account_sql.Grantee, name: str, path: str) -> bool:
         """True for a user; raises for a path that nothing can be granted on."""
-        NodePattern.parse(path)
+        Pattern.of_statement(path)
         if grantee is account_sql.Grantee.USER:
             self._check_limited(name)
         return grantee is account_sql.Grantee.USER

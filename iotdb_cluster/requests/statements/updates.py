@@ -47,7 +47,7 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.patterns import ANY_NODES, BELOW, NodePattern
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
     CreateTimeseriesPlan,
@@ -258,11 +258,13 @@ class UpdateExecutor:
         if self._rules.is_strict or (self._rules.matches_below and ANY_NODES not in pattern):
             self._series.update(await self._finder.spread_series([pattern]))
             return [pattern]
-        wide, matches = NodePattern.parse(pattern).wide, self._rules.matcher(pattern)
-        below = (await self._finder.find([wide]))[wide]
-        series = [known.path for known in below if matches(known.named_as(pattern))]
-        if wide not in series and series and len(series) == len(below) and all(map(matches, series)):
-            return [wide]
+        series = [known.path for known in (await self._finder.matching([pattern], self._rules))[pattern]]
+        parsed = Pattern.of_statement(pattern, matches_below=self._rules.matches_below)
+        # One plan with the wider pattern replaces a plan for each series, if it means the same. Plans know no aliases.
+        if series and parsed.wide not in series and all(map(parsed.matches, series)):
+            below = (await self._finder.find([parsed.wide]))[parsed.wide]
+            if {known.path for known in below} == set(series):
+                return [parsed.wide]
         self._series.update(series)
         return series
 
@@ -273,7 +275,7 @@ class UpdateExecutor:
         # A DROP that is repeated after a timeout waits for the purge of the first one.
         known = (*state.databases, *restoring, *sorted(each.database for each in state.generations.purges))
         if self._rules.drops_by_pattern:
-            wanted = [NodePattern.parse(pattern) for pattern in patterns]
+            wanted = [Pattern.of_statement(pattern) for pattern in patterns]
             found = [path for path in known if any(each.matches(path) for each in wanted)]
             if not found:
                 raise PathNotFound(f"Path [{', '.join(patterns)}] does not exist")

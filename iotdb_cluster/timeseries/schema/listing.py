@@ -21,7 +21,7 @@ from iotdb_cluster.timeseries.schema.tree import (
 )
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
-from iotdb_cluster.types.patterns import NodePattern, Places
+from iotdb_cluster.types.patterns import Pattern, Places
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 HASH_ORDER_MAX = 1_000
@@ -84,7 +84,7 @@ class Listed(NamedTuple):
 def listed(tree: SchemaTree, lock: AbstractContextManager[object], database: str, listing: Listing) -> Iterator[Listed]:
     """The rows of one database. For any thread. A change of the schema meanwhile may or may not be seen."""
     nodes = nodes_of(database)
-    start = NodePattern.parse(listing.pattern).start(matches_below=listing.matches_below)
+    start = Pattern.of_statement(listing.pattern, matches_below=listing.matches_below).start()
     return _Walk(tree, lock, listing).at(database, len(nodes) - 1, reduce(Places.after, nodes, start), 0)
 
 
