@@ -65,10 +65,11 @@ def test_any_bits_survive_any_digits(dtype, digits):
         (np.where(np.arange(ROWS) % 100, walk(digits=1), walk(digits=6)), 1),
         (np.random.default_rng(1).random(ROWS), None),
         (np.random.default_rng(1).choice([0.25, 1_000.5], ROWS), None),
+        (np.random.default_rng(1).choice(walk(200), ROWS), None),
         (np.repeat(walk(20), 1_000), None),
         (np.full(ROWS, np.nan), None),
     ],
-    ids=["whole", "three", "float", "ramp", "a few longer", "noise", "two values", "long runs", "NaN"],
+    ids=["whole", "three", "float", "ramp", "a few longer", "noise", "two values", "200 values", "long runs", "NaN"],
 )
 def test_the_digits_are_those_that_most_values_need(values, expected):
     assert expected == digits_for(Column(values))

@@ -4,6 +4,7 @@ A value is stored as an integer only if dividing that by a power of ten gives th
 NaN and -0.0, are stored as they are. So the estimates here decide only the size of a file, never its values.
 """
 
+import math
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -43,10 +44,13 @@ class ScaledColumn(NamedTuple):
 
 
 def scale(values: Values, digits: int | Integers) -> Integers:
-    """The values times 10 to the power of `digits`, rounded. It is 0 for NaN and for results that are too large."""
+    """At least one value times 10 to the power of `digits`, rounded. NaN and results that are too large give 0."""
     with np.errstate(over="ignore", invalid="ignore"):
-        products = np.rint(np.multiply(values, _POWERS[digits], dtype=np.float64))
-        products[~(np.abs(products) < EXACT_IN_DOUBLE)] = 0
+        products = np.multiply(values, _POWERS[digits], dtype=np.float64)
+        np.rint(products, out=products)
+        # NaN fails this test, too.
+        if not -EXACT_IN_DOUBLE < products.min() <= products.max() < EXACT_IN_DOUBLE:
+            products[~(np.abs(products) < EXACT_IN_DOUBLE)] = 0
     integers: Integers = products.astype(np.int64)
     return integers
 
@@ -98,10 +102,11 @@ def digits_for(column: Column) -> int | None:
     estimate = estimate_digits(values)
     if estimate.bits > _WORTHWHILE_SHARE * 8 * values.itemsize:
         return None
-    # A dictionary is better for a few distant values, and for long runs of one value.
-    distinct = distinct_if_few(values)
-    if distinct is not None and min(np.log2(distinct), _RUN_BITS * estimate.changing) < estimate.bits:
-        return None
+    # Counting the different values takes longer than scaling them. The small sample often has enough of them.
+    if estimate.loses_to_dictionary(len(set(values[_places_in(values)].tolist()))):
+        distinct = distinct_if_few(values)
+        if distinct is not None and estimate.loses_to_dictionary(distinct):
+            return None
     return estimate.digits
 
 
@@ -114,10 +119,18 @@ class Estimate(NamedTuple):
     changing: float
     """The share of the values that differ from the one before."""
 
+    def loses_to_dictionary(self, distinct: int) -> bool:
+        """True for a few distant values, and for long runs of one value."""
+        return min(math.log2(distinct), _RUN_BITS * self.changing) < self.bits
+
+
+def _places_in(values: Values) -> Integers:
+    return (_SAMPLE_PLACES * len(values)).astype(np.int64)
+
 
 def estimate_digits(values: Values) -> Estimate:
-    """The digits with which at least one value needs the fewest bits, if neighbours are stored as differences."""
-    places = (_SAMPLE_PLACES * len(values)).astype(np.intp)
+    """Find the digits with which the differences between values need the fewest bits. There must be a value."""
+    places = _places_in(values)
     sample, before = values[places], values[np.maximum(places - 1, 0)]
     every = np.arange(DIGITS_MAX + 1)[:, np.newaxis]
     integers = scale(sample, every)
