@@ -9,7 +9,7 @@ import pyarrow as pa
 from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
 from iotdb_cluster.timeseries.jobs.choice import Chooser, next_split, undamaged
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
-from iotdb_cluster.timeseries.jobs.flush import FlushJob, FlushTask, GroupToFlush, Job, StoreDirectory
+from iotdb_cluster.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask, Job, StoreDirectory
 from iotdb_cluster.timeseries.jobs.format_1 import migrate
 from iotdb_cluster.timeseries.jobs.leftovers import STAGED_DIRECTORY, remove_leftovers
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
@@ -243,7 +243,7 @@ class GroupStore(StoreReads):
         self._chooser.note_flush()
         owners = {path: content.groups[path] for path in sorted(content.groups)}
         groups = tuple(
-            GroupToFlush(it.path, it.files, it.frozen, it.expired, it.device_expiry, it.changes, it.generation)
+            DatabaseToFlush(it.path, it.files, it.frozen, it.expired, it.device_expiry, it.changes, it.generation)
             for it in owners.values()
         )
         task = FlushTask(
@@ -258,7 +258,7 @@ class GroupStore(StoreReads):
                 ended_moves=self._moves.ended,
                 format=self._place.settings.format,
             ),
-            groups=groups,
+            databases=groups,
             schema_changes=content.journal.take(),
             version=base.next_version,
         )
@@ -270,7 +270,7 @@ class GroupStore(StoreReads):
         assert task.manifest is not None
         content = self._content
         with content.lock:
-            for flushed in task.groups:
+            for flushed in task.databases:
                 owners[flushed.path].replace_files(flushed.files, task.files[flushed.path])
                 owners[flushed.path].frozen = MemoryTable()
             content.frozen_bytes = 0

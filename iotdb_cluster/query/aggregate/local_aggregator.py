@@ -58,19 +58,20 @@ class LocalAggregator:
     _one_by_one: Callable[[int], Aggregator]
     _guard: Guard
     only_last: bool = field(kw_only=True)
-    _groups: "list[_Group] | None" = None
+    _is_open: bool = False
+    _databases: "Sequence[_Database]" = ()
     _others: Aggregator = field(default_factory=lambda: SequentialAggregator([]))
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """The partial aggregates by position of the series."""
-        if self._groups is None:
+        if not self._is_open:
             self._open()
         found: dict[int, SeriesAggregates] = {}
-        for group in self._groups or ():
-            found |= group.aggregate(grid, self._guard)
+        for database in self._databases:
+            found |= database.aggregate(grid, self._guard)
         found |= await self._others.aggregate(grid)
         if self.only_last:
-            lacking = [position for group in self._groups or () for position in group.lacking]
+            lacking = [position for database in self._databases for position in database.lacking]
             found |= await SequentialAggregator([self._one_by_one(position) for position in lacking]).aggregate(grid)
         if self._bounds[1] <= grid.last:
             self.close()
@@ -78,17 +79,22 @@ class LocalAggregator:
 
     def close(self) -> None:
         """Close all readers."""
-        for group in self._groups or ():
-            group.reader.close()
+        for database in self._databases:
+            database.reader.close()
         self._others.close()
 
     def _open(self) -> None:
-        self._groups = [_Group(each, self._series, self._bounds, only_last=self.only_last) for each in self._begin()]
-        others = self._series.positions_except([*chain.from_iterable(group.reader.devices for group in self._groups)])
+        self._databases = [
+            _Database(each, self._series, self._bounds, only_last=self.only_last) for each in self._begin()
+        ]
+        self._is_open = True
+        others = self._series.positions_except(
+            [*chain.from_iterable(database.reader.devices for database in self._databases)]
+        )
         self._others = SequentialAggregator([*map(self._one_by_one, others)])
 
 
-class _Group:
+class _Database:
     """The series of one database."""
 
     def __init__(

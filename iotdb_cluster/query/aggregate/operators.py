@@ -57,9 +57,10 @@ def combine_aggregates(
             if is_exact:
                 check_exact(together, function, plan.series[at[0]].path)
             columns.append(together.result(function, rules.empty_sum_is_zero))
-        for number in plan.greatest_decimals if not rules.nan_is_greatest else ():
-            if np.isnan(columns[number].values).any():
-                columns[number] = prefer_numbers(columns[number], await of_numbers(plan.calls[number], block))
+        if not rules.nan_is_greatest:
+            for number in plan.greatest_decimals:
+                if np.isnan(columns[number].values).any():
+                    columns[number] = prefer_numbers(columns[number], await of_numbers(plan.calls[number], block))
         lasts = block.lasts()
         return Rows(lasts if shows_last else block.starts(), (*columns, Column(lasts)))
 

@@ -72,7 +72,9 @@ class AggregatePlanner:
             (scope, range(max(0, offset - at * count), min(count, end - at * count))) for at, scope in enumerate(scopes)
         )
         for numbers, run in groupby(chosen, key=lambda each: each[1]):
-            for some in self._together([scope for scope, _ in run], numbers) if numbers else ():
+            if not numbers:
+                continue
+            for some in self._together([scope for scope, _ in run], numbers):
                 if len(some) == 1:
                     yield some[0], self._groups(some[0], numbers)
                     continue

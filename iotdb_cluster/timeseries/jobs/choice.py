@@ -18,6 +18,10 @@ from iotdb_cluster.types.formats import Feature, supports
 
 _EDGE = 64
 """Devices are never quite in step. So while a partition is filled, an overlap with its last 64th may wait."""
+_DOUBLINGS_MAX = 10
+"""How often the wait of a rewrite that keeps being stopped is doubled."""
+_OLDER_FLUSH_FACTOR = 1.5
+"""A flush joins a merge if it has at most this many times the cells of all newer ones in it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +136,7 @@ class Chooser:
 
     def choose(
         self,
-        groups: Mapping[str, Sequence[Indexed]],
+        databases: Mapping[str, Sequence[Indexed]],
         settings: StoreSettings,
         deletions: Sequence[Deletion],
         most_bytes: float,
@@ -143,9 +147,9 @@ class Chooser:
         """First choice is the longest merge, then a split, then the rewrite that has waited longest, then any fold."""
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
-        found = [_Candidates(path, groups[path], settings) for path in sorted(groups)]
+        found = [_Candidates(path, databases[path], settings) for path in sorted(databases)]
         best = max((choice for each in found for choice in each.merges()), key=lambda each: each.flushes, default=None)
-        best = best or next_split(groups, splits, most_bytes)
+        best = best or next_split(databases, splits, most_bytes)
         if best is None and not self._flushes_until_rewrite:
             rewrites = (choice for each in found for choice in each.rewrites(most_bytes))
             best = min(rewrites, key=lambda choice: min(file.clean for file, _ in choice.files), default=None)
@@ -169,7 +173,7 @@ class Chooser:
             self._merge_cells = max(1, self._merge_cells // 2)
         elif is_memory_full:
             self._stopped_rewrites += 1
-            self._flushes_until_rewrite = 1 << min(self._stopped_rewrites, 10)
+            self._flushes_until_rewrite = 1 << min(self._stopped_rewrites, _DOUBLINGS_MAX)
 
     def _allow_larger_merges(self) -> None:
         self._merge_cells = min(2 * self._merge_cells, self._most_cells)
@@ -182,11 +186,11 @@ def undamaged(files: Sequence[Indexed], damaged: Container[str]) -> Sequence[Ind
 
 
 def next_split(
-    groups: Mapping[str, Sequence[Indexed]], splits: Mapping[str, BucketSplit], most_bytes: float
+    databases: Mapping[str, Sequence[Indexed]], splits: Mapping[str, BucketSplit], most_bytes: float
 ) -> Choice | None:
     """The newest file with buckets that are about to part."""
     for path in sorted(splits):
-        for file, index in reversed(groups.get(path, ())):
+        for file, index in reversed(databases.get(path, ())):
             if file.size <= most_bytes and len({splits[path][bucket] for bucket in index.buckets}) > 1:
                 return Choice(path, ((file, index),), ((file.min_time, file.max_time),), 1, is_split=True)
     return None
@@ -231,8 +235,8 @@ def _runs(flushes: Sequence[_Flush], settings: StoreSettings) -> Iterator[list[_
 def _similar(flushes: Sequence[_Flush], start: int, settings: StoreSettings) -> tuple[list[_Flush], bool]:
     """The flush at `start`, and older ones up to the limits of a merge. True if one more like the first would not fit.
 
-    Each has at most half as many cells again as all newer ones together. So a file must grow a lot before its points
-    are written again. Bytes would not tell how much work that is: values that repeat need hardly any.
+    None is much larger than all newer ones together. So a file must grow a lot before its points are written again.
+    Size is counted in cells, because values that repeat take as much work as others, but hardly any bytes.
     """
     first = flushes[start]
     run, size, cells = [first], first.size, first.cells
@@ -242,7 +246,7 @@ def _similar(flushes: Sequence[_Flush], start: int, settings: StoreSettings) -> 
 
     for at in range(start + 1, len(flushes)):
         flush = flushes[at]
-        if 2 * flush.cells > 3 * cells or not fits(flush):
+        if flush.cells > _OLDER_FLUSH_FACTOR * cells or not fits(flush):
             break
         run.append(flush)
         size += flush.size

@@ -152,11 +152,13 @@ class CompactionJob(Job):
         kept = [file for file in base.files if file.database == path and file.name not in gone]
         files = [*kept, *(file for file, _ in task.written)]
         task.files = tuple(sorted(files, key=lambda file: (file.version, file.name)))
-        groups = [replace(group, files=task.files) if group.path == path else group for group in base.databases]
+        databases = [
+            replace(database, files=task.files) if database.path == path else database for database in base.databases
+        ]
         return replace(
             base,
-            databases=tuple(groups),
-            deletions=needed_deletions(base.deletions, groups),
+            databases=tuple(databases),
+            deletions=needed_deletions(base.deletions, databases),
             next_file=self._next_file,
             format=self._place.settings.format,
         )

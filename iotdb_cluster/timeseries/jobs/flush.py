@@ -103,7 +103,7 @@ class Job:
 
 
 @dataclass(frozen=True, slots=True)
-class GroupToFlush:
+class DatabaseToFlush:
     """A database when the flush began. `memory` no longer changes."""
 
     path: str
@@ -123,7 +123,7 @@ class FlushTask:
     """
 
     base: Manifest
-    groups: tuple[GroupToFlush, ...]
+    databases: tuple[DatabaseToFlush, ...]
     schema_changes: Sequence[Change]
     version: int
     files: dict[str, tuple[Indexed, ...]] = field(default_factory=dict)
@@ -131,9 +131,9 @@ class FlushTask:
 
     def forget_memory(self) -> None:
         """Free the flushed points block by block. Freeing all at once would block the other threads for long."""
-        for group in self.groups:
-            while group.memory.blocks:
-                group.memory.blocks.pop()
+        for database in self.databases:
+            while database.memory.blocks:
+                database.memory.blocks.pop()
 
 
 class FlushJob(Job):
@@ -153,14 +153,20 @@ class FlushJob(Job):
     def _work(self) -> None:
         task, clean = self._task, self._task.base.next_deletion - 1
         contents: list[DatabaseContent] = []
-        for group in task.groups:
-            deletions = [each for each in task.base.deletions if concerns(each, group.path)]
-            old = [found for each in group.files if (found := checked(each, deletions, clean)) is not None]
-            files = task.files[group.path] = (*old, *(self._write(group) if group.memory else ()))
+        for database in task.databases:
+            deletions = [each for each in task.base.deletions if concerns(each, database.path)]
+            old = [found for each in database.files if (found := checked(each, deletions, clean)) is not None]
+            files = task.files[database.path] = (*old, *(self._write(database) if database.memory else ()))
             flushed = tuple(file for file, _ in files)
             contents.append(
                 DatabaseContent(
-                    group.path, (), flushed, group.expired, group.device_expiry, group.changes, group.generation
+                    database.path,
+                    (),
+                    flushed,
+                    database.expired,
+                    database.device_expiry,
+                    database.changes,
+                    database.generation,
                 )
             )
         schema, self._next_file = save_changes(self._place, task.base.schema, task.schema_changes, self._next_file)
@@ -174,15 +180,15 @@ class FlushJob(Job):
         save_manifest(self._place.disk, self._place.directory, manifest)
         task.manifest = manifest
 
-    def _write(self, group: GroupToFlush) -> Iterator[Indexed]:
-        blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in group.memory.parts()]
+    def _write(self, database: DatabaseToFlush) -> Iterator[Indexed]:
+        blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in database.memory.parts()]
         by_kind = joined_by_kind([rows for rows in blocks if len(rows)])
-        for parts in _by_partition(by_kind, group.files, self._place.settings):
+        for parts in _by_partition(by_kind, database.files, self._place.settings):
             files = layout_of_blocks(parts, self._place.settings.kind_cells)
-            split = self._place.splits.get(group.path)
+            split = self._place.splits.get(database.path)
             for signature, devices in split_layout(files, [part.devices for part in parts], split):
                 own = parts if devices is None else select_for_file(parts, signature, devices)
-                yield from self._write_file(group.path, signature, own)
+                yield from self._write_file(database.path, signature, own)
 
     def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[Indexed]:
         plan = self._place.plan(path, self._next_file, self._task.version, self._task.base, signature)
@@ -235,14 +241,14 @@ def file_name(number: int) -> str:
     return f"{number:010d}.parquet"
 
 
-def needed_deletions(deletions: Iterable[Deletion], groups: Sequence[DatabaseContent]) -> tuple[Deletion, ...]:
+def needed_deletions(deletions: Iterable[Deletion], databases: Sequence[DatabaseContent]) -> tuple[Deletion, ...]:
     """The deletions that still affect one of the files."""
     return tuple(
         deletion
         for deletion in deletions
         if any(
-            concerns(deletion, group.path)
-            for group in groups
-            if any(deletion.hides_in(file.clean, file.min_time, file.max_time) for file in group.files)
+            concerns(deletion, database.path)
+            for database in databases
+            if any(deletion.hides_in(file.clean, file.min_time, file.max_time) for file in database.files)
         )
     )

@@ -15,11 +15,18 @@ from iotdb_cluster.timeseries.settings import StoreSettings
 Load = tuple[int, int, int]
 """The first and last time of a file or block, and its number of cells."""
 
+_SPARSE_POINT_BYTES = 4
+"""About the size of a point in a sparse file."""
+
 
 def load_of(source: Indexed) -> Load:
     file, index = source
     # A sparse file has no empty cells, and its index does not count its points.
-    return file.min_time, file.max_time, file.size // 4 if index.is_sparse else file.rows * len(index.types)
+    return (
+        file.min_time,
+        file.max_time,
+        file.size // _SPARSE_POINT_BYTES if index.is_sparse else file.rows * len(index.types),
+    )
 
 
 class Partitions:

@@ -111,7 +111,7 @@ class Manifest:
 
     @property
     def files(self) -> tuple[DataFile, ...]:
-        return tuple(file for group in self.databases for file in group.files)
+        return tuple(file for database in self.databases for file in database.files)
 
     @property
     def paths(self) -> list[str]:
@@ -168,8 +168,8 @@ class Manifest:
         if supports(self.format, Feature.MANIFEST_FORMAT):
             fixed["format"] = self.format
         yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
-        for number, group in enumerate(self.databases):
-            yield (",\n" if number else "\n") + json.dumps(_group_json(group, self.version))
+        for number, database in enumerate(self.databases):
+            yield (",\n" if number else "\n") + json.dumps(_database_json(database, self.version))
         yield "]}\n"
 
 
@@ -191,35 +191,35 @@ def save_manifest(disk: Disk, directory: str, manifest: Manifest) -> None:
     disk.write_durably(f"{directory}/{MANIFEST_FILE}", manifest.encode())
 
 
-def _group_json(group: DatabaseContent, version: int) -> dict[str, Any]:
+def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
     files = [
         [f.name, f.version, f.clean, f.rows, f.min_time, f.max_time, f.size, f.digest.hex(), list(f.block_checks)]
-        for f in group.files
+        for f in database.files
     ]
-    found: dict[str, Any] = {"path": group.path, "files": files}
+    found: dict[str, Any] = {"path": database.path, "files": files}
     if version == 1:
-        found["devices"] = _devices_json(group.series)
-    elif group.runs:
-        found["series"] = [series_change(group.path, *run) for run in group.runs]
-    if group.expired != NOTHING_DELETED:
-        found["expired"] = group.expired
-    if group.changes != ChangedRanges() or group.device_expiry.times:
-        found["marks"] = [*group.changes.backlog, sorted(group.device_expiry.times.items())]
-    if group.generation != OLD_GENERATION:
-        found["generation"] = group.generation
+        found["devices"] = _devices_json(database.series)
+    elif database.runs:
+        found["series"] = [series_change(database.path, *run) for run in database.runs]
+    if database.expired != NOTHING_DELETED:
+        found["expired"] = database.expired
+    if database.changes != ChangedRanges() or database.device_expiry.times:
+        found["marks"] = [*database.changes.backlog, sorted(database.device_expiry.times.items())]
+    if database.generation != OLD_GENERATION:
+        found["generation"] = database.generation
     return found
 
 
 def _manifest(found: dict[str, Any], version: int) -> Manifest:
     term, index = found["covered"]
     numbers = [_number(number) for number in found["next"]]
-    groups = tuple(_group(group, version) for group in found["storage_groups"])
-    if [group.path for group in groups] != sorted({group.path for group in groups}):
+    databases = tuple(_database(database, version) for database in found["storage_groups"])
+    if [database.path for database in databases] != sorted({database.path for database in databases}):
         raise ValueError("databases that are not in ascending order")
     return Manifest(
         covered=EntryId(_number(term), _number(index)),
         context=base64.b64decode(found["context"], validate=True),
-        databases=groups,
+        databases=databases,
         deletions=tuple(_deletion(entry, version) for entry in found["deletions"]),
         next_file=numbers[0],
         next_version=numbers[1],
@@ -232,7 +232,7 @@ def _manifest(found: dict[str, Any], version: int) -> Manifest:
     )
 
 
-def _group(found: dict[str, Any], version: int) -> DatabaseContent:
+def _database(found: dict[str, Any], version: int) -> DatabaseContent:
     path = _text(found["path"])
     check_database(respelled(path) if version == 1 else path)
     runs = _runs_of_devices(found["devices"]) if version == 1 else decoded_runs(path, found.get("series", ()))
@@ -290,13 +290,13 @@ def _deletion(entry: list[Any], version: int) -> Deletion:
     return Deletion(_number(number), path, _number(until), _number(since), buckets)
 
 
-def _file(group: str, entry: list[Any]) -> DataFile:
+def _file(database: str, entry: list[Any]) -> DataFile:
     name, version, clean, rows, min_time, max_time, size, digest, checks = entry
     if "/" in name or name.startswith("."):
         raise ValueError(f"{name!r} is not the name of a data file")
     return DataFile(
         name=_text(name),
-        database=group,
+        database=database,
         version=_number(version),
         clean=_number(clean),
         rows=_number(rows),

@@ -141,15 +141,19 @@ def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataF
     If the disk fails, raise `StorageFailure`. The incomplete file keeps its temporary name.
     """
     binary: frozenset[str] = frozenset()
-    sparse: bool | None = None if supports(plan.format, Feature.SPARSE_FILES) else False
+    is_written_sparse = False
+    may_turn_sparse = supports(plan.format, Feature.SPARSE_FILES)
     while True:
         try:
-            writer = (_SparseWriter if sparse else _Writer)(disk, plan, binary)
-            return writer.run(_gathered(rows()) if sparse else rows(), only_if_dense=sparse is None)
+            if is_written_sparse:
+                return _SparseWriter(disk, plan, binary).run(_gathered(rows()), only_if_dense=False)
+            return _Writer(disk, plan, binary).run(rows(), only_if_dense=may_turn_sparse)
         except _MayBeSparse:
             points, count = np.sum([(piece.points, len(piece)) for piece in rows()], axis=0).tolist()
+            is_written_sparse = is_sparse(points, count, len(plan.signature))
+            may_turn_sparse = False
             # The columns of the two layouts have different names.
-            sparse, binary = is_sparse(points, count, len(plan.signature)), frozenset()
+            binary = frozenset()
         except _BinaryNeeded as error:
             binary = binary.union(error.args)
 
