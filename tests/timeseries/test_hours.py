@@ -13,7 +13,7 @@ from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.timeseries.jobs.check import damage_in
 from iotdb_cluster.timeseries.parquet import hours, writer
-from iotdb_cluster.timeseries.parquet.format import DIGITS_KEY, HOURS_KEY, footer_texts
+from iotdb_cluster.timeseries.parquet.format import DIGITS_KEY, HOURS_KEY, PARTS_KEY, footer_texts
 from iotdb_cluster.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.timeseries.settings import StoreSettings
@@ -230,6 +230,10 @@ def test_impossible_hours_with_right_checksums_are_damage(bench_over, monkeypatc
     assert bench.store.damage is not None
 
 
+def parts(*table):
+    return lambda _: json.dumps({"devices": ["root.sg.d"], "fills": ["a"], "parts": table})
+
+
 def segment_with(**changes):
     def changed(index):
         segments = (index.hours.segments[0]._replace(**changes),)
@@ -251,6 +255,10 @@ def segment_with(**changes):
         (HOURS_KEY, lambda _: json.dumps({"length": 0, "segments": []})),
         (HOURS_KEY, lambda _: json.dumps({"length": 0.5, "segments": []})),
         (HOURS_KEY, lambda _: "[" * 100_000),
+        (PARTS_KEY, parts([0, 1, len(TIMES), 0, 9, 0])),
+        (PARTS_KEY, parts([2**50, 0, len(TIMES), 0, 9, 0])),
+        (PARTS_KEY, parts([0, 0, len(TIMES), 9, 0, 0])),
+        (PARTS_KEY, parts([0, 0, len(TIMES) + 1, 0, 9, 0], [0, 0, -1, 10, 19, 0])),
         (DIGITS_KEY, lambda _: "x"),
         (DIGITS_KEY, lambda _: "22"),
         (DIGITS_KEY, lambda _: "2 2"),

@@ -355,7 +355,19 @@ def _read_parts(text: bytes, signature: Signature, row_groups: Sequence[int]) ->
     fills, numbers = tuple(map(str, placed["fills"])), parts[:, 5]
     if any(len(fill) != len(signature) for fill in fills) or not 0 <= numbers.min() <= numbers.max() < len(fills):
         raise MalformedInput("fill patterns that do not suit the columns or parts")
-    return make_index(placed["devices"], signature, parts, row_groups, fills)
+    row_group, device, rows, first, last, _ = parts.T
+    devices = placed["devices"]
+    if not (_counts_up(row_group, len(row_groups)) and _counts_up(device, len(devices))):
+        raise MalformedInput("parts that do not suit the row groups or devices")
+    if rows.min() < 1 or (first > last).any() or np.bincount(row_group, rows).tolist() != list(row_groups):
+        raise MalformedInput("parts with impossible rows or times")
+    return make_index(devices, signature, parts, row_groups, fills)
+
+
+def _counts_up(numbers: Times, count: int) -> bool:
+    """True if the numbers are all those from 0 up to `count`, in order. Each may be repeated."""
+    steps = np.diff(numbers)
+    return bool(numbers[0] == 0 and numbers[-1] == count - 1 and ((steps == 0) | (steps == 1)).all())
 
 
 def _read_digits(text: str, index: FileIndex) -> list[str]:
