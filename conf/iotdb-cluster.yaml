@@ -128,6 +128,27 @@ http_tls_key: ""
 # Maximum size of a request, also after decompression.
 http_body_max_mb: 32
 
+# ---- Standard SQL on the PostgreSQL port. The first connection starts a separate process for it.
+
+# Read-only port for PostgreSQL's clients: Grafana, psql and BI tools. 0: none. If another program uses it,
+# the node starts without it.
+pg_port: 15432
+
+# The address on which pg_port listens; 0.0.0.0 or :: for every interface.
+pg_bind_address: "127.0.0.1"
+
+# Maximum number of connections to pg_port. Further ones are rejected with a message.
+pg_connection_max_count: 100
+
+# Maximum number of queries on pg_port that run at the same time. Further ones wait.
+pg_query_max_count: 6
+
+# Maximum memory of the process behind pg_port. Beyond that, its running queries fail.
+pg_memory_limit_mb: 2048
+
+# All users may use pg_port even if the kernel has no Landlock. Otherwise only the main account may.
+pg_allow_unconfined: false
+
 # ---- Encryption, and access to the ports between nodes.
 
 # The nodes of a cluster prove to each other that they know this secret. Use the same one on all machines;
@@ -145,7 +166,7 @@ require_read_schema: false
 # write and change nodes without a password. true, false, or auto: true on loopback, else false.
 open_cluster_ports: "auto"
 
-# TLS on the client and HTTP ports: off, allow or require.
+# TLS on the client, HTTP and PostgreSQL ports: off, allow or require.
 client_tls: "off"
 
 # TLS on the meta and data ports: off, allow or require.

@@ -43,6 +43,7 @@ class Section(Enum):
     NETWORK = "Connections and messages."
     CLIENTS = "Sessions, queries and writes of clients."
     HTTP = "The HTTP gateway, a separate process next to the node."
+    POSTGRESQL = "Standard SQL on the PostgreSQL port. The first connection starts a separate process for it."
     SECURITY = "Encryption, and access to the ports between nodes."
     RAFT = "Timeouts and limits of the Raft groups. Use the same values on all nodes."
     STORAGE = "Directories, files and memory."
@@ -157,11 +158,12 @@ def _seeds(text: str) -> str | None:
     return None
 
 
-ADDRESS, CLUSTER, NETWORK, CLIENTS, HTTP, SECURITY, RAFT, STORAGE, LOGGING = Section
+ADDRESS, CLUSTER, NETWORK, CLIENTS, HTTP, POSTGRESQL, SECURITY, RAFT, STORAGE, LOGGING = Section
 
 PORT = _between(1, 65_535)
 RPC_PORT = 6667
 """The default port of Apache IoTDB's own clients."""
+PG_PORT = 15_432
 TIME_MS = _between(1, 86_400_000)
 SIZE_MB = _between(1, 1_048_576)
 COUNT = _between(1, 1_000_000_000)
@@ -288,6 +290,30 @@ class Settings:
     http_tls_key: str = HTTP.setting("", "The file with the private key of http_tls_cert.")
     http_body_max_mb: int = HTTP.setting(32, "Maximum size of a request, also after decompression.", _between(1, 1024))
 
+    pg_port: int = POSTGRESQL.setting(
+        PG_PORT,
+        "Read-only port for PostgreSQL's clients: Grafana, psql and BI tools. 0: none. If another program uses it, the "
+        "node starts without it.",
+        _between(0, 65_535),
+    )
+    pg_bind_address: str = POSTGRESQL.setting(
+        "127.0.0.1", "The address on which pg_port listens; 0.0.0.0 or :: for every interface.", host_fault
+    )
+    pg_connection_max_count: int = POSTGRESQL.setting(
+        100, "Maximum number of connections to pg_port. Further ones are rejected with a message.", _between(1, 10_000)
+    )
+    pg_query_max_count: int = POSTGRESQL.setting(
+        6, "Maximum number of queries on pg_port that run at the same time. Further ones wait.", _between(1, 1_000)
+    )
+    pg_memory_limit_mb: int = POSTGRESQL.setting(
+        2_048,
+        "Maximum memory of the process behind pg_port. Beyond that, its running queries fail.",
+        _between(256, 1_048_576),
+    )
+    pg_allow_unconfined: bool = POSTGRESQL.setting(
+        False, "All users may use pg_port even if the kernel has no Landlock. Otherwise only the main account may."
+    )
+
     cluster_secret: str = SECURITY.setting(
         "",
         "The nodes of a cluster prove to each other that they know this secret. Use the same one on all machines; "
@@ -308,7 +334,9 @@ class Settings:
         "then read, write and change nodes without a password. true, false, or auto: true on loopback, else false.",
         _one_of("auto", "true", "false"),
     )
-    client_tls: str = SECURITY.setting("off", "TLS on the client and HTTP ports: off, allow or require.", TLS_MODE)
+    client_tls: str = SECURITY.setting(
+        "off", "TLS on the client, HTTP and PostgreSQL ports: off, allow or require.", TLS_MODE
+    )
     peer_tls: str = SECURITY.setting("off", "TLS on the meta and data ports: off, allow or require.", TLS_MODE)
     tls_ca: str = SECURITY.setting(
         "tls/ca.pem",
@@ -461,6 +489,14 @@ class Settings:
     @property
     def has_tls(self) -> bool:
         return self.client_tls != "off" or self.peer_tls != "off"
+
+    @property
+    def pg_host(self) -> str:
+        """The host at which clients reach `pg_port`."""
+        with suppress(ValueError):
+            if ipaddress.ip_address(self.pg_bind_address).is_unspecified:
+                return self.local_ip
+        return self.pg_bind_address
 
     @property
     def seeds(self) -> tuple[SeedNode, ...]:

@@ -1,4 +1,7 @@
-"""The only code that reads from a socket of the Thrift ports, or writes to one. It also encrypts."""
+"""The only code that reads from a socket of the Thrift ports and the PostgreSQL port, or writes to one.
+
+It also encrypts.
+"""
 
 import select
 import socket

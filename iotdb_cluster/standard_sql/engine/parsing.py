@@ -125,6 +125,9 @@ def _prepared(tokens: Sequence[Token]) -> list[Token]:
     for token, following in pairwise(prepared):
         if following.token_type is TokenType.L_PAREN and _word(token).lower() in _UNPARSED_FUNCTIONS:
             token.text = UNPARSED + token.text
+        if following.token_type is TokenType.L_BRACKET and token.token_type is TokenType.OBJECT_IDENTIFIER:
+            # sqlglot cannot parse `oid[]`. An oid is an unsigned integer, which PostgreSQL has under no other name.
+            token.token_type, token.text = TokenType.UINT, "UINT"
     return prepared
 
 

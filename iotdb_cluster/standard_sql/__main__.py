@@ -1,0 +1,69 @@
+"""The process behind the PostgreSQL port. A node starts it with the descriptor of the port (`node/sql_port.py`)."""
+
+import faulthandler
+import json
+import os
+import shutil
+import socket
+import sys
+import threading
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from iotdb_cluster.node.logging import set_up_logging
+from iotdb_cluster.open_files import allow_open_files
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.standard_sql.confinement import NETWORK_VERSION, Rights, confine, landlock_version, library_paths
+from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE, SPILL_DIRECTORY
+
+NICENESS = 5
+"""When CPU time is short, the node's writes go first."""
+KILL_FIRST = "1000"
+"""When the machine has no memory left, the kernel kills the process with the highest score."""
+
+
+def main() -> None:
+    settings = Settings(**json.loads(os.environ[SETTINGS_VARIABLE]))
+    listener = socket.socket(fileno=int(sys.argv[1]))
+    faulthandler.enable()
+    set_up_logging(replace(settings, log_file=""))
+    allow_open_files()
+    os.nice(NICENESS)
+    with suppress(OSError):  # Some containers do not allow it.
+        Path("/proc/self/oom_score_adj").write_text(KILL_FIRST)
+    spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
+    shutil.rmtree(spill_directory, ignore_errors=True)
+    spill_directory.mkdir(mode=0o700)
+
+    version = landlock_version()
+    readable = (*library_paths(), Path("/proc/self/statm"), *_certificate_directories(settings))
+    confine(Rights(readable, (spill_directory,), settings.local_client_port), version)
+
+    # These libraries start threads when they load. Only threads that start after `confine` are confined.
+    from iotdb_cluster.standard_sql.protocol.server import SqlServer
+
+    server = SqlServer(settings, listener, key=os.environ.get(GATEWAY_KEY_VARIABLE, ""), landlock_version=version)
+    threading.Thread(target=_exit_at_end_of_input, daemon=True).start()
+    print("files and network" if version >= NETWORK_VERSION else "files" if version else "none", flush=True)
+    server.run()
+
+
+def _certificate_directories(settings: Settings) -> set[Path]:
+    """A renewal replaces the files, so a right for the files themselves would not last."""
+    if settings.client_tls == "off":
+        return set()
+    files = [Path(name) for name in (settings.tls_ca, settings.tls_cert, settings.tls_key)]
+    return {directory for file in files for directory in (file.parent, file.resolve().parent)}
+
+
+def _exit_at_end_of_input() -> None:
+    while os.read(sys.stdin.fileno(), 1_024):
+        pass
+    # The node is gone. Queries only read, so there is nothing to finish.
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

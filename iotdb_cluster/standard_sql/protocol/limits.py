@@ -1,0 +1,169 @@
+"""Bounds the queries of all connections: how many run at once, for how long, and with how much memory."""
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from math import inf
+from pathlib import Path
+from typing import NoReturn
+
+import structlog
+
+from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.standard_sql.errors import PgError, SqlState
+
+log = structlog.get_logger()
+
+TICK_S = 0.05
+MEMORY_PATIENCE_S = 3.0
+"""The process exits if its memory is still above the limit so long after it has stopped its queries."""
+MEMORY_EXIT_FACTOR = 1.25
+"""The process exits at once at this multiple of its limit. A query does not notice a stop in the middle of a value."""
+EXIT_OUT_OF_MEMORY = 3
+
+
+def resident_bytes() -> int:
+    return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+def _exit_process() -> NoReturn:
+    os._exit(EXIT_OUT_OF_MEMORY)
+
+
+class Watchdog:
+    """Stops the queries that break a limit, or whose client is gone. Its thread sleeps while no query runs."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        used_bytes: Callable[[], int] = resident_bytes,
+        exit_process: Callable[[], None] = _exit_process,
+    ) -> None:
+        self.settings = settings
+        self.places = threading.Semaphore(settings.pg_query_max_count)
+        self._used_bytes = used_bytes
+        self._exit_process = exit_process
+        self._changed = threading.Condition()
+        self._watched: set[QueryGuard] = set()
+        self._over_limit_since_s = inf
+        self._is_closed = False
+
+    def run(self) -> None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._watched or self._is_closed or self._over_limit_since_s < inf)
+                if self._is_closed:
+                    return
+            time.sleep(TICK_S)
+            self.check(time.monotonic())
+
+    def close(self) -> None:
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify()
+
+    @contextmanager
+    def watching(self, guard: "QueryGuard") -> Iterator[None]:
+        with self._changed:
+            self._watched.add(guard)
+            self._changed.notify()
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._watched.remove(guard)
+
+    def check(self, now_s: float) -> None:
+        is_over_limit = self._check_memory(now_s)
+        with self._changed:
+            guards = list(self._watched)
+        for guard in guards:
+            if is_over_limit:
+                text = (
+                    f"the queries on this port need more than pg_memory_limit_mb ({self.settings.pg_memory_limit_mb}) "
+                    "together: try again, or select less"
+                )
+                guard.stop(PgError(SqlState.OUT_OF_MEMORY, text))
+            guard.check(now_s)
+
+    def _check_memory(self, now_s: float) -> bool:
+        used, limit = self._used_bytes(), self.settings.pg_memory_limit_mb * MIB
+        self._over_limit_since_s = min(self._over_limit_since_s, now_s) if used > limit else inf
+        if used > limit * MEMORY_EXIT_FACTOR or now_s - self._over_limit_since_s > MEMORY_PATIENCE_S:
+            log.error("standard_sql_out_of_memory", used_mb=used // MIB, limit_mb=limit // MIB)
+            self._exit_process()
+        return used > limit
+
+
+class QueryGuard:
+    """Applies the limits to the work of one connection. Other threads may call `stop` and `check`."""
+
+    def __init__(self, watchdog: Watchdog, interrupt: Callable[[], None], has_client_left: Callable[[], bool]) -> None:
+        self._watchdog = watchdog
+        self._interrupt = interrupt
+        self._has_client_left = has_client_left
+        self._lock = threading.Lock()
+        """Held during an interrupt, so that none arrives late and hits the next statement."""
+        self._reason: PgError | None = None
+        self._statement_ends_at_s = inf
+        self._step_ends_at_s: float | None = None
+        """None between steps."""
+
+    def begin_statement(self, timeout_ms: int) -> None:
+        """Forget an earlier stop: a cancel request only concerns the statement that runs. 0 means no timeout."""
+        self._reason = None
+        self._statement_ends_at_s = time.monotonic() + timeout_ms / 1000 if timeout_ms else inf
+
+    @contextmanager
+    def step(self) -> Iterator[None]:
+        """Run one call of the engine. Raises the reason of a stop as a `PgError`.
+
+        A query has a place only during its steps, so a client that reads slowly keeps nobody waiting.
+        """
+        self._step_ends_at_s = time.monotonic() + self._watchdog.settings.query_timeout_ms / 1000
+        try:
+            with self._watchdog.watching(self), self._place():
+                yield
+        except PgError as error:
+            raise self._reason or error from None
+        finally:
+            with self._lock:
+                self._step_ends_at_s = None
+
+    def stop(self, reason: PgError) -> None:
+        """The running statement fails at the next check, or when its next step begins."""
+        self._reason = self._reason or reason
+
+    def check(self, now_s: float) -> None:
+        with self._lock:
+            if self._step_ends_at_s is None:
+                return
+            if self._has_client_left():
+                self.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement because its client has left"))
+            elif now_s >= self._step_ends_at_s:
+                limit = f"query_timeout_ms ({self._watchdog.settings.query_timeout_ms})"
+                self.stop(PgError(SqlState.QUERY_CANCELED, f"canceling statement due to {limit}: select less"))
+            self._check_statement_timeout(now_s)
+            # An interrupt is lost if it comes just before the engine begins, so each check repeats it.
+            if self._reason is not None:
+                self._interrupt()
+
+    def _check_statement_timeout(self, now_s: float) -> None:
+        if now_s >= self._statement_ends_at_s:
+            self.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement due to statement timeout"))
+
+    @contextmanager
+    def _place(self) -> Iterator[None]:
+        self._check_statement_timeout(time.monotonic())
+        while self._reason is None:
+            if self._watchdog.places.acquire(timeout=TICK_S):
+                break
+        else:
+            raise self._reason
+        try:
+            yield
+        finally:
+            self._watchdog.places.release()

@@ -1,0 +1,155 @@
+"""Accepts the connections of the PostgreSQL port, and serves each one in a thread of its own."""
+
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import structlog
+
+from iotdb_cluster.client.cluster_secrets import remember_configuration
+from iotdb_cluster.node.certificates import node_certificates
+from iotdb_cluster.rpc.stream import Stream
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.standard_sql.confinement import Rights, confine, library_paths
+from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.standard_sql.protocol import login
+from iotdb_cluster.standard_sql.protocol.channel import Channel
+from iotdb_cluster.standard_sql.protocol.limits import QueryGuard, Watchdog
+from iotdb_cluster.standard_sql.protocol.messages import AUTHENTICATION_OK, FromServer, error_body, int32
+from iotdb_cluster.standard_sql.protocol.requests import RequestLoop
+from iotdb_cluster.standard_sql.protocol.session import SqlSession
+from iotdb_cluster.standard_sql.protocol.startup import CancelRequest, LoginRequest, receive_startup
+from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.sql_process import ARROW_OPTION, SPILL_DIRECTORY
+
+log = structlog.get_logger()
+
+SPARE_THREADS = 64
+"""Beyond the limit of connections, these serve cancel requests and tell clients that the port is full."""
+ACCEPT_PAUSE_S = 0.1
+LINGER_S = 1.0
+"""How long a client may go on sending after a fatal error, so that it gets to read the error."""
+
+
+class SqlServer:
+    """With `key`, it names the addresses of its clients to the node. A `landlock_version` of 0 confines nothing."""
+
+    def __init__(self, settings: Settings, listener: socket.socket, *, key: str, landlock_version: int) -> None:
+        self._settings = settings
+        self._listener = listener
+        self._key = key
+        self._landlock_version = landlock_version
+        self._libraries = library_paths()
+        own = node_certificates(settings) if settings.client_tls != "off" else None
+        self._tls = Tls.in_mode(settings.client_tls, own, verifies_callers=settings.tls_client_certificates)
+        remember_configuration(settings)
+        self._watchdog = Watchdog(settings)
+        self._threads = threading.Semaphore(settings.pg_connection_max_count + SPARE_THREADS)
+        self._logins = threading.Semaphore(settings.pg_connection_max_count)
+        self._guards: dict[bytes, QueryGuard] = {}
+        """By the secret key with which a client cancels its statement."""
+        self._is_closed = False
+
+    def run(self) -> None:
+        """Accept connections until `close`."""
+        threading.Thread(target=self._watchdog.run, name="watchdog", daemon=True).start()
+        while not self._is_closed:
+            try:
+                connection, peer = self._listener.accept()
+            except OSError as error:
+                if not self._is_closed:
+                    log.warning("cannot_accept", service="PostgreSQL", error=str(error))
+                    time.sleep(ACCEPT_PAUSE_S)
+                continue
+            if self._threads.acquire(blocking=False):
+                threading.Thread(target=self._serve, args=(Stream(connection), peer[0]), daemon=True).start()
+            else:
+                connection.close()
+
+    def close(self) -> None:
+        """Accept no more connections. Those that exist go on."""
+        self._is_closed = True
+        self._watchdog.close()
+        Stream(self._listener).shut_down()
+
+    def _serve(self, stream: Stream, client: str) -> None:
+        # A client may pause in the middle of a result for as long as between two fetches.
+        channel = Channel(stream, send_timeout_s=self._settings.reader_idle_ms / 1000)
+        try:
+            stream.tune()
+            request = receive_startup(channel, self._tls, time.monotonic() + self._settings.frame_timeout_ms / 1000)
+            if isinstance(request, CancelRequest):
+                self._cancel(request.key)
+            else:
+                self._serve_login(channel, request, client)
+        except PgError as error:
+            _send_fatal(channel, error)
+        except OSError as error:
+            log.debug("connection_lost", service="PostgreSQL", address=client, error=str(error))
+        except Exception as error:
+            log.error("unexpected_error", exc_info=error)
+            text = f"the connection failed with {type(error).__name__}: see log/standard_sql.log of the node"
+            _send_fatal(channel, PgError(SqlState.INTERNAL_ERROR, text))
+        finally:
+            stream.close()
+            self._threads.release()
+
+    def _cancel(self, key: bytes) -> None:
+        """As in PostgreSQL, the sender gets no response."""
+        if guard := self._guards.get(key):
+            guard.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement due to user request"))
+
+    def _serve_login(self, channel: Channel, request: LoginRequest, client: str) -> None:
+        settings = self._settings
+
+        def warn(text: str) -> None:
+            channel.send(FromServer.NOTICE, error_body("WARNING", SqlState.WARNING, text))
+
+        with ExitStack() as held:
+            # This comes before the thread is confined, because it may load renewed certificates.
+            node_session = login.open_node_session(request, client, self._key, settings)
+            held.callback(node_session.close)
+            if not self._landlock_version:
+                login.refuse_unconfined(request.user, settings)
+            held.enter_context(self._counted_login())
+            spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
+            self._confine_thread(spill_directory)
+            engine, variables = login.open_engine(node_session, request, settings, spill_directory, held)
+            channel.send(FromServer.AUTHENTICATION, int32(AUTHENTICATION_OK))
+            login.apply_options(request.options, variables, warn)
+
+            guard = QueryGuard(self._watchdog, engine.interrupt, channel.stream.has_hung_up)
+            session = SqlSession(engine, variables, guard, warn)
+            held.callback(session.portals.close_all)
+            # Clients show the first half as a process id, which must be positive.
+            key = int32(secrets.randbits(31)) + secrets.token_bytes(4)
+            self._guards[key] = guard
+            held.callback(self._guards.pop, key)
+            channel.send(FromServer.BACKEND_KEY, key)
+            RequestLoop(channel, session, settings, sends_arrow=ARROW_OPTION in request.options).run()
+
+    @contextmanager
+    def _counted_login(self) -> Iterator[None]:
+        if not self._logins.acquire(blocking=False):
+            limit = f"{self._settings.pg_connection_max_count} connections (pg_connection_max_count)"
+            raise PgError(SqlState.TOO_MANY_CONNECTIONS, f"this port has reached its limit of {limit}: try again later")
+        try:
+            yield
+        finally:
+            self._logins.release()
+
+    def _confine_thread(self, spill_directory: Path) -> None:
+        """The thread and its engine lose the process's right to read the directories of the certificates."""
+        rights = Rights(self._libraries, (spill_directory,), self._settings.local_client_port)
+        confine(rights, self._landlock_version)
+
+
+def _send_fatal(channel: Channel, error: PgError) -> None:
+    with suppress(OSError):  # The client has left already.
+        channel.send(FromServer.ERROR, error_body("FATAL", error.state, error.message))
+        channel.flush()
+        channel.stream.linger(time.monotonic() + LINGER_S)

@@ -1,0 +1,1 @@
+"""Tests of the PostgreSQL port: its protocol, its catalog, its limits and its HTTP route."""

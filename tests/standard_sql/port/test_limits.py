@@ -1,0 +1,123 @@
+"""Connections, running queries, time and memory are bounded, and a query ends with its client."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+from psycopg.errors import QueryCanceled
+
+from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.standard_sql.protocol.limits import MEMORY_PATIENCE_S, QueryGuard, Watchdog
+from tests.nodes.rig import wait_for
+from tests.standard_sql.port.rig import ENDLESS, Wire, sql_port
+
+
+def test_a_query_is_canceled_and_the_next_one_runs(port, connection):
+    def cancel_until_done():
+        connection.cancel_safe()
+        return running.done()
+
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(connection.execute, ENDLESS)
+        wait_for(cancel_until_done, "the query ends")
+    with pytest.raises(QueryCanceled, match="user request"):
+        running.result()
+    connection.cancel_safe()
+    assert (1,) == connection.execute("SELECT 1").fetchone()
+
+
+def test_a_query_ends_with_its_client(port):
+    with Wire(port.number) as wire:
+        wire.log_in()
+        wire.send(b"Q", ENDLESS.encode() + b"\0")
+        wait_for(lambda: port.running_count, "the query runs")
+    wait_for(lambda: not port.running_count, "the query ends")
+
+
+def test_a_session_sets_its_own_timeout(connection):
+    connection.execute("SET statement_timeout = 50")
+    with pytest.raises(QueryCanceled, match="statement timeout"):
+        connection.execute(ENDLESS)
+    connection.execute("RESET statement_timeout")
+
+
+def test_further_connections_are_refused_until_one_ends(node, root):
+    with sql_port(node, pg_connection_max_count=1) as port:
+        with port.connect(), pytest.raises(psycopg.OperationalError, match="limit of 1 connections"):
+            port.connect()
+
+        def logs_in():
+            with Wire(port.number) as wire:
+                return wire.log_in()[-1] == "Z"
+
+        wait_for(logs_in, "there is room again")
+
+
+def test_silent_clients_are_disconnected(node, root):
+    with sql_port(node, frame_timeout_ms=50) as port, Wire(port.number) as wire:
+        assert [] == wire.responses()
+    with sql_port(node, session_idle_ms=50) as port, Wire(port.number) as wire:
+        wire.log_in()
+        assert ["57P05"] == wire.responses()
+
+
+class Rig:
+    """A watchdog without its thread, so that the test tells the time."""
+
+    def __init__(self, **settings):
+        self.used_mb = 0
+        self.events = []
+        self.watchdog = Watchdog(
+            Settings(pg_memory_limit_mb=1_000, **settings),
+            used_bytes=lambda: self.used_mb * MIB,
+            exit_process=lambda: self.events.append("exit"),
+        )
+
+    def guard(self):
+        return QueryGuard(self.watchdog, lambda: self.events.append("interrupt"), lambda: False)
+
+    def run_and_check(self, now_s):
+        with self.guard().step():
+            self.watchdog.check(now_s)
+            if "interrupt" in self.events:
+                raise PgError(SqlState.QUERY_CANCELED, "the engine was interrupted")
+
+
+def test_a_step_ends_after_query_timeout_ms():
+    with pytest.raises(PgError, match=r"query_timeout_ms \(60000\)"):
+        Rig().run_and_check(now_s=1e12)
+
+
+def test_a_query_waits_for_a_place_and_can_time_out_there():
+    rig = Rig(pg_query_max_count=1)
+    waiting = rig.guard()
+
+    def run_second():
+        with waiting.step():
+            rig.events.append("second")
+
+    with ThreadPoolExecutor(1) as pool, rig.guard().step():
+        second = pool.submit(run_second)
+        wait_for(lambda: rig.watchdog.check(1e12) or second.done(), "the second query gives up")
+    assert "second" not in rig.events
+    assert SqlState.QUERY_CANCELED == second.exception().state
+    waiting.begin_statement(0)
+    run_second()
+
+
+def test_too_much_memory_stops_the_queries_and_then_the_process():
+    rig = Rig()
+    rig.used_mb = 1_001
+    with pytest.raises(PgError, match=r"pg_memory_limit_mb \(1000\)"):
+        rig.run_and_check(now_s=0)
+    assert ["interrupt"] == rig.events
+    rig.watchdog.check(MEMORY_PATIENCE_S + 1)
+    assert ["interrupt", "exit"] == rig.events
+
+
+def test_far_too_much_memory_ends_the_process_at_once():
+    rig = Rig()
+    rig.used_mb = 2_000
+    rig.watchdog.check(0)
+    assert ["exit"] == rig.events
