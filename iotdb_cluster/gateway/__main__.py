@@ -11,7 +11,7 @@ import structlog
 import typer
 
 from iotdb_cluster.client.cluster_secrets import tls_for
-from iotdb_cluster.client.failover import parse_addresses
+from iotdb_cluster.client.failover import parse_address, parse_addresses
 from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess
@@ -38,6 +38,9 @@ def gateway(
     ] = None,
     host: Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on.")] = "127.0.0.1",
     port: Annotated[int, typer.Option("--port", metavar="PORT", help="Port to listen on.")] = 18080,
+    pg_address: Annotated[
+        str | None, typer.Option(metavar="HOST:PG_PORT", help="The PostgreSQL port of a node, for standard SQL.")
+    ] = None,
     tls_cert: Annotated[Path | None, typer.Option(metavar="FILE", help="PEM certificate chain, for HTTPS.")] = None,
     tls_key: Annotated[Path | None, typer.Option(metavar="FILE", help="Its private key.")] = None,
     tls_name: Annotated[str, typer.Option(metavar="HOST", help="Load it only if --ca-file trusts it for HOST.")] = "",
@@ -78,6 +81,7 @@ def gateway(
             host=host,
             port=port,
             tls=tls,
+            pg_address=parse_address(pg_address) if pg_address else None,
             body_max_bytes=body_max_mb * MIB,
             bodies_max_bytes=max(BODIES_MAX_BYTES, 2 * body_max_mb * MIB),
         )

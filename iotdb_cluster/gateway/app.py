@@ -5,7 +5,7 @@ from functools import partial
 from starlette.applications import Starlette
 from starlette.routing import Mount, Route
 
-from iotdb_cluster.gateway import monitoring
+from iotdb_cluster.gateway import monitoring, standard_sql
 from iotdb_cluster.gateway.console import cluster, login, statements, tree
 from iotdb_cluster.gateway.console.files import Console
 from iotdb_cluster.gateway.console.imports import Imports
@@ -59,8 +59,16 @@ def application(gateway: Gateway) -> Starlette:
             f"POST /rest/v{version}/insertRecords": calls.insert_records,
             f"POST /rest/v{version}/fastLastQuery": calls.last,
         }
+    with_errors_of_postgresql: dict[str, Handler] = {
+        "POST /api/standard_sql": standard_sql.query,
+        "GET /api/standard_sql/tables": standard_sql.tables,
+    }
     routes = []
-    for handlers, errors in ((with_errors_of_influx, influx.answer_error), (with_errors_of_iotdb, rest.answer_error)):
+    for handlers, errors in (
+        (with_errors_of_influx, influx.answer_error),
+        (with_errors_of_iotdb, rest.answer_error),
+        (with_errors_of_postgresql, standard_sql.answer_error),
+    ):
         for route, handler in handlers.items():
             *methods, path = route.split()
             routes.append(Route(path, partial(gateway.serve, path, handler, errors), methods=methods))

@@ -85,15 +85,16 @@ def csv_parts(result: Result, *, guard: bool = False) -> Iterator[bytes]:
     if result.has_time:
         schema = schema.set(0, pa.field(TIME, pa.string()))
         tables = (table.set_column(0, schema.field(0), time_texts(table.column(0))) for table in tables)
-    return _parts(pyarrow.csv.CSVWriter, schema, tables)
+    return written_parts(pyarrow.csv.CSVWriter, schema, tables)
 
 
 def arrow_parts(result: Result) -> Iterator[bytes]:
     """The result in Arrow's stream format, with one record batch for each page."""
-    return _parts(pa.ipc.new_stream, *_tables(result, {BLOB: pa.binary()}))
+    return written_parts(pa.ipc.new_stream, *_tables(result, {BLOB: pa.binary()}))
 
 
-def _parts(writer_of: Callable[..., Any], schema: pa.Schema, tables: Iterator[pa.Table]) -> Iterator[bytes]:
+def written_parts(writer_of: Callable[..., Any], schema: pa.Schema, tables: Iterator[pa.Table]) -> Iterator[bytes]:
+    """What one of Arrow's writers makes of the tables, in one part for each."""
     out = io.BytesIO()
     with writer_of(out, schema) as writer:
         yield out.getvalue()

@@ -20,6 +20,8 @@ class GatewaySettings:
     key: str = field(default="", repr=False)
     """With the key of the node that has started it, the gateway names the addresses of its clients to that node."""
     tls: Tls | None = None
+    pg_address: Address | None = None
+    """The PostgreSQL port of a node, which runs standard SQL for the gateway."""
 
     body_max_bytes: int = 32 * MIB
     """Largest body, also after decompression."""

@@ -5,6 +5,7 @@ import pytest
 from tests.gateway.rig import gateway
 from tests.nodes.rig import one_node
 from tests.project.pages import MANUAL, NODE, Reader, examples_of
+from tests.standard_sql.port.rig import sql_port
 
 ELSEWHERE = {"README.md", "deploy.md"}
 """The README and the deploy page start their own nodes: see tests/process/test_first_hour.py."""
@@ -14,7 +15,11 @@ PAGES = [page for page in MANUAL if page.name not in ELSEWHERE and examples_of(p
 @pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_the_examples_of_a_page_work(page, tmp_path):
-    with one_node(tmp_path, enable_auto_create_schema=True) as node, gateway([node.client_address]) as http:
+    with (
+        one_node(tmp_path, enable_auto_create_schema=True) as node,
+        sql_port(node) as port,
+        gateway([node.client_address], pg_address=("127.0.0.1", port.number)) as http,
+    ):
         client, meta = (f"{host}:{port}" for host, port in (node.client_address, node.meta_address))
         actual = {
             NODE: client,

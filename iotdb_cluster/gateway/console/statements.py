@@ -78,6 +78,11 @@ def _exact(value: Any, kind: str) -> Any:
     """A value for JSON. What JSON or JavaScript cannot hold becomes a string; the column's type tells them apart."""
     if isinstance(value, str):
         return shown_bytes(value, kind)
+    return exact_number(value)
+
+
+def exact_number(value: Any) -> Any:
+    """NaN, infinities and integers that JavaScript would round become strings."""
     if isinstance(value, float) and not math.isfinite(value):
         return str(value).replace("nan", "NaN").replace("inf", "Infinity")
     return str(value) if isinstance(value, int) and abs(value) > SAFE_INTEGER else value
