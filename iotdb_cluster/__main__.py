@@ -17,7 +17,7 @@ import structlog
 
 from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
 from iotdb_cluster.import_export.new_files import write_file
-from iotdb_cluster.node.config import PID_FILE, check_address, load
+from iotdb_cluster.node.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.settings import Settings
 
@@ -109,6 +109,8 @@ def start(conf: Path, *, joins: bool = False, show_address: bool = False, seed_n
             threading.Thread(target=_show_when_serving, args=(configuration.settings, address), daemon=True).start()
 
     gateway = GatewaySupervisor(configuration.settings, on_address)
+    if not configuration.settings.http_port:
+        on_address("")
     pid_file = Path(configuration.settings.data_dir, PID_FILE)
     # Without a file for the log, the reason is in the last lines on the terminal already.
     show_end = _complain if configuration.settings.log_file else lambda reason: None
@@ -125,7 +127,7 @@ def _complain(reason: str) -> None:
 
 
 def _show_when_serving(settings: Settings, console: str) -> None:
-    """Print what the node waits for, and the address of its console once it serves."""
+    """Print what the node waits for, and its addresses once it serves. `console` is empty without a gateway."""
     from iotdb_cluster.client.admin.calls import ask_report
     from iotdb_cluster.client.admin.node_changes import start_progress
     from iotdb_cluster.client.cluster_secrets import remember_configuration
@@ -133,12 +135,15 @@ def _show_when_serving(settings: Settings, console: str) -> None:
     own = (settings.local_ip, settings.local_meta_port)
     remember_configuration(settings)
     shown = ""
-    while not ((state := start_progress(ask_report(own))).is_up and state.is_settled):
+    while not ((state := start_progress(report := ask_report(own))).is_up and state.is_settled):
         if state.is_settled and state.words != shown:
             print(f"node started: {state.words}", flush=True)
             shown = state.words
         time.sleep(POLL_S)
-    print(f"open {console}", flush=True)
+    if console:
+        print(f"open {console}", flush=True)
+    if settings.pg_port:
+        print(sql_port_notice(settings, is_served=bool(report and report.pg_port)), flush=True)
 
 
 def _write_pid(path: Path) -> None:

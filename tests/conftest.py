@@ -47,6 +47,7 @@ def own_ports() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("iotdb_cluster.cli.local.cluster._free_ports", lambda taken: ports.unused_ports())
         patch.setattr("iotdb_cluster.cli.local.cluster.RPC_PORT", ports.own_range().start)
+        patch.setattr("iotdb_cluster.cli.local.cluster.PG_PORT", ports.own_range().start + ports.RPC_PORTS // 2)
         yield
 
 

@@ -18,7 +18,7 @@ from iotdb_cluster.client import cluster_secrets
 
 RANGES = [range(first, first + 500) for first in range(7_000, 15_000, 500)]
 RPC_PORTS = 50
-"""The first ports of a range are for `rpc_port` of local clusters, which count upwards."""
+"""The first ports of a range are for `rpc_port` and `pg_port` of local clusters, which count upwards."""
 
 _numbers = itertools.count()
 

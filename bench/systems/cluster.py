@@ -152,5 +152,8 @@ class EarlierRelease(Cluster):
         self._tree = Release.unpacked(storage_format, directory).tree
 
     def _start_nodes(self) -> None:
+        for file in self.directory.glob("node*/conf/iotdb-cluster.yaml"):
+            # An earlier release refuses a setting that it does not know.
+            file.write_text(re.sub(r"(?m)^pg_port: .*\n", "", file.read_text()))
         with chdir(self._tree), patch.dict(os.environ, PYTHONPATH=str(self._tree)):
             self.local.start()

@@ -42,6 +42,8 @@ class Introductions:
         """By meta address: why a node that this one calls has no format in common with it. Replaced, not changed."""
         self.foreign_members: dict[NodeId, str] = {}
         """The members at whose address another cluster responded last, with its id. Replaced, not changed."""
+        self.pg_port = 0
+        """The port for standard SQL, once the node has bound it."""
         self.rpc_port = settings.rpc_port
         """The second port for clients; 0 if it is not served."""
 

@@ -150,3 +150,10 @@ def _find(place: Path) -> Path:
             "write a configuration with 'iotdb-cluster init'"
         )
     return files[0]
+
+
+def sql_port_notice(settings: Settings, *, is_served: bool) -> str:
+    """The line that `start` prints about the PostgreSQL port."""
+    if not is_served:
+        return f"warning: standard SQL is not served: pg_port {settings.pg_port} is not free; the log has the cause"
+    return f"standard SQL: psql -h {settings.pg_host} -p {settings.pg_port} -U {settings.username}"

@@ -26,6 +26,7 @@ from iotdb_cluster.node.config import password_cost
 from iotdb_cluster.node.gateway import GatewaySupervisor
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
 from iotdb_cluster.node.peer_connection import Connector
+from iotdb_cluster.node.sql_port import SqlPortSupervisor
 from iotdb_cluster.node.systemd import notify, send_watchdog_messages
 from iotdb_cluster.node.threads import Background, Shutdown, Turns
 from iotdb_cluster.node.transport import PeerTransport
@@ -68,7 +69,10 @@ STOP_LEAST_S = 0.2
 
 
 class NodeProcess:
-    """`joins` adds a new node to the cluster of its seed nodes. `show_end` is told why it ends, unless by a signal."""
+    """`joins` adds a new node to the cluster of its seed nodes. `show_end` is told why it ends, unless by a signal.
+
+    With a `gateway`, the node has processes beside it: the gateway, and that of the PostgreSQL port.
+    """
 
     def __init__(
         self,
@@ -127,6 +131,9 @@ class NodeProcess:
             metrics=self._metrics,
         )
         self._servers = self._bind(codec)
+        self._sql_port = SqlPortSupervisor.open(settings) if gateway is not None else None
+        if self._sql_port is not None:
+            self._node.introductions.pg_port = settings.pg_port
         self._life_threads = [
             threading.Thread(target=self._drive, args=(life,), name=name, daemon=True)
             for name, life in (
@@ -203,7 +210,10 @@ class NodeProcess:
             name="watchdog",
             daemon=True,
         ).start()
+        if self._sql_port is not None:
+            self._sql_port.start(self._gateway_key)
         if self._gateway is not None:
+            self._gateway.has_pg_port = self._sql_port is not None
             self._gateway.start(self._gateway_key)
         status = self._end.wait()
         self._stop(in_good_order=status == 0)
@@ -233,6 +243,8 @@ class NodeProcess:
         # Load balancers had time to notice that the node is not ready.
         if self._gateway is not None:
             self._gateway.stop(at_most(CALLS_TIMEOUT_S))
+        if self._sql_port is not None:
+            self._sql_port.stop(STOP_LEAST_S)
         if in_good_order:
             self._drain_clients(at_most(GRACE_S))
         self._node.refuse_waiting_calls()

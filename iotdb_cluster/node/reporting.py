@@ -69,6 +69,7 @@ def node_report(
         node=context.me,
         client_port=context.settings.local_client_port,
         rpc_port=introductions.rpc_port,
+        pg_port=introductions.pg_port,
         pid=os.getpid(),
         blind=True,
         version=VERSION,

@@ -79,7 +79,7 @@ class ThriftServer:
             for dialect, each in served.items()
         }
         self._dispatcher = DialectDispatcher(codec, dispatchers) if dialects else dispatchers[ClientProtocol.V2020]
-        self._listener = _listen(address, service.name)
+        self._listener = listen(address, service.name)
         host, port = self._listener.getsockname()[:2]
         self.address: tuple[str, int] = (host, port)
         """The address with the real port."""
@@ -179,7 +179,8 @@ class ThriftServer:
         return list(connections.values())
 
 
-def _listen(address: tuple[str, int], service: str) -> socket.socket:
+def listen(address: tuple[str, int], service: str) -> socket.socket:
+    """Bind a port; raises `StartRefused` or a `Fault`."""
     host, port = address
     try:
         family, kind, protocol, _, where = socket.getaddrinfo(

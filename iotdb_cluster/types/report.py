@@ -157,6 +157,8 @@ class Report:
     samples: tuple[Sample, ...] = ()
     rpc_port: int = 0
     """The second port for clients; 0 if the node does not serve it."""
+    pg_port: int = 0
+    """The port for standard SQL; 0 if the node does not serve it."""
     quorum_ms: int | None = None
     """How long a majority of the meta group took to confirm its leader; None if not measured or not confirmed."""
     newest_format: int = FORMAT_2

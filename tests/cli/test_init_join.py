@@ -63,7 +63,8 @@ def test_a_further_machine_inherits_all_but_the_address_and_the_paths(tmp_path):
         load(home / "conf").settings for home in (tmp_path, tmp_path / "10.0.0.2", tmp_path / "pi3")
     )
     differing = {item.name for item in fields(Settings) if getattr(first, item.name) != getattr(second, item.name)}
-    assert {"local_ip", "bind_address", "http_bind_address", "http_nodes", "data_dir", "seed_nodes"} == differing
+    addresses = {"local_ip", "bind_address", "http_bind_address", "pg_bind_address"}
+    assert {*addresses, "http_nodes", "data_dir", "seed_nodes"} == differing
     assert ["10.0.0.1", "10.0.0.2", "pi3"] == [seed.ip for seed in second.seeds] == [seed.ip for seed in third.seeds]
     assert 0o600 == stat.S_IMODE((tmp_path / "pi3" / "conf" / "iotdb-cluster.yaml").stat().st_mode)
 

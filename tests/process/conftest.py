@@ -101,9 +101,9 @@ def no_node_stays(tmp_path):
 
 def home_with_free_ports(home: Path) -> dict[str, object]:
     """Configure the single node of a home directory with free ports. Returns its settings."""
-    ((meta, data, client), (http, _, _)) = choose_ports(2, None)
+    ((meta, data, client), (http, pg, _)) = choose_ports(2, None)
     ports = {"local_meta_port": meta, "local_data_port": data, "local_client_port": client, "http_port": http}
-    settings = {**SETTINGS, **ports, "rpc_port": 0, "seed_nodes": f"127.0.0.1:{meta}:{data}"}
+    settings = {**SETTINGS, **ports, "pg_port": pg, "rpc_port": 0, "seed_nodes": f"127.0.0.1:{meta}:{data}"}
     (home / DIRECTORY / "conf").mkdir(parents=True)
     (home / DIRECTORY / "conf" / "iotdb-cluster.yaml").write_text(as_yaml(settings))
     return settings

@@ -27,6 +27,7 @@ def confs(tmp_path):
             "local_client_port": client,
             "replica_num": 2,
             "http_port": 0,
+            "pg_port": 0,
         }
         # JSON is YAML.
         (conf / "iotdb-cluster.yaml").write_text(json.dumps(values | {"seed_nodes": seeds}))

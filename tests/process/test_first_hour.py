@@ -31,6 +31,7 @@ def test_the_readme_works_in_a_clone(tmp_path):
     output = "".join(reader.run(example) for example in examples_of(PROJECT / "README.md"))
     assert f"using {tmp_path}/.iotdb-cluster/conf/iotdb-cluster.yaml" in output
     assert f"open http://127.0.0.1:{settings['http_port']}\n" in output
+    assert f"standard SQL: psql -h 127.0.0.1 -p {settings['pg_port']} -U root\n" in output
     assert "node stopped" in output
 
 

@@ -56,6 +56,7 @@ def test_start_without_a_configuration_prints_the_address_to_open(at_home: tuple
     assert process.stdout is not None
     assert "the data is in " in process.stdout.readline()
     assert f"open http://{LOOPBACK}:{port}" == process.stdout.readline().strip()
+    assert process.stdout.readline().startswith(f"standard SQL: psql -h {LOOPBACK} -p ")
     assert 200 == get(port, "/")
     wait_for(lambda: get(port, "/readyz") == 200, "the node is ready")
 

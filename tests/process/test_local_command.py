@@ -19,7 +19,7 @@ from tests.process.conftest import COMMAND, is_alive, wait_for
 
 pytestmark = pytest.mark.process
 
-PORT_NAMES = ("meta_port", "data_port", "client_port", "rpc_port", "http_port")
+PORT_NAMES = ("meta_port", "data_port", "client_port", "rpc_port", "http_port", "pg_port")
 
 
 @pytest.fixture
@@ -133,8 +133,8 @@ def test_a_new_cluster_takes_other_ports_if_it_loses_some_and_keeps_them_from_th
     assert "" == capsys.readouterr().out
 
 
-def test_the_line_waits_for_another_port_for_current_clients(run_in_a_race):
-    assert 1 == len(run_in_a_race(["rpc_port"]))
+def test_the_line_waits_for_other_ports_for_current_clients_and_standard_sql(run_in_a_race):
+    assert 1 == len(run_in_a_race(["rpc_port", "pg_port"]))
 
 
 def test_a_lost_port_that_the_user_chose_is_an_error(run_in_a_race, capsys):

@@ -26,6 +26,7 @@ class Machine:
             "local_client_port": client,
             "rpc_port": 0,
             "http_port": 0,
+            "pg_port": 0,
             "seed_nodes": f"127.0.0.2:{meta}:{data}",
             "replica_num": 1,
             "cluster_secret": "known to all three machines",

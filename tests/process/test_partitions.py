@@ -56,7 +56,8 @@ def start_node(ip, directory):
     (directory / "conf").mkdir(parents=True)
     (directory / "conf" / "iotdb-cluster.yaml").write_text(
         f"local_ip: {ip}\nseed_nodes: {','.join(f'{each}:9003:40010' for each in IPS)}\ndata_dir: {directory}\n"
-        f"cluster_secret: {'s' * 32}\npassword: {PASSWORD}\nhttp_port: 0\nrpc_port: 0\nlog_file: {directory}/node.log\n"
+        f"cluster_secret: {'s' * 32}\npassword: {PASSWORD}\nhttp_port: 0\nrpc_port: 0\npg_port: 0\n"
+        f"log_file: {directory}/node.log\n"
     )
     return subprocess.Popen(
         ["ip", "netns", "exec", name, sys.executable, "-m", "iotdb_cluster", "-s", "-c", directory / "conf"]

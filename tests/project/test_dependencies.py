@@ -103,6 +103,8 @@ def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path):
         query = {"sql": "SELECT sum(v) FROM root.lines.m.a WHERE n < 10"}
         assert [[50.0]] == http.post("/rest/v2/query", query).json["values"]
         assert b"50" in http.post("/rest/v2/query", query, headers={**ROOT, "Accept": "text/csv"}).body
+        median = {"sql": "SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY v) FROM lines.m WHERE host = 'a'"}
+        assert [[50.0]] == http.post("/api/standard_sql", median).json["columns"]
         assert "59.5" in user.run("sql", "-e", "SELECT max_value(v) FROM root.file.d")
         assert "59.5" in user.run("sql", "-e", "\\plot SELECT v FROM root.file.d")
         for file in ("out.csv", "out.parquet"):

@@ -22,7 +22,7 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NotAuthenticated, StartRefused
 from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
-from iotdb_cluster.node.config import load
+from iotdb_cluster.node.config import load, sql_port_notice
 from iotdb_cluster.settings import SeedNode, Settings, seed_nodes_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report
@@ -75,14 +75,15 @@ class BackgroundNode:
         ends_at_s = time.monotonic() + START_TIMEOUT_S
         up_since_s = float("inf")
         while time.monotonic() < ends_at_s:
-            state = start_progress(ask_report(self.address, timeout_ms=2_000))
+            report = ask_report(self.address, timeout_ms=2_000)
+            state = start_progress(report)
             if process.poll() is not None:
                 raise NodeEnded(self._last_message(), process.returncode)
             up_since_s = min(up_since_s, time.monotonic()) if state.is_up else float("inf")
             if state.is_settled or time.monotonic() >= up_since_s + LEADER_TIMEOUT_S:
                 self._say(f"node started as process {process.pid}: {state.words}")
-                if show_address and state.is_up and state.is_settled and self.settings.http_port:
-                    self._say(self._console_line())
+                if show_address and state.is_up and state.is_settled and report is not None:
+                    self._show_addresses(report)
                 return 0
             time.sleep(POLL_S)
         self._say(
@@ -94,6 +95,12 @@ class BackgroundNode:
     def is_running(self) -> bool:
         """True while a process uses the directory."""
         return is_in_use(self.directory / LOCK_FILE)
+
+    def _show_addresses(self, report: Report) -> None:
+        if self.settings.http_port:
+            self._say(self._console_line())
+        if self.settings.pg_port:
+            self._say(sql_port_notice(self.settings, is_served=bool(report.pg_port)))
 
     def _console_line(self) -> str:
         """Wait for the line in which the node names the address of its gateway."""

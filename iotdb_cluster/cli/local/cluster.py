@@ -31,8 +31,9 @@ from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.logstore.identity import IdentityStore
 from iotdb_cluster.node import gateway
 from iotdb_cluster.node.config import load
+from iotdb_cluster.node.supervisor import log_kept
 from iotdb_cluster.rpc.listener import is_outgoing
-from iotdb_cluster.settings import RPC_PORT, Settings, new_secret
+from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.wording import counted
 
@@ -69,6 +70,8 @@ class LocalNode:
     scheme: str = "http"
     gateway_log_start: int = 0
     """Where the lines of this start begin in the gateway's log."""
+    pg_port: int = 0
+    """For standard SQL. Only nodes with a gateway have one."""
 
     @property
     def name(self) -> str:
@@ -123,8 +126,9 @@ class LocalNode:
 
     def described(self) -> dict[str, Any]:
         """The node in the line that `iotdb-cluster local` prints."""
-        names = ("ip", "meta_port", "data_port", "client_port", "rpc_port", "http_port", "pid", "identifier")
-        return {name: getattr(self, name) for name in names} | {"dir": str(self.directory)}
+        names = ("ip", "meta_port", "data_port", "client_port", "rpc_port", "http_port", "pg_port")
+        ports = {name: getattr(self, name) for name in names}
+        return ports | {"pid": self.pid, "identifier": self.identifier, "dir": str(self.directory)}
 
 
 @dataclass(slots=True)
@@ -156,7 +160,7 @@ class LocalCluster:
         """Open the cluster in `directory`, or make a new one; does not start it. Raises `StartRefused`.
 
         The client ports are `client_port`, `client_port + 1`, ..., or free ones. Gateways get the free ports from 18080
-        on.
+        on, and their nodes serve standard SQL on the free ports from 15432 on.
         """
         if node_count < 1:
             raise StartRefused(f"nodes = {node_count}: must be 1 or more")
@@ -178,6 +182,10 @@ class LocalCluster:
             free = _free_among(range(FIRST_HTTP_PORT, PORTS.stop), {port for node in nodes for port in node.ports})
             for node in nodes:
                 node.http_port, node.scheme = next(free), "https" if with_tls else "http"
+            taken = {port for node in nodes for port in (*node.ports, node.http_port)}
+            free = _free_among(range(PG_PORT, PORTS.stop), taken)
+            for node in nodes:
+                node.pg_port = next(free)
         settings = {"replica_num": min(3, node_count), **settings}
         cluster = cls(
             directory, nodes, settings, secret, detached, has_chosen_client_ports=client_port is not None, _held=held
@@ -202,18 +210,20 @@ class LocalCluster:
             self.start()
             try:
                 self.wait_until_ready(give_up=give_up)
-                self._check_rpc_ports()
+                self._check_optional_ports()
                 return
             except (StartRefused, NotAuthenticated):  # The latter comes from a node of another cluster at our port.
                 self._stop_nodes()
                 if attempt == START_ATTEMPTS or not self._replace_lost_ports():
                     raise
 
-    def _check_rpc_ports(self) -> None:
-        """A node serves even if it cannot have its port for current clients. It then reports the port as 0."""
+    def _check_optional_ports(self) -> None:
+        """A node serves even if it cannot have its `rpc_port` or `pg_port`. It then reports the port as 0."""
         for node in self.nodes:
             if not node.rpc_port:
                 raise StartRefused(f"{node.name}: another program took its rpc_port (see its log); start again")
+            if node.http_port and not node.pg_port:
+                raise StartRefused(f"{node.name}: another program took its pg_port (see its log); start again")
 
     def _replace_lost_ports(self) -> bool:
         """Configure other ports for those that the stopped nodes could not have. False if they have lost none.
@@ -221,7 +231,9 @@ class LocalCluster:
         The new ports are random. Two clusters that raced for the first free ports would otherwise race again.
         """
         before = [node.described() for node in self.nodes]
-        free = _free_ports({port for node in self.nodes for port in (*node.ports, node.rpc_port, node.http_port)})
+        free = _free_ports(
+            {port for node in self.nodes for port in (*node.ports, node.rpc_port, node.http_port, node.pg_port)}
+        )
 
         def kept_if_free(port: int) -> int:
             return port if _is_free(port) else next(free)
@@ -235,10 +247,11 @@ class LocalCluster:
             else:
                 node.meta_port, node.data_port = kept_if_free(node.meta_port), kept_if_free(node.data_port)
                 node.client_port = node.client_port if self.has_chosen_client_ports else kept_if_free(node.client_port)
-            # The program that took one of these two may have ended by now, so the node's own account counts, too.
+            # The program that took one of these may have ended by now, so the node's own account counts, too.
             node.rpc_port = kept_if_free(node.rpc_port) if node.rpc_port else next(free)
             if node.http_port:
                 node.http_port = next(free) if node.gateway_refusal() else kept_if_free(node.http_port)
+                node.pg_port = kept_if_free(node.pg_port) if node.pg_port else next(free)
         if before == [node.described() for node in self.nodes]:
             return False
         _remember(self.directory, self.nodes)
@@ -277,7 +290,7 @@ class LocalCluster:
 
     def start_node(self, node: LocalNode, *, mode: str = "-s") -> None:
         """Start the process of a node. Its output goes to `output.txt` in its directory."""
-        node.gateway_log_start = gateway.log_kept(node.directory / gateway.LOG_FILE)
+        node.gateway_log_start = log_kept(node.directory / gateway.LOG_FILE)
         node.process = spawn_node(node.directory / "conf", node.directory / "output.txt", mode, detached=self.detached)
 
     def wait_until_ready(
@@ -302,7 +315,7 @@ class LocalCluster:
                     if report is not None:
                         node.identifier = report.node.identifier
                         # Another cluster that started at the same time may have taken the port first.
-                        node.rpc_port = report.rpc_port
+                        node.rpc_port, node.pg_port = report.rpc_port, report.pg_port
                 return
             time.sleep(POLL_S)
         raise StartRefused(f"not ready after {timeout_s:.0f} s: {missing}; see output.txt in {self.directory}/node*")
@@ -340,6 +353,7 @@ class LocalCluster:
             "local_client_port": node.client_port,
             "rpc_port": node.rpc_port,
             "http_port": node.http_port,
+            "pg_port": node.pg_port,
             "http_nodes": ",".join(f"{each.ip}:{each.client_port}" for each in self.nodes),
             "seed_nodes": seeds,
             "cluster_secret_file": str(self.directory / SECRET_FILE),

@@ -36,7 +36,7 @@ OF_ONE_MACHINE = frozenset(
     {
         *TLS_FILES,
         *("local_ip", "bind_address", "http_bind_address", "http_nodes", "http_tls_cert", "http_tls_key"),
-        *("data_dir", "log_file", "cluster_secret_file"),
+        *("pg_bind_address", "data_dir", "log_file", "cluster_secret_file"),
     }
 )
 """The settings that a further machine does not inherit."""
@@ -188,14 +188,14 @@ class _Growth:
         if self._leaves_loopback:
             # Both nodes have the same ports, so this one cannot listen on all interfaces. Its seed node will leave.
             own = address_text((host, settings.local_client_port))
-            values |= {"bind_address": host, "http_bind_address": host, "http_nodes": own}
+            values |= {"bind_address": host, "http_bind_address": host, "pg_bind_address": host, "http_nodes": own}
         return values
 
     def warnings(self) -> list[str]:
         settings, lines = self._settings, []
         has_tls = settings.has_tls or self._turns_tls_on
         if self._leaves_loopback:
-            ports = filter(None, (settings.http_port, settings.rpc_port, settings.local_client_port))
+            ports = filter(None, (settings.http_port, settings.pg_port, settings.rpc_port, settings.local_client_port))
             lines.append(
                 f"warning: once the old node is removed, nothing listens on {settings.local_ip} any more. Before that, "
                 f"point collectors, Grafana and other clients to {self.hosts[0]} (ports {', '.join(map(str, ports))})"

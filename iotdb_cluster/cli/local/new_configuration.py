@@ -116,5 +116,5 @@ def address_settings(host: str) -> dict[str, Any]:
     except ValueError:
         # A machine may resolve its own name to loopback, and its address may change.
         listens_on = host if host == "localhost" else "0.0.0.0"
-        return {"local_ip": host, "bind_address": listens_on, "http_bind_address": listens_on}
-    return {"local_ip": host, "http_bind_address": host}
+        return {"local_ip": host} | dict.fromkeys(("bind_address", "http_bind_address", "pg_bind_address"), listens_on)
+    return {"local_ip": host, "http_bind_address": host, "pg_bind_address": host}

@@ -1,0 +1,86 @@
+"""The PostgreSQL port of a node. The node only listens; a process of its own accepts and serves the connections.
+
+That process starts with the first connection, so a node that nobody queries this way loads no SQL engine.
+"""
+
+import json
+import select
+import shutil
+import socket
+import sys
+from contextlib import suppress
+from dataclasses import fields
+from pathlib import Path
+
+import structlog
+
+from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.node.supervisor import Launch, Supervisor
+from iotdb_cluster.rpc.listener import listen
+from iotdb_cluster.rpc.stream import Stream
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE, SPILL_DIRECTORY
+
+log = structlog.get_logger()
+
+LOG_FILE = "log/standard_sql.log"
+
+
+class SqlPortSupervisor(Supervisor):
+    def __init__(self, settings: Settings, listener: socket.socket) -> None:
+        super().__init__("standard_sql", Path(settings.data_dir, LOG_FILE))
+        self._settings = settings
+        self._listener = listener
+
+    @classmethod
+    def open(cls, settings: Settings) -> "SqlPortSupervisor | None":
+        """Bind `pg_port`. None if it is 0, or if the node cannot have it."""
+        if not settings.pg_port:
+            return None
+        if settings.pg_port == settings.http_port:
+            log.warning("pg_port_not_served", why=f"http_port is {settings.http_port}, too")
+            return None
+        try:
+            return cls(settings, listen((settings.pg_bind_address, settings.pg_port), "PostgreSQL"))
+        except ClusterError as refusal:
+            log.warning("pg_port_not_served", why=str(refusal))
+            return None
+
+    def stop(self, timeout_s: float) -> None:
+        super().stop(timeout_s)
+        Stream(self._listener).shut_down()  # This ends the wait for a connection.
+        self._listener.close()
+
+    def _next_launch(self) -> Launch | None:
+        with self._guard:
+            if self._end.is_set():
+                return None
+            descriptor = self._listener.fileno()
+        _has_connection(descriptor, timeout_ms=None)
+        if self._end.is_set():
+            return None
+        public = {item.name: getattr(self._settings, item.name) for item in fields(Settings) if item.repr}
+        command = [sys.executable, "-m", "iotdb_cluster.standard_sql", str(descriptor)]
+        return Launch(command, {SETTINGS_VARIABLE: json.dumps(public)}, [descriptor])
+
+    def _on_serving(self, line: str) -> None:
+        log.info("standard_sql_serves", port=self._settings.pg_port, confinement=line)
+
+    def _on_exit(self, status: int, *, has_served: bool) -> None:
+        log.warning("standard_sql_ended", exit_status=status, port=self._settings.pg_port, log=str(self._log_path))
+        # The files of a crashed query must not keep disk space from writes.
+        shutil.rmtree(Path(self._settings.data_dir, SPILL_DIRECTORY), ignore_errors=True)
+        if not has_served:
+            self._close_waiting_connections()
+
+    def _close_waiting_connections(self) -> None:
+        """Their clients would otherwise wait for as long as the process fails to start."""
+        with suppress(OSError, ValueError):  # The node stops, and has closed the port.
+            while _has_connection(self._listener.fileno(), timeout_ms=0):
+                self._listener.accept()[0].close()
+
+
+def _has_connection(listener: int, *, timeout_ms: int | None) -> bool:
+    poll = select.poll()
+    poll.register(listener, select.POLLIN)
+    return bool(poll.poll(timeout_ms))

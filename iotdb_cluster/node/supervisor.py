@@ -1,0 +1,113 @@
+"""Runs a process beside the node, and starts it again when it exits."""
+
+import os
+import subprocess
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from iotdb_cluster.settings import MIB, SECRET_VARIABLE
+from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
+
+LOG_MAX_BYTES = 16 * MIB
+"""A process overwrites a larger log when it starts."""
+FIRST_PAUSE_S = 1.0
+LONGEST_PAUSE_S = 30.0
+
+
+class Launch(NamedTuple):
+    """How to start the process."""
+
+    command: Sequence[str]
+    variables: Mapping[str, str] = {}
+    descriptors: Sequence[int] = ()
+    """The process inherits these."""
+
+
+class Supervisor(ABC):
+    """Supervises one process, which must keep two rules.
+
+    It prints one line when it serves. It exits when its standard input closes, so it never outlives the node.
+    """
+
+    def __init__(self, name: str, log_path: Path) -> None:
+        self._name = name
+        self._log_path = log_path
+        self._end = threading.Event()
+        self._process: subprocess.Popen[bytes] | None = None
+        self._guard = threading.Lock()
+
+    def start(self, key: str) -> None:
+        """Begin to supervise. With `key`, the process names the addresses of its clients to the node."""
+        threading.Thread(target=self._keep_running, args=(key,), name=self._name, daemon=True).start()
+
+    def stop(self, timeout_s: float) -> None:
+        """Let the process finish its requests. Kill it if that takes longer than `timeout_s`."""
+        self._end.set()
+        with self._guard:
+            process = self._process
+        if process is None or process.poll() is not None:
+            return
+        process.terminate()
+        try:
+            process.wait(timeout_s)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+
+    @abstractmethod
+    def _next_launch(self) -> Launch | None:
+        """Wait until the process is needed. None if it will never be."""
+
+    @abstractmethod
+    def _on_serving(self, line: str) -> None:
+        """The process has printed its line."""
+
+    @abstractmethod
+    def _on_exit(self, status: int, *, has_served: bool) -> None:
+        """The process has exited, although the node goes on."""
+
+    def _keep_running(self, key: str) -> None:
+        pause_s = FIRST_PAUSE_S
+        while (launch := self._next_launch()) is not None:
+            if self._run(launch, key):
+                pause_s = FIRST_PAUSE_S
+            if self._end.wait(pause_s):
+                return
+            pause_s = min(LONGEST_PAUSE_S, 2 * pause_s)
+
+    def _run(self, launch: Launch, key: str) -> bool:
+        """Run the process until it exits. True if it has served."""
+        # The process is a client like any other, so it does not get the cluster's secret.
+        inherited = {name: value for name, value in os.environ.items() if name != SECRET_VARIABLE}
+        self._log_path.parent.mkdir(parents=True, exist_ok=True)
+        with self._log_path.open("ab" if log_kept(self._log_path) else "wb") as output, self._guard:
+            if self._end.is_set():
+                return False
+            # A separate session keeps Ctrl-C away from the process: the node stops it in order.
+            process = self._process = subprocess.Popen(
+                launch.command,
+                env={**inherited, **launch.variables, GATEWAY_KEY_VARIABLE: key},
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=output,
+                pass_fds=launch.descriptors,
+                start_new_session=True,
+            )
+        assert process.stdin is not None and process.stdout is not None
+        with process.stdin, process.stdout:
+            line = process.stdout.readline().decode().strip()
+            if line:
+                self._on_serving(line)
+            status = process.wait()
+        if not self._end.is_set():
+            self._on_exit(status, has_served=bool(line))
+        return bool(line)
+
+
+def log_kept(path: Path) -> int:
+    """How many bytes of its log the next process keeps."""
+    size = path.stat().st_size if path.exists() else 0
+    return size if size <= LOG_MAX_BYTES else 0
