@@ -49,7 +49,7 @@ def python(version: str, *others: str) -> Client:
     return Client(install)
 
 
-def java(artifact: str, version: str, program: str) -> Client:
+def java(artifact: str, version: str, program: str, group: str = "org.apache.iotdb") -> Client:
     """A Java client, with a program that is compiled against it."""
 
     def install() -> list[str]:
@@ -59,7 +59,13 @@ def java(artifact: str, version: str, program: str) -> Client:
         directory = KEPT / f"{artifact}-{version}"
         jars = directory / "jars"
         if not (directory / "ready").exists():
-            pom = ["-f", HERE / "java" / "pom.xml", f"-Dartifact={artifact}", f"-Drelease={version}"]
+            pom = [
+                "-f",
+                HERE / "java" / "pom.xml",
+                f"-Dgroup={group}",
+                f"-Dartifact={artifact}",
+                f"-Drelease={version}",
+            ]
             _run(["mvn", "-q", "-B", *pom, "dependency:copy-dependencies", f"-DoutputDirectory={jars}"])
             (directory / "ready").touch()
         source = (HERE / "java" / f"{program}.java").read_text(encoding="utf-8")
