@@ -2,6 +2,7 @@
 
     generations/NUMBER-TIME         what one run has saved
     files/DATABASE/DIGEST.parquet   the data files of a replica, unchanged
+    generations/NUMBER-TIME.restore-TOKEN   an empty marker: a restore of this generation has begun, and not ended
 
 A generation is written last, and never changes. So a run that is cut off leaves only files that nothing names.
 """
@@ -15,7 +16,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from itertools import islice
 
 from iotdb_cluster.backup.parts import ALL_BUCKETS, Part, uncovered
 from iotdb_cluster.backup.places import Place, open_place
@@ -32,7 +32,9 @@ FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 2
 FILES, GENERATIONS = "files", "generations"
 _NAME = re.compile(r"\d{6,}-\d{8}T\d{6}Z")
 _DATA_FILE = re.compile(rf"{FILES}/root\.[^/]+/[0-9a-f]{{32}}\.parquet(\.part)?")
+_MARKER = re.compile(rf"({_NAME.pattern})\.restore-\w+")
 _TIME = "%Y%m%dT%H%M%SZ"
+_OTHER_GENERATIONS = "the other generations do not depend on it: --list shows them, and 'restore --at N' takes one"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +103,7 @@ class Generation:
             raise release_too_old(f"{where} has {error.message}", release) from error
         except (MalformedInput, ValueError, KeyError, TypeError, AttributeError) as error:
             why = error.message if isinstance(error, MalformedInput) else "it is not a generation of a backup"
-            raise Corruption(where, 0, why, "the other generations do not depend on it") from error
+            raise Corruption(where, 0, why, _OTHER_GENERATIONS) from error
 
 
 def _part(node: int, content: str, buckets: Iterable[int] = ALL_BUCKETS) -> Part:
@@ -181,23 +183,35 @@ class Archive:
             except Corruption as damage:
                 on_damage(damage)
 
-    def prune(self, keep: int, on_damage: Callable[[Corruption], None]) -> list[str]:
-        """Keep the newest readable generations. Remove older ones, and the data files that only these name."""
-        needed: set[str] = set()
-        oldest = 0
-        for generation in islice(self.readable(on_damage), keep):
-            needed.update(map(path_of, generation.files))
-            oldest = number_of(generation.name)
-        removed = [name for name in self.names() if number_of(name) < oldest]
-        for name in removed:
-            self.place.remove(f"{GENERATIONS}/{name}")
-        for path in filter(_DATA_FILE.fullmatch, sorted(self.place.files_below(FILES) - needed)):
-            self.place.remove(path)
-        return removed
+    def markers(self) -> dict[str, str]:
+        """The generations that restores have marked, each with the path of one marker."""
+        found = filter(None, map(_MARKER.fullmatch, self.place.sizes(GENERATIONS)))
+        return {marker[1]: f"{GENERATIONS}/{marker[0]}" for marker in found}
+
+    def add_marker(self, name: str, token: str) -> bool:
+        """Mark a generation as needed by a restore. Returns False if it had this marker already."""
+        if _marker(name, token) in self.place.sizes(GENERATIONS):
+            return False
+        self.place.add_marker(f"{GENERATIONS}/{_marker(name, token)}")
+        return True
+
+    def remove_marker(self, name: str, token: str) -> None:
+        self.place.remove_marker(f"{GENERATIONS}/{_marker(name, token)}")
+
+    def remove_files_except(self, generations: Iterable[Generation]) -> None:
+        # The digest alone decides. If a file system ignores case, it may list a directory in another spelling.
+        needed = {file.name for generation in generations for file in generation.files}
+        for path in filter(_DATA_FILE.fullmatch, sorted(self.place.files_below(FILES))):
+            if path.rpartition("/")[2] not in needed:
+                self.place.remove(path)
+
+
+def _marker(name: str, token: str) -> str:
+    return f"{name}.restore-{token}"
 
 
 @contextmanager
 def open_archive(name: str, *, to_write: bool) -> Iterator[Archive]:
-    """Only the owner may read a new directory, because a backup has all points and the hashes of the passwords."""
-    with open_place(name, "a backup", (FILES, GENERATIONS), to_write=to_write, mode=0o700) as place:
+    """Only the owner may read a backup, because it has all points and the hashes of the passwords."""
+    with open_place(name, "a backup", (FILES, GENERATIONS), to_write=to_write, is_private=True) as place:
         yield Archive(place)

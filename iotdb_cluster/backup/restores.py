@@ -17,7 +17,7 @@ from iotdb_cluster.backup.sources import Calls, state_of
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.metagroup.backups import AccountsRestored, RestoreBegun, RestoreDone, encode_step
+from iotdb_cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
 from iotdb_cluster.metagroup.continuous_queries import RulesAdded, latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
@@ -75,7 +75,7 @@ class Restorer:
                 f"--as {target}_old, choose others with --database, or drop it first"
             )
         if known is not None and not is_same and known.origin.startswith(self.generation.state.cluster_id.hex()):
-            _, name, original = known.origin.split(" ", 2)
+            _, name, original = Origin.parse(known.origin)
             raise CommandRefused(
                 f"{target} is half restored from {original} of generation {number_of(name)}. Continue that with "
                 f"--at {number_of(name)}, or give it up with DROP DATABASE {target}"
@@ -159,7 +159,7 @@ class Restorer:
             self.calls.call("backupStep", RulesAdded(queries, (), tuple(ttls), is_restore=True).encode(), None)
 
     def _origin(self, path: str) -> str:
-        return f"{self.generation.state.cluster_id.hex()} {self.generation.name} {path}"
+        return str(Origin(self.generation.state.cluster_id.hex(), self.generation.name, path))
 
     def _rows(self, parts: Sequence[Part], until: int = GREATEST_TIME) -> Iterator[DeviceRows]:
         place, span = self.archive.place, (LEAST_TIME, until)

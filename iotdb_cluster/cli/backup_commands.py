@@ -11,12 +11,13 @@ from uuid import uuid4
 import typer
 from rich.filesize import decimal
 
-from iotdb_cluster.backup.archive import Archive, Generation, number_of, open_archive, time_of
+from iotdb_cluster.backup.archive import GENERATIONS, Archive, Generation, number_of, open_archive, time_of
 from iotdb_cluster.backup.backups import back_up, damage_in
 from iotdb_cluster.backup.places import open_place, scratch_disk
+from iotdb_cluster.backup.pruning import held, prune
 from iotdb_cluster.backup.publishing import RECORDS, Publisher, read_records
 from iotdb_cluster.backup.restores import Restorer
-from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, Source
+from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, Source, state_of
 from iotdb_cluster.backup.stopped_nodes import StoppedNodes
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say
 from iotdb_cluster.cli.progress_bar import ProgressBar
@@ -71,6 +72,8 @@ def backup(
         bar = stack.enter_context(ProgressBar())
         stopped = StoppedNodes(from_dir, stack.enter_context(scratch_disk()), bar.say) if from_dir else None
         archive = stack.enter_context(open_archive(dest, to_write=True))
+        if archive.place.is_open_to_others(GENERATIONS):
+            bar.say(f"other users can read {dest}, and its permissions cannot be changed: restrict the mount or share")
         before = next(archive.readable(lambda damage: bar.say(str(damage))), None)
         source: Source | None = stopped if calls is None else RunningCluster(calls, before.nodes if before else {})
         assert source is not None, "it is one of the two"
@@ -86,8 +89,10 @@ def backup(
                 f"missing or damaged in these directories: {', '.join(made.missing)}. Everything else is in the "
                 "backup. Use the directories of other nodes, or give up damaged files with 'check DIR --set-aside'"
             )
-        for name in archive.prune(keep, lambda damage: complain(str(damage))) if keep else ():
-            say(f"removed generation {number_of(name)}")
+        if keep is not None:
+            state = made.state if calls is None else state_of(calls)
+            for line in prune(archive, keep, state, lambda damage: complain(str(damage))):
+                say(line)
 
 
 def _described(generation: Generation) -> str:
@@ -137,13 +142,15 @@ def restore(
     """
     if with_ttl and without_ttl:
         raise CommandRefused("choose one of --with-ttl and --without-ttl")
-    with (
-        open_archive(source, to_write=False) as archive,
-        _administrator(node, user, password) as calls,
-        ProgressBar() as bar,
-    ):
-        generation = archive.load(archive.chosen(at))
-        paths = _chosen(databases, list(generation.databases), f"generation {number_of(generation.name)}")
+    with ExitStack() as stack:
+        archive = stack.enter_context(open_archive(source, to_write=False))
+        calls = stack.enter_context(_administrator(node, user, password))
+        bar = stack.enter_context(ProgressBar())
+        name = archive.chosen(at)
+        task = [state_of(calls).cluster_id.hex(), *sorted(databases or ()), as_ or ""]
+        hold = stack.enter_context(held(archive, name, task, bar.say))
+        generation = archive.load(name)
+        paths = _chosen(databases, list(generation.databases), f"generation {number_of(name)}")
         if as_ is not None and len(paths) != 1:
             raise CommandRefused(f"--as renames one database, but there are {len(paths)}: choose it with --database")
         restorer = Restorer(
@@ -157,6 +164,7 @@ def restore(
                 "restored. --without-ttl keeps all points, and --with-ttl lets them expire"
             )
         bar.say(f"restoring generation {_described(generation)}")
+        hold.is_unfinished = True
         for path in to_do:
             points = restorer.restore(path, with_ttl=not without_ttl)
             bar.stop()
@@ -164,6 +172,7 @@ def restore(
         if not (databases or as_):
             restorer.restore_accounts()
             restorer.restore_rules(with_ttl=not without_ttl)
+        hold.is_unfinished = False
 
 
 def publish(

@@ -4,6 +4,7 @@ import errno
 import fcntl
 import mmap
 import os
+import re
 import shutil
 import stat
 from collections.abc import Callable, Iterator
@@ -135,10 +136,11 @@ class RealDisk:
     """Implements `types.disk.Disk` for a directory, locked for this process until `close`.
 
     Opening syncs all files, because an earlier process may have died between a write and its sync. So everything that
-    can be read is durable. With `read_only`, nothing is created, locked, synced or written.
+    can be read is durable. With `read_only`, nothing is created, locked, synced or written. `foreign` matches the
+    names that other programs own, such as the snapshots of a file server. They are not synced.
     """
 
-    def __init__(self, root: Path, *, read_only: bool = False) -> None:
+    def __init__(self, root: Path, *, read_only: bool = False, foreign: re.Pattern[str] | None = None) -> None:
         self.root = root
         self._read_only = read_only
         self._lock: int | None = None
@@ -149,7 +151,7 @@ class RealDisk:
                         level.mkdir(exist_ok=True)
                         self._sync_directory(level.parent)
                 self._lock = self._locked()
-                self._sync_all()
+                self._sync_all(foreign)
             except OSError as error:
                 raise StorageFailure("opening the directory", str(root), error) from error
 
@@ -266,6 +268,10 @@ class RealDisk:
                 full.unlink()
                 self._sync_directory(full.parent)
 
+    def make_directory(self, path: str) -> None:
+        with _refusals("make directory", path):
+            self._make_directory(self._writable("make directory", path))
+
     def remove_directory(self, path: str) -> None:
         full = self._writable("remove directory", path)
         with _refusals("remove directory", path):
@@ -295,8 +301,15 @@ class RealDisk:
                 level.mkdir(0o700 if level == self.root / PRIVATE_DIRECTORY else 0o777, exist_ok=True)
                 self._sync_directory(level.parent)
 
-    def _sync_all(self) -> None:
-        for directory, _, files in os.walk(self.root, topdown=False):
+    def _sync_all(self, foreign: re.Pattern[str] | None) -> None:
+        def own(names: list[str]) -> list[str]:
+            return [name for name in names if foreign is None or not foreign.fullmatch(name)]
+
+        found: list[tuple[str, list[str]]] = []
+        for directory, subdirectories, files in os.walk(self.root):
+            subdirectories[:] = own(subdirectories)
+            found.append((directory, own(files)))
+        for directory, files in reversed(found):
             for path in (os.path.join(directory, name) for name in files):
                 # Opening a pipe or socket could block for ever.
                 if stat.S_ISREG(os.lstat(path).st_mode):

@@ -72,6 +72,23 @@ def _read_step(reader: PayloadReader) -> BackupStep:
             raise MalformedInput(f"{number} is not a step of a backup or restore")
 
 
+class Origin(NamedTuple):
+    """Where the points of a restored database come from."""
+
+    cluster: str
+    generation: str
+    database: str
+
+    def __str__(self) -> str:
+        return " ".join(self)
+
+    @classmethod
+    def parse(cls, text: str) -> "Origin":
+        cluster, _, rest = text.partition(" ")
+        generation, _, database = rest.partition(" ")
+        return cls(cluster, generation, database)
+
+
 class Restore(NamedTuple):
     path: str
     source: str
