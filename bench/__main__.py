@@ -58,7 +58,9 @@ def _parser() -> argparse.ArgumentParser:
 def _measure(name: str, options: argparse.Namespace, directory: Path) -> Result:
     workload, machine = WORKLOADS[name], about(directory)
     systems = [Cluster(directory / f"nodes{count}", count) for count in options.nodes or workload.nodes]
-    systems += [system_of(other, directory / other.replace(":", "")) for other in options.beside]
+    systems += [
+        system_of(other, directory / other.replace(":", ""), workload.release_nodes) for other in options.beside
+    ]
     run = Run(systems, options.scale, options.seconds, options.only)
     with ExitStack() as running:
         for system in systems:

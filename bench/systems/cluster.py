@@ -1,4 +1,4 @@
-"""A cluster of this release, or a node of an earlier one."""
+"""A cluster of this release, or of an earlier one."""
 
 import os
 import re
@@ -140,15 +140,15 @@ class Cluster(System):
 
 
 class EarlierRelease(Cluster):
-    """One node of the release that wrote a storage format."""
+    """Nodes of the release that wrote a storage format."""
 
-    def __init__(self, directory: Path, storage_format: int) -> None:
+    def __init__(self, directory: Path, storage_format: int, nodes: int) -> None:
         from tests.upgrade.releases import COMMITS, Release
 
         if storage_format < 2 or storage_format not in COMMITS:
             raise SystemExit(f"release:{storage_format} cannot be measured: choose a format from 2 to {max(COMMITS)}")
-        super().__init__(directory / "cluster", 1)
-        self.name = f"release of format {storage_format}"
+        super().__init__(directory / "cluster", nodes)
+        self.name = f"{'release' if nodes == 1 else self.name} of format {storage_format}"
         self._tree = Release.unpacked(storage_format, directory).tree
 
     def _start_nodes(self) -> None:

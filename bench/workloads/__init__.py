@@ -13,6 +13,8 @@ class Workload(NamedTuple):
     measure: Callable[[Run], None]
     nodes: tuple[int, ...] = (1,)
     beside: tuple[str, ...] = ("release",)
+    release_nodes: int = 1
+    """The size of the cluster of an earlier release."""
 
     @property
     def summary(self) -> str:
@@ -35,5 +37,6 @@ WORKLOADS = {
     "databases": Workload(cardinality.databases),
     "failover": Workload(membership.failover, (3,), ()),
     "moves": Workload(membership.moves, (3,), ()),
+    "scaling": Workload(spread.scaling, (6, 3), release_nodes=3),
     "spread": Workload(spread.spread, (6, 3), ()),
 }

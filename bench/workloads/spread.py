@@ -2,9 +2,12 @@
 
 import itertools
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+
+import numpy as np
+from numpy.typing import NDArray
 
 from bench import writers
 from bench.load import Load
@@ -14,39 +17,67 @@ from bench.systems.system import wait_for
 from iotdb_cluster.client.admin.node_changes import Removal, RemovalResult
 
 REPLICAS, GROWN = 3, 6
-CLIENTS, WARM_UP = 24, 2
+CLIENTS, REQUESTS, ROUNDS, WARM_UP = 24, 1_200, 2, 2
 CHANGE_TIMEOUT_S, PAUSE_S = 1_200, 0.1
 
 
-def spread(run: Run) -> None:
-    """The CPU time and the bytes of each node for one database. The cluster of three nodes then grows and shrinks."""
-    each_count = run.scaled(1_200) // CLIENTS
+def scaling(run: Run) -> None:
+    """The CPU time of the busiest node for the same requests to one database, in clusters of different sizes."""
+    each_count = run.scaled(REQUESTS, CLIENTS * ROUNDS) // (CLIENTS * ROUNDS)
     tablets = partial(writers.tablets, is_current=True, devices=writers.FLEET)
+    for name, writer in (("tablets", tablets), ("1,000 devices a request", writers.records)):
+        if run.only not in name:
+            continue
+        clients = {cluster: _connect(cluster, writer, ROUNDS * each_count) for cluster in run.clusters}
+        used_s = {cluster: np.zeros(len(cluster.local.nodes)) for cluster in clients}
+        for _ in range(ROUNDS):
+            for cluster, own in clients.items():
+                used_s[cluster] += _load(cluster, own, each_count)
+        busiest_ms = {cluster: 1000 * used_s[cluster].max() / (CLIENTS * ROUNDS * each_count) for cluster in clients}
+        for cluster in clients:
+            _check_rows(cluster, ROUNDS * each_count)
+            run.add(f"{name}, CPU ms of the busiest node", cluster, busiest_ms[cluster])
+        for base in (cluster for cluster in clients if len(cluster.local.nodes) == REPLICAS):
+            for cluster in clients:
+                run.add(f"{name}, against {base.name}", cluster, busiest_ms[cluster] / busiest_ms[base])
+
+
+def spread(run: Run) -> None:
+    """The bytes of each node for one database. The cluster of three nodes then grows and shrinks."""
+    each_count = run.scaled(REQUESTS) // CLIENTS
     for cluster in run.clusters:
-        for name, writer in (("tablets", tablets), ("1,000 devices a request", writers.records)):
-            cluster.restart(empty=True)
-            cluster.session.execute("CREATE DATABASE root.plant")
-            run.add(f"{name}, CPU s of the busiest node", cluster, _load(cluster, writer, each_count))
+        _load(cluster, _connect(cluster, writers.records, each_count), each_count)
         _add_shares(run, cluster, "")
         if len(cluster.local.nodes) == REPLICAS:
             _grow_and_shrink(run, cluster)
-        rows = writers.ROWS * CLIENTS * (each_count + WARM_UP)
-        cluster.query_ms("SELECT count(s1) FROM root.plant.* GROUP BY LEVEL = 1", [rows])
+        _check_rows(cluster, each_count)
         cluster.stop()
 
 
-def _load(cluster: Cluster, writer: Callable[..., Iterator[None]], each_count: int) -> float:
-    """The most CPU time that a node needs for the requests and their files. The clients use all nodes alike."""
+def _connect(cluster: Cluster, writer: Callable[..., Iterator[None]], each_count: int) -> list[Iterator[None]]:
+    """Clients of an empty database that use all nodes alike. Their first requests have created the series."""
+    cluster.restart(empty=True)
+    cluster.session.execute("CREATE DATABASE root.plant")
     nodes, span_ms = itertools.cycle(cluster.local.nodes), (each_count + WARM_UP) * writers.STEP_MS
     clients = [
         writer(next(nodes).client_port, "plant", begin_ms=writers.BEGIN_MS + at * span_ms) for at in range(CLIENTS)
     ]
-    with ThreadPoolExecutor(CLIENTS) as threads:
-        for count in (WARM_UP, each_count):
-            before = cluster.cpu_s_by_node()
-            list(threads.map(list, [itertools.islice(client, count) for client in clients]))
+    _load(cluster, clients, WARM_UP)
+    return clients
+
+
+def _load(cluster: Cluster, clients: Sequence[Iterator[None]], each_count: int) -> NDArray[np.float64]:
+    """The CPU seconds that each node needs for so many requests of each client, and for their files."""
+    before = cluster.cpu_s_by_node()
+    with ThreadPoolExecutor(len(clients)) as threads:
+        list(threads.map(list, [itertools.islice(client, each_count) for client in clients]))
     cluster.session.execute("FLUSH")
-    return max(after - begun for after, begun in zip(cluster.cpu_s_by_node(), before, strict=True))
+    return np.array(cluster.cpu_s_by_node()) - before
+
+
+def _check_rows(cluster: Cluster, each_count: int) -> None:
+    rows = writers.ROWS * CLIENTS * (each_count + WARM_UP)
+    cluster.query_ms("SELECT count(s1) FROM root.plant.* GROUP BY LEVEL = 1", [rows])
 
 
 def _grow_and_shrink(run: Run, cluster: Cluster) -> None:

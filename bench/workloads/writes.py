@@ -6,14 +6,16 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
 from functools import partial
+from typing import NamedTuple
 
 import psutil
+import pyarrow as pa
 
 from bench import writers
 from bench.load import Burst, Load
 from bench.run import Run
 from bench.systems.cluster import Cluster
-from bench.systems.system import Protocol
+from bench.systems.system import Protocol, System
 
 ROUNDS = 3
 IDLE_PERCENT = 15
@@ -22,11 +24,23 @@ REST_MAX_S = 10
 Writers = Mapping[Protocol, Callable[[int, str], Iterator[None]]]
 
 
+class RequestSize(NamedTuple):
+    rows: int
+    points: int
+
+
+BATCH = RequestSize(writers.ROWS, writers.ROWS * writers.FIELDS)
+ONE_POINT = RequestSize(1, 1)
+
+
 def records(run: Run) -> None:
     """Rows of 1,000 devices that change with each request."""
-    for clients in (1, 4):
-        _rates(run, "`insertRecords`", {Protocol.CURRENT: writers.records}, clients)
-    _rates(run, "`insertRecords`, 20 kinds of device", {Protocol.CURRENT: partial(writers.records, kinds=20)})
+    one_kind = _rates(run, "`insertRecords`", {Protocol.CURRENT: writers.records})
+    _rates(run, "`insertRecords`", {Protocol.CURRENT: writers.records}, clients=4)
+    name = "`insertRecords`, 20 kinds of device"
+    many_kinds = _rates(run, name, {Protocol.CURRENT: partial(writers.records, kinds=20)})
+    for cluster in (cluster for cluster in one_kind if cluster in many_kinds):
+        run.add(f"{name}, CPU time against one kind", cluster, many_kinds[cluster] / one_kind[cluster])
     _rates(run, "`Session.insert_table`", {Protocol.V2020: writers.tables})
 
 
@@ -59,30 +73,67 @@ def repeated(run: Run) -> None:
 
 def rows(run: Run) -> None:
     """One row in each request."""
+    single = {Protocol.V2020: writers.single_rows, Protocol.ETCD: writers.puts}
     for clients in (1, 32):
-        _rates(run, "single rows", {Protocol.V2020: writers.single_rows, Protocol.ETCD: writers.puts}, clients, rows=1)
+        _rates(run, "single rows", single, clients, size=ONE_POINT)
+    _rates(run, "single rows through one node", single, 32, size=ONE_POINT, through_one_node=True)
 
 
-def _rates(run: Run, name: str, by_protocol: Writers, clients: int = 1, rows: int = writers.ROWS) -> None:
-    """Add the median rate of each system that has one of the protocols. Each client has a database of its own."""
+def _rates(
+    run: Run,
+    name: str,
+    by_protocol: Writers,
+    clients: int = 1,
+    *,
+    size: RequestSize = BATCH,
+    through_one_node: bool = False,
+) -> dict[Cluster, float]:
+    """Add the median rate of each system that has one of the protocols. Each client has a database of its own.
+
+    Also adds and returns the CPU time of each cluster's nodes for a request, in ms. It includes the flush.
+    """
     case = f"{name}, {clients} clients" if clients > 1 else name
     if run.only not in case:
-        return
+        return {}
     for cluster in run.clusters:
         # It must not still merge the files of the case before.
         cluster.restart(empty=True, with_gateways=Protocol.LINES in by_protocol)
     # An Apache IoTDB may still have the databases of an earlier run.
     databases = [f"w{time.time_ns()}_{number}" for number in range(clients)]
     with ExitStack() as running:
-        loads = {
-            system: running.enter_context(Load([partial(write, system.port(protocol, db), db) for db in databases]))
-            for system, (protocol, write) in itertools.product(run.systems, by_protocol.items())
-            if protocol in system.protocols
-        }
+        loads: dict[System, Load] = {}
+        for system, (protocol, write) in itertools.product(run.systems, by_protocol.items()):
+            if protocol in system.protocols:
+                ports = [system.port(protocol, database) for database in databases]
+                ports = [ports[0]] * clients if through_one_node else ports
+                load = Load([partial(write, port, database) for port, database in zip(ports, databases, strict=True)])
+                loads[system] = running.enter_context(load)
         # The first round creates the series, and lets a Java server compile its code.
-        rounds = [{system: _burst(load, run.seconds) for system, load in loads.items()} for _ in range(1 + ROUNDS)][1:]
+        first = {system: _burst(load, run.seconds) for system, load in loads.items()}
+        before_s = {cluster: _flushed_cpu_s(cluster) for cluster in run.clusters}
+        rounds = [{system: _burst(load, run.seconds) for system, load in loads.items()} for _ in range(ROUNDS)]
     for system in loads:
-        run.add(f"{case}, rows/s", system, rows * statistics.median(each[system].per_s for each in rounds))
+        run.add(f"{case}, rows/s", system, size.rows * statistics.median(each[system].per_s for each in rounds))
+    cpu_ms: dict[Cluster, float] = {}
+    for cluster in run.clusters:
+        requests = sum(len(each[cluster].ended_at_s) for each in rounds)
+        cpu_ms[cluster] = 1000 * (_flushed_cpu_s(cluster) - before_s[cluster]) / requests
+        run.add(f"{case}, CPU ms a request", cluster, cpu_ms[cluster])
+        # Each client has sent one request when it connected.
+        _check_points(cluster, size.points * (clients + len(first[cluster].ended_at_s) + requests))
+    return cpu_ms
+
+
+def _flushed_cpu_s(cluster: Cluster) -> float:
+    cluster.session.execute("FLUSH")
+    return cluster.cpu_s()
+
+
+def _check_points(cluster: Cluster, expected: int) -> None:
+    def has_all(answer: pa.Table) -> bool:
+        return bool(expected == sum(column[0].as_py() for column in answer.columns))
+
+    cluster.query_ms("SELECT count(*) FROM root.** GROUP BY LEVEL = 0", has_all)
 
 
 def _burst(load: Load, seconds: float) -> Burst:
