@@ -85,7 +85,8 @@ def _strings(items: Sequence[str]) -> bytes:
 
 def _requests(*, changing: bool, begin_ms: int = BEGIN_MS) -> Iterator[tuple[int, list[int]]]:
     """The time and the devices of each request: a random quarter of the fleet, or the four quarters in turn."""
-    random = np.random.default_rng(1)
+    # Clients of one database begin at different times. With one seed, nodes would find their requests in caches.
+    random = np.random.default_rng(begin_ms)
     for number in itertools.count():
         devices = random.permutation(FLEET)[:ROWS] if changing else np.arange(ROWS) + number * ROWS % FLEET
         yield begin_ms + number * STEP_MS, devices.tolist()
