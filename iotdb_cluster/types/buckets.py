@@ -1,6 +1,6 @@
 """The devices of a spread database are divided into buckets, by a hash of their path that never changes."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from itertools import repeat
 from operator import mod
 from zlib import crc32
@@ -18,9 +18,11 @@ def bucket_of(device: str) -> int:
     return crc32(device.encode(errors="surrogatepass")) % BUCKETS
 
 
-def buckets_of(devices: Iterable[str]) -> bytes:
+def buckets_of(devices: Sequence[str]) -> bytes:
     """The bucket of each device, without a Python loop."""
-    encoded = map(str.encode, devices, repeat("utf-8"), repeat("surrogatepass"))
+    encoded = "\n".join(devices).encode(errors="surrogatepass").split(b"\n")
+    if len(encoded) != len(devices):
+        return bytes(map(bucket_of, devices))  # There are none, or an illegal one has a line feed.
     return bytes(map(mod, map(crc32, encoded), repeat(BUCKETS)))
 
 

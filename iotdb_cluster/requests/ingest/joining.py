@@ -8,7 +8,7 @@ import threading
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from itertools import accumulate, chain
+from itertools import accumulate
 from typing import NamedTuple
 
 import numpy as np
@@ -20,17 +20,17 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.batching import ExpectedCallers
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, Refusals, Refused, RowBlocks, share_devices
-from iotdb_cluster.requests.ingest.parts import region_numbers
+from iotdb_cluster.requests.ingest.parts import groups_of
 from iotdb_cluster.types.block import are_inside
 from iotdb_cluster.types.identity import GroupId
 
-HOLD_MAX_MS = 100
+HOLD_MAX_MS = 250
 """A batch waits at most so long for the one before it. That one may be stuck in a request to a dead node."""
 
-CALLERS_WAIT_MAX_MS = 30
-"""Longest wait for callers that were just answered."""
+CALLERS_WAIT_MAX_MS = 100
+"""Longest wait for callers that were just answered. Only an overloaded cluster reaches it: see `ExpectedCallers`."""
 
-DEADLINES_APART_MS = 100
+DEADLINES_APART_MS = HOLD_MAX_MS
 """A batch ends at the earliest deadline of its requests. No request loses more time than this."""
 
 BATCH_MAX_BYTES = 2 * 1024 * 1024
@@ -199,16 +199,12 @@ class RequestJoiner:
         database = state.database_of(blocks[0].devices[0])
         if database is None or not all(are_inside(block.devices, database) for block in blocks):
             return None
-        regions = state.table.regions_of(database)
-        numbers = {0}
-        if len(regions) > 1:
-            devices = list(chain.from_iterable([block.devices for block in blocks]))
-            numbers = set(region_numbers(state.table, database, devices))
-        if len(numbers) == 1 and sum([block.value_bytes for block in blocks]) > SMALL_BLOCK_BYTES * len(blocks):
+        groups = groups_of(state.table, database, blocks)
+        if len(groups) == 1 and sum([block.value_bytes for block in blocks]) > SMALL_BLOCK_BYTES * len(blocks):
             return None
         if share_devices(rows.blocks):
             return None  # Merging by kind would change the order of its blocks.
-        return _Destination(database, frozenset([regions[number].group for number in numbers]))
+        return _Destination(database, groups)
 
 
 def joined_requests(requests: Sequence[RowBlocks]) -> RowBlocks:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, islice
 from typing import NamedTuple
 
 import numpy as np
@@ -15,11 +15,14 @@ from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.requests.ingest.layout import PlacedBlock
+from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.generations import named
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan
+
+_DEVICES_AT_ONCE = 64
 
 Places = Mapping[str, Sequence[int]]
 """For each database, the ascending positions of its devices in a block."""
@@ -50,6 +53,17 @@ def region_numbers(table: PartitionTable, database: str, devices: Sequence[str])
     if len(regions) == 1:
         return bytes(len(devices))
     return buckets_of(devices).translate(_numbers_by_bucket(regions, table.slot_map.slots_of(database).start))
+
+
+def groups_of(table: PartitionTable, database: str, blocks: Sequence[Block]) -> frozenset[GroupId]:
+    """The data groups that have the devices of some blocks of a database."""
+    regions = table.regions_of(database)
+    numbers = {0} if len(regions) == 1 else set()
+    devices = chain.from_iterable([block.devices for block in blocks])
+    # The first few devices of a large request usually need all groups. Then the others need not be hashed.
+    while len(numbers) < len(regions) and (some := list(islice(devices, _DEVICES_AT_ONCE))):
+        numbers.update(region_numbers(table, database, some))
+    return frozenset([regions[number].group for number in numbers])
 
 
 @lru_cache(256)
