@@ -35,12 +35,9 @@ ONE_POINT = RequestSize(1, 1)
 
 def records(run: Run) -> None:
     """Rows of 1,000 devices that change with each request."""
-    one_kind = _rates(run, "`insertRecords`", {Protocol.CURRENT: writers.records})
-    _rates(run, "`insertRecords`", {Protocol.CURRENT: writers.records}, clients=4)
-    name = "`insertRecords`, 20 kinds of device"
-    many_kinds = _rates(run, name, {Protocol.CURRENT: partial(writers.records, kinds=20)})
-    for cluster in (cluster for cluster in one_kind if cluster in many_kinds):
-        run.add(f"{name}, CPU time against one kind", cluster, many_kinds[cluster] / one_kind[cluster])
+    for clients in (1, 4):
+        _rates(run, "`insertRecords`", {Protocol.CURRENT: writers.records}, clients)
+    _rates(run, "`insertRecords`, 20 kinds of device", {Protocol.CURRENT: partial(writers.records, kinds=20)})
     _rates(run, "`Session.insert_table`", {Protocol.V2020: writers.tables})
 
 
@@ -87,14 +84,14 @@ def _rates(
     *,
     size: RequestSize = BATCH,
     through_one_node: bool = False,
-) -> dict[Cluster, float]:
+) -> None:
     """Add the median rate of each system that has one of the protocols. Each client has a database of its own.
 
-    Also adds and returns the CPU time of each cluster's nodes for a request, in ms. It includes the flush.
+    Also adds the CPU time of each cluster's nodes for a request. It includes the flush.
     """
     case = f"{name}, {clients} clients" if clients > 1 else name
     if run.only not in case:
-        return {}
+        return
     for cluster in run.clusters:
         # It must not still merge the files of the case before.
         cluster.restart(empty=True, with_gateways=Protocol.LINES in by_protocol)
@@ -114,14 +111,12 @@ def _rates(
         rounds = [{system: _burst(load, run.seconds) for system, load in loads.items()} for _ in range(ROUNDS)]
     for system in loads:
         run.add(f"{case}, rows/s", system, size.rows * statistics.median(each[system].per_s for each in rounds))
-    cpu_ms: dict[Cluster, float] = {}
     for cluster in run.clusters:
         requests = sum(len(each[cluster].ended_at_s) for each in rounds)
-        cpu_ms[cluster] = 1000 * (_flushed_cpu_s(cluster) - before_s[cluster]) / requests
-        run.add(f"{case}, CPU ms a request", cluster, cpu_ms[cluster])
+        cpu_ms = 1000 * (_flushed_cpu_s(cluster) - before_s[cluster]) / requests
+        run.add(f"{case}, CPU ms a request", cluster, cpu_ms)
         # Each client has sent one request when it connected.
         _check_points(cluster, size.points * (clients + len(first[cluster].ended_at_s) + requests))
-    return cpu_ms
 
 
 def _flushed_cpu_s(cluster: Cluster) -> float:
