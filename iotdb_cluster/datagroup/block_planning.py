@@ -63,7 +63,7 @@ class BlockPlanner:
     """Prepares one block. `known` holds the applied series of its devices."""
 
     def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
-        self._group = plan.database
+        self._database = plan.database
         self._block = plan.block
         self._kinds, self._kind_of = known
         self._auto_create = auto_create
@@ -83,7 +83,7 @@ class BlockPlanner:
             kept, rows = np.flatnonzero(keep), rows.where(keep)
             creations = self._missing(rows)
         changed = self._is_changed or kept is not None
-        plan = BlockPlan(self._group, block_of(rows) if changed else self._block) if len(rows) else None
+        plan = BlockPlan(self._database, block_of(rows) if changed else self._block) if len(rows) else None
         return PreparedBlock(plan, changed, creations, kept, tuple(self._refusals))
 
     def _is_written(self, rows: DeviceRows) -> Mask:
@@ -139,9 +139,8 @@ class BlockPlanner:
                         continue
                     here = fits
                 if data_type is DataType.INT64 and series_type in DECIMALS:
-                    here[self._refuse_rounded(name, series_type, Column(column.values, here), column.values.item)] = (
-                        False
-                    )
+                    rounded = self._refuse_rounded(name, series_type, Column(column.values, here), column.values.item)
+                    here[rounded] = False
                 if series_type not in found:
                     found[series_type] = blank(len(rows), series_type), np.zeros(len(rows), np.bool_)
                 values, filled = found[series_type]
@@ -192,8 +191,11 @@ class BlockPlanner:
         others: list[Texts] = []
         for each in texts:
             types = {known[each.name].data_type if each.name in known else None for known in self._kinds}
-            data_type = types.pop()
-            (others if types or data_type is None else by_type.setdefault(data_type, [])).append(each)
+            common_type = types.pop() if len(types) == 1 else None
+            if common_type is None:
+                others.append(each)
+            else:
+                by_type.setdefault(common_type, []).append(each)
         columns: dict[ColumnKey, Column] = {}
         for data_type, members in by_type.items():
             numbers = numbers_of(members, data_type)
@@ -203,9 +205,10 @@ class BlockPlanner:
                 columns |= {(each.name, data_type): column for each, column in zip(members, numbers, strict=True)}
         for each in others:
             columns |= self._converted_alone(each, ends)
-        for each, data_type in () if self._block.rules.rounds_texts else product(texts, DECIMALS):
-            if (each.name, data_type) in columns:
-                self._refuse_rounded(each.name, data_type, columns[each.name, data_type], each.at)
+        if not self._block.rules.rounds_texts:
+            for each, data_type in product(texts, DECIMALS):
+                if (each.name, data_type) in columns:
+                    self._refuse_rounded(each.name, data_type, columns[each.name, data_type], each.at)
         return {key: column for key, column in columns.items() if column.valid is None or column.valid.any()}
 
     def _converted_alone(self, texts: Texts, ends: Ends) -> dict[ColumnKey, Column]:
@@ -274,7 +277,7 @@ class BlockPlanner:
             if keys:
                 series = tuple([self._new_series(key) for key in keys])
                 rounds = _parents_first(members, {name for name, _ in keys})
-                creations += [CreateSeriesPlan(self._group, each, series) for each in rounds]
+                creations += [CreateSeriesPlan(self._database, each, series) for each in rounds]
         return tuple(creations)
 
     @cached_property

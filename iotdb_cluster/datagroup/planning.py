@@ -55,6 +55,9 @@ from iotdb_cluster.types.plans import (
 
 _Blocks = TypeVar("_Blocks", BlockPlan, BlockListPlan)
 
+_STALE_REFUSALS = (StorageGroupUnknown, PathNotFound, ValueRefused)
+"""A member that has not applied all entries may refuse a valid plan with these."""
+
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.INSERT: paths.check_device,
     PlanKind.BATCHINSERT: paths.check_device,
@@ -154,13 +157,13 @@ class Prepared:
 
     def may_be_behind(self) -> bool:
         """True if a plan was refused, but may be accepted once this member has applied more entries."""
-        return any(
-            isinstance(refusal, (StorageGroupUnknown, PathNotFound, ValueRefused))
-            for each in self.results
-            for refusal in (
-                [error for error, _ in each.prepared.refusals] if isinstance(each, PlannedBlock) else [each]
-            )
-        )
+        for result in self.results:
+            if isinstance(result, PlannedBlock):
+                if any(isinstance(error, _STALE_REFUSALS) for error, _ in result.prepared.refusals):
+                    return True
+            elif isinstance(result, _STALE_REFUSALS):
+                return True
+        return False
 
 
 CLOSE_FILE = bytes((PlanKind.CLOSE_FILE,))

@@ -345,14 +345,14 @@ class StoreState:
             row = tuple([convert(text) for convert, text in zip(shape.converters, values)])  # type: ignore[arg-type]  # noqa: B905
         except ValueError as error:
             raise first_refused(shape, values) from error
-        group = self.groups[device.database]
-        if plan.time <= group.device_expiry.until(device.path, group.expired):
-            raise _out_of_ttl(group)
-        if group.changes.is_recording:
-            group.changes = group.changes.after_row(plan.time)
+        database = self.groups[device.database]
+        if plan.time <= database.device_expiry.until(device.path, database.expired):
+            raise _out_of_ttl(database)
+        if database.changes.is_recording:
+            database.changes = database.changes.after_row(plan.time)
         self.applied_points += len(row)
         with self.lock:
-            self.active_bytes += group.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
+            self.active_bytes += database.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
 
     def _insert_block(self, plan: BlockPlan) -> None:
         """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
@@ -488,14 +488,16 @@ class StoreState:
         self.schema.add_series(group, device, new)
 
 
-def _expired_rows(group: Database, rows: DeviceRows) -> list[Refusal]:
-    rules = group.device_expiry.times
-    if not rules and group.expired == NOTHING_DELETED:
+def _expired_rows(database: Database, rows: DeviceRows) -> list[Refusal]:
+    rules = database.device_expiry.times
+    if not rules and database.expired == NOTHING_DELETED:
         return []
-    until = np.repeat([expired_for(device, rules) for device in rows.devices], rows.counts) if rules else group.expired
+    until = (
+        np.repeat([expired_for(device, rules) for device in rows.devices], rows.counts) if rules else database.expired
+    )
     expired = np.flatnonzero(rows.times <= until)
-    return [(_out_of_ttl(group), expired)] if len(expired) else []
+    return [(_out_of_ttl(database), expired)] if len(expired) else []
 
 
-def _out_of_ttl(group: Database) -> OutOfTtl:
-    return OutOfTtl(f"{group.path} does not take points that have expired")
+def _out_of_ttl(database: Database) -> OutOfTtl:
+    return OutOfTtl(f"{database.path} does not take points that have expired")

@@ -129,7 +129,7 @@ def must_be_divided() -> BlockMustBeSplit:
 def database_runs(
     devices: Sequence[str], database_of: Callable[[str], str | None]
 ) -> Iterator[tuple[str | None, int, int]]:
-    """Divide sorted devices by database, without a look at each: the group, its first position and the end.
+    """Divide sorted devices by database, without a look at each: the database, its first position and the end.
 
     A database may come more than once. Each device without one comes alone, with None.
     """

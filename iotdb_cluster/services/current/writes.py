@@ -1,4 +1,4 @@
-"""Rows and tablets of today's official clients."""
+"""Rows and tablets of the current official clients."""
 
 from collections.abc import Sequence
 from typing import Any

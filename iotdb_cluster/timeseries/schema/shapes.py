@@ -49,7 +49,9 @@ def rows_without_series(schema: SchemaTree, block: Block, layout: CheckedLayout)
         assert column.data_type is not None
         lacks, present = is_missing.repeat(counts_of(ends)), present_of(column, block.rows)
         (rows,) = (lacks if present is None else lacks & present).nonzero()
-        for place, own in rows_by_device(ends, rows) if len(rows) else ():
+        if not len(rows):
+            continue
+        for place, own in rows_by_device(ends, rows):
             yield _no_series(schema, block.devices[place], (column.name, column.data_type)), own
 
 
