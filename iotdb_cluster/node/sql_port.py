@@ -52,6 +52,8 @@ class SqlPortSupervisor(Supervisor):
         self._listener.close()
 
     def _next_launch(self) -> Launch | None:
+        # The next connection may never come. Until then, the files of an earlier process must not take disk space.
+        shutil.rmtree(Path(self._settings.data_dir, SPILL_DIRECTORY), ignore_errors=True)
         with self._guard:
             if self._end.is_set():
                 return None
@@ -68,8 +70,6 @@ class SqlPortSupervisor(Supervisor):
 
     def _on_exit(self, status: int, *, has_served: bool) -> None:
         log.warning("standard_sql_ended", exit_status=status, port=self._settings.pg_port, log=str(self._log_path))
-        # The files of a crashed query must not keep disk space from writes.
-        shutil.rmtree(Path(self._settings.data_dir, SPILL_DIRECTORY), ignore_errors=True)
         if not has_served:
             self._close_waiting_connections()
 

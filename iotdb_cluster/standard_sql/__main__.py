@@ -3,7 +3,6 @@
 import faulthandler
 import json
 import os
-import shutil
 import socket
 import sys
 import threading
@@ -34,8 +33,7 @@ def main() -> None:
     with suppress(OSError):  # Some containers do not allow it.
         Path("/proc/self/oom_score_adj").write_text(KILL_FIRST)
     spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
-    shutil.rmtree(spill_directory, ignore_errors=True)
-    spill_directory.mkdir(mode=0o700)
+    spill_directory.mkdir(mode=0o700, exist_ok=True)
 
     version = landlock_version()
     readable = (*library_paths(), Path("/proc/self/statm"), *_certificate_directories(settings))

@@ -38,6 +38,10 @@ def test_the_first_connection_starts_the_process_and_its_crash_harms_nothing(tmp
             with connect(node) as connection:
                 assert [(1.5,)] == connection.execute("SELECT force FROM press").fetchall()
                 (first,) = sql_processes(node)
+                if landlock_version():
+                    # Landlock needs this flag, and like Landlock it only passes to threads that start later.
+                    states = [path.read_text() for path in Path(f"/proc/{first.pid}/task").glob("*/status")]
+                    assert {True} == {"NoNewPrivs:\t1" in state for state in states}
                 first.kill()
                 with pytest.raises(psycopg.OperationalError):
                     connection.execute("SELECT 1")

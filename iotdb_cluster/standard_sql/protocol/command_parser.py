@@ -1,6 +1,8 @@
 """Parses the commands of a session. All other statements go to the engine's parser."""
 
-from iotdb_cluster.standard_sql.engine import parse
+from collections.abc import Callable
+
+from iotdb_cluster.standard_sql.engine import Query
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.protocol import commands
 from iotdb_cluster.standard_sql.protocol.commands import Command, Statement
@@ -24,13 +26,14 @@ _UNSUPPORTED = {
 _COUNT_MAX_DIGITS = 18
 
 
-def parse_statement(text: str) -> Statement:
+def parse_statement(text: str, parse_query: Callable[[str], Query]) -> Statement:
     """`text` is one statement, without a semicolon. Raises `PgError`."""
-    return _Parser(text).command() or parse(text)
+    return _Parser(text, parse_query).command() or parse_query(text)
 
 
 class _Parser:
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, parse_query: Callable[[str], Query]) -> None:
+        self._parse_query = parse_query
         self._text = text
         self._tokens = tokens_of(text)
         self._ahead: list[Token] = []
@@ -131,7 +134,7 @@ class _Parser:
         self._expect("cursor")
         is_held = self._accept("with hold", "without hold") == "with hold"
         self._expect("for")
-        query = parse(self._text[self._take().start :])
+        query = self._parse_query(self._text[self._take().start :])
         return commands.Declare(name, query, is_binary="binary" in options, is_held=is_held)
 
     def _fetch(self, *, only_moves: bool) -> Command:

@@ -58,7 +58,11 @@ class Watchdog:
                 if self._is_closed:
                     return
             time.sleep(TICK_S)
-            self.check(time.monotonic())
+            try:
+                self.check(time.monotonic())
+            except Exception as error:
+                # Without this thread, no limit would hold any more.
+                log.error("unexpected_error", exc_info=error)
 
     def close(self) -> None:
         with self._changed:

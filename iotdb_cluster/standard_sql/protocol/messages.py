@@ -112,4 +112,6 @@ def error_body(severity: str, state: SqlState, message: str, *, routine: str = "
 def error_in(body: Body) -> PgError:
     """The reverse of `error_body`."""
     fields = {field[0]: field[1:] for field in iter(body.string, "")}
-    return PgError(SqlState(fields["C"]), fields.get("M", ""))
+    # A node of a later release may have more codes.
+    states = {state.value: state for state in SqlState}
+    return PgError(states.get(fields.get("C", ""), SqlState.SYSTEM_ERROR), fields.get("M", ""))

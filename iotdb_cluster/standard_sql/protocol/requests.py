@@ -13,7 +13,6 @@ from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import TEXT, TYPES, pg_type_of
 from iotdb_cluster.standard_sql.protocol import commands
 from iotdb_cluster.standard_sql.protocol.channel import Channel, Message
-from iotdb_cluster.standard_sql.protocol.command_parser import parse_statement
 from iotdb_cluster.standard_sql.protocol.messages import Body, FromClient, FromServer, error_body, string
 from iotdb_cluster.standard_sql.protocol.parameters import parameter_of
 from iotdb_cluster.standard_sql.protocol.portals import UNNAMED, Portal, Prepared, formats_for
@@ -132,8 +131,7 @@ class RequestLoop:
         if not texts:
             self._channel.send(FromServer.EMPTY_QUERY)
         for text in texts:
-            with self._session.guard.step():
-                statement = parse_statement(text)
+            statement = self._session.parse(text)
             portal = Portal(Prepared(statement, [], len(text)), text_bytes=len(text))
             if isinstance(statement, commands.Fetch):
                 portal.are_binary = self._session.portals[statement.name].are_binary
@@ -152,8 +150,7 @@ class RequestLoop:
         texts = split_statements(text)
         if len(texts) > 1:
             raise PgError(SqlState.SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
-        with self._session.guard.step():
-            statement = parse_statement(texts[0]) if texts else None
+        statement = self._session.parse(texts[0]) if texts else None
         if query := query_in(statement):
             types += [None] * (query.parameter_count - len(types))
             for at, kind in oid_parameters(query).items():

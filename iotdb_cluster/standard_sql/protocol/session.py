@@ -5,10 +5,11 @@ from typing import assert_never
 
 import pyarrow as pa
 
-from iotdb_cluster.standard_sql.engine import Engine, Parameter, Query, Rows
+from iotdb_cluster.standard_sql.engine import Engine, Parameter, Query, Rows, parse
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import pg_type_of
 from iotdb_cluster.standard_sql.protocol import commands
+from iotdb_cluster.standard_sql.protocol.command_parser import parse_statement
 from iotdb_cluster.standard_sql.protocol.commands import Statement
 from iotdb_cluster.standard_sql.protocol.limits import QueryGuard
 from iotdb_cluster.standard_sql.protocol.portals import (
@@ -37,6 +38,15 @@ class SqlSession:
         self.transaction = Transaction(variables)
         self.statements: Registry[Prepared] = Registry(STATEMENTS)
         self.portals: Registry[Portal] = Registry(PORTALS)
+
+    def parse(self, text: str) -> Statement:
+        """Only queries wait for a place, so a client can end its transaction while the port is busy."""
+
+        def parse_query(query: str) -> Query:
+            with self.guard.step():
+                return parse(query)
+
+        return parse_statement(text, parse_query)
 
     def describe(self, prepared: Prepared) -> pa.Schema | None:
         """The columns of a statement, if it returns rows. This also settles its parameter types, and reads no data."""

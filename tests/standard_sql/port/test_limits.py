@@ -54,6 +54,14 @@ def test_further_connections_are_refused_until_one_ends(node, root):
         wait_for(logs_in, "there is room again")
 
 
+def test_a_transaction_ends_while_all_places_are_taken(node, root):
+    with sql_port(node, pg_query_max_count=1) as port, port.connect() as connection, port.server._watchdog.places:
+        assert "BEGIN" == connection.execute("BEGIN; SET statement_timeout = 50").statusmessage
+        with pytest.raises(QueryCanceled):
+            connection.execute("SELECT 1")
+        assert "ROLLBACK" == connection.execute("ROLLBACK").statusmessage
+
+
 def test_silent_clients_are_disconnected(node, root):
     with sql_port(node, frame_timeout_ms=50) as port, Wire(port.number) as wire:
         assert [] == wire.responses()
