@@ -61,19 +61,25 @@ def _is_shown(node: exp.Cast) -> bool:
 
 
 def _relation(value: exp.Expr, context: Context, *, as_name: bool) -> exp.Expr:
-    if value.is_string and not value.name.isdigit() and not as_name:
-        return exp.Literal.number(_relation_oid(value.name, context))
+    if value.is_string and not value.name.isdigit():
+        schema, name = _find_relation(value.name, context)
+        if as_name and schema == PG_CATALOG:
+            return exp.Literal.string(name)
+        value = exp.Literal.number(oid_of(schema, name))
+        if not as_name:
+            return value
     column = "pg_shortest" if as_name else "pg_oid"
     return filled(f"(SELECT {column} FROM {pg_catalog.RELATION_NAMES} WHERE pg_name = CAST(_0 AS TEXT))", value)
 
 
-def _relation_oid(text: str, context: Context) -> int:
+def _find_relation(text: str, context: Context) -> tuple[str, str]:
+    """The schema and the name of a table, from the way in which SQL writes it."""
     *qualifiers, name = [part.name if part.args.get("quoted") else part.name.lower() for part in _parts_of(text)]
     schema = qualifiers[-1] if qualifiers else None
     if name in pg_catalog.RELATIONS and schema in (None, PG_CATALOG):
-        return oid_of(PG_CATALOG, name)
+        return PG_CATALOG, name
     table = context.engine.find_table(schema, name)
-    return oid_of(table.schema_name, table.name)
+    return table.schema_name, table.name
 
 
 def _parts_of(text: str) -> list[exp.Expr]:

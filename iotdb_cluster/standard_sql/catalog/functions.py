@@ -29,8 +29,8 @@ _TEMPLATES = {
                        ELSE '"' || replace(_0, '"', '""') || '"' END""",
     "parse_ident": """list_transform(regexp_extract_all(_0, '"([^"]|"")*"|[^". ]+'), lambda part:
                       CASE WHEN starts_with(part, '"') THEN replace(part[2:-2], '""', '"') ELSE lower(part) END)""",
-    "array_lower": "CASE WHEN len(_0) > 0 THEN 1 END",
-    "array_upper": "CAST(nullif(len(_0), 0) AS INTEGER)",
+    "array_lower": "CASE WHEN len(_0) > 0 AND _1 = 1 THEN 1 END",
+    "array_upper": "CASE WHEN len(_0) > 0 AND _1 = 1 THEN CAST(len(_0) AS INTEGER) END",
     "to_regclass": f"(SELECT pg_shortest FROM {RELATION_NAMES} WHERE pg_name = _0)",
     "current_version": f"'PostgreSQL 14.0 (iotdb-cluster {VERSION})'",
     "pg_encoding_to_char": "'UTF8'",

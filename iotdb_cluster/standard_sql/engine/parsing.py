@@ -128,6 +128,9 @@ def _prepared(tokens: Sequence[Token]) -> list[Token]:
         if following.token_type is TokenType.L_BRACKET and token.token_type is TokenType.OBJECT_IDENTIFIER:
             # sqlglot cannot parse `oid[]`. An oid is an unsigned integer, which PostgreSQL has under no other name.
             token.token_type, token.text = TokenType.UINT, "UINT"
+        if token.token_type is TokenType.ALIAS and following.token_type is TokenType.SELECT:
+            # In a query, this can only be the name of a column. Metabase has one.
+            following.token_type = TokenType.VAR
     return prepared
 
 

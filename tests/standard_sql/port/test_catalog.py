@@ -20,6 +20,9 @@ EXPRESSIONS = {
     "to_regtype('hstore')": None,
     "'WORKS.press'::regclass::oid = (SELECT oid FROM pg_class WHERE relname = 'press')": True,
     "(SELECT oid::regclass FROM pg_class WHERE relname = 'Probe')": 'lab."Probe"',
+    "'pg_catalog.pg_class'::regclass::text || 'works.press'::regclass::text": "pg_classpress",
+    "array_upper(ARRAY[4, 5], 2)": None,
+    "has_schema_privilege('works', 'usage') AS select": True,
     "to_regclass('works.press')": "press",
     "has_table_privilege('press', 'SELECT') AND NOT has_table_privilege('root', 'press', 'INSERT')": True,
     "(SELECT count(*) FROM pg_index)": 0,
@@ -70,7 +73,7 @@ def test_only_a_query_that_cannot_find_a_row_is_not_run(connection, sql, rows):
         ("quote_ident()", "42883"),
         ("current_setting('nothing')", "42704"),
         ("set_config('timezone', 'Asia/Tokyo', false)", "0A000"),
-        ("1 = 'nothing'::regclass", "42P01"),
+        ("'nothing'::regclass", "42P01"),
     ],
 )
 def test_errors(connection, expression, state):

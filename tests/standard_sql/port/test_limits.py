@@ -35,10 +35,11 @@ def test_a_query_ends_with_its_client(port):
     wait_for(lambda: not port.running_count, "the query ends")
 
 
-def test_a_session_sets_its_own_timeout(connection):
+@pytest.mark.parametrize("sql", [ENDLESS, "SELECT pg_sleep(100000)"])
+def test_a_session_sets_its_own_timeout(connection, sql):
     connection.execute("SET statement_timeout = 50")
     with pytest.raises(QueryCanceled, match="statement timeout"):
-        connection.execute(ENDLESS)
+        connection.execute(sql)
     connection.execute("RESET statement_timeout")
 
 
