@@ -19,13 +19,13 @@ BEGIN = 1_004_133_600_000
 DAYS = 6
 """They reach into the next month."""
 TYPES = {"i": "INT32", "l": "INT64", "f": "FLOAT", "d": "DOUBLE", "b": "BOOLEAN", "t": "TEXT"}
-OF_ANY_TYPE = ("count", "min_time", "max_time", "last_value")
+OF_ANY_TYPE = ("count", "min_time", "max_time")
 OF_ANY_NUMBER = (*OF_ANY_TYPE, "min_value", "max_value", "extreme")
 OF_SMALL_NUMBERS = (*OF_ANY_NUMBER, "sum", "avg", "avg")
 FUNCTIONS = dict.fromkeys("ifd", OF_SMALL_NUMBERS) | dict.fromkeys("bt", OF_ANY_TYPE) | {"l": OF_ANY_NUMBER}
 ODD = (math.nan, math.inf, -math.inf, 1 / 3)
 DEVICES = ("p", "q")
-QUESTIONS = 6
+QUESTIONS = 15
 """After the flush, and after each change."""
 
 
@@ -51,7 +51,7 @@ class Hourly:
                 session.insert_tablet(f"{twin}.{device}", *tablet)
             if twin == flushed:
                 session.execute(f"FLUSH {self.database}")
-        for change in (None, _late_point(draw), _delete(draw)):
+        for change in (None, _late_points(draw), _delete(draw)):
             if change is not None:
                 for twin in twins:
                     session.execute(change.format(twin))
@@ -85,8 +85,10 @@ def _time(draw: random.Random) -> int:
     return BEGIN + draw.randrange(DAYS * 24) * HOUR + draw.choice((0, 0, 0, 0, 0, HOUR // 2, 1))
 
 
-def _late_point(draw: random.Random) -> str:
-    return f"INSERT INTO {{}}.p(time, i, d) VALUES ({_time(draw)}, 1000000, 0.125)"
+def _late_points(draw: random.Random) -> str:
+    """Some of them replace a point, and some lie between two."""
+    rows = ", ".join(f"({time}, 1000000, 0.125)" for time in sorted({_time(draw) for _ in range(8)}))
+    return f"INSERT INTO {{}}.p(time, i, d) VALUES {rows}"
 
 
 def _delete(draw: random.Random) -> str:
@@ -96,8 +98,10 @@ def _delete(draw: random.Random) -> str:
 
 def _query(draw: random.Random) -> str:
     """A statement with `{}` in place of the twin."""
-    names = draw.sample(list(TYPES), draw.choice((1, 3, len(TYPES))))
+    names = draw.sample(list(TYPES), draw.choice((1, 3, len(TYPES), len(TYPES))))
     items = [f"{function}({name})" for name in names for function in sorted({*draw.choices(FUNCTIONS[name], k=2)})]
+    if draw.random() < 0.2:
+        items.append(f"last_value({names[0]})")  # Hours lack it, so this series is decoded beside the others.
     first, last = sorted(draw.choice((whole, _time(draw))) for whole in (BEGIN, BEGIN + DAYS * DAY))
     words = [f"SELECT {', '.join(items)} FROM {{}}.{draw.choice(('*', '*', *DEVICES))}"]
     length = draw.choice(("1d", "1d", "1h", "6h", "8h, 1d", "90m", "1mo", None))

@@ -139,7 +139,7 @@ def accounts_of_format_5(session, turn):
 def files_of_format_5(session, turn):
     """A row a minute for 10 hours: enough for scaled decimals and hourly statistics. Some values cannot be scaled."""
     times = [60_000 * (600 * turn + at) for at in range(600)]
-    decimals = [(2_000 + at * at % 301) / 100 for at in range(600)]
+    decimals = [(2_000 + 3 * at + at % 5) / 100 for at in range(600)]
     decimals[7:10] = float("inf"), -0.0, 1 / 3
     columns = [decimals, decimals, [2**62 + at for at in range(600)]]
     session.insert_tablet("root.hours.d", ["d", "f", "n"], ["DOUBLE", "FLOAT", "INT64"], times, columns)
