@@ -26,7 +26,7 @@ install_programs() { # PROGRAM=DEBIAN_PACKAGE...
 
 install_all() { # MORE_PROGRAMS...; the Python packages are installed meanwhile.
   install_programs thrift=thrift-compiler chromium=chromium influx=influxdb-client promtool=prometheus \
-    javac=default-jdk-headless mvn=maven curl=curl psql=postgresql-client "$@" &
+    javac=default-jdk-headless mvn=maven curl=curl mosquitto_passwd=mosquitto psql=postgresql-client "$@" &
   local programs=$! status=0
   make .venv/.has-interop || status=1
   wait "$programs" && return "$status"

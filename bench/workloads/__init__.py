@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from bench.run import Run
-from bench.workloads import cardinality, files, history, membership, queries, spread, writes
+from bench.workloads import cardinality, files, history, membership, mqtt, queries, spread, writes
 
 
 class Workload(NamedTuple):
@@ -26,6 +26,7 @@ WORKLOADS = {
     "lines": Workload(writes.lines, (1, 3), ("release", "influxdb", "questdb")),
     "repeated": Workload(writes.repeated, beside=("release", "iotdb")),
     "rows": Workload(writes.rows, (1, 3), ("release", "etcd")),
+    "mqtt": Workload(mqtt.mqtt, beside=()),
     "dashboard": Workload(queries.dashboard, beside=("release", "iotdb")),
     "queries": Workload(queries.queries),
     "dense": Workload(history.dense),

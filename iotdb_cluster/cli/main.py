@@ -12,6 +12,7 @@ from iotdb_cluster.cli.backup_commands import backup, publish, restore
 from iotdb_cluster.cli.cluster_commands import remove, replicas, reset_password, status
 from iotdb_cluster.cli.file_commands import export, read
 from iotdb_cluster.cli.import_command import import_
+from iotdb_cluster.cli.mqtt_command import mqtt
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.shell.command import sql
 from iotdb_cluster.client.admin.node_changes import NodeEnded
@@ -39,7 +40,7 @@ command: Callable[..., None]
 app.command(**PASS_ON)(node.demo)
 for command in (node.examples, node.init, node.cert, node.secret, node.start, node.stop, node.local):
     app.command()(command)
-for command in (sql, import_, export, read, backup, restore, publish, status, remove, replicas, reset_password):
+for command in (sql, import_, mqtt, export, read, backup, restore, publish, status, remove, replicas, reset_password):
     app.command(command.__name__.rstrip("_").replace("_", "-"))(with_tls_flags(command))
 for command in (node.add, node.replace, node.rejoin, node.check):
     app.command()(command)

@@ -145,3 +145,13 @@ class DevicePaths:
                     raise
                 errors[kind] = error
         return self._refreshed(session, database, ()) if len(errors) < len(left) else database, errors
+
+
+class GivenPaths(DevicePaths):
+    """For rows that have the paths of their devices in place of heads."""
+
+    def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
+        return list(heads), {}
+
+    def next_device(self, path: str, head: str, device: str) -> str | None:
+        return None

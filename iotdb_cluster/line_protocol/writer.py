@@ -1,7 +1,7 @@
 """Writes line protocol to a cluster, and says which lines and fields can never be written."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -9,7 +9,7 @@ import numpy as np
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
-from iotdb_cluster.errors import RequestError, RowsRefused, StatusCode
+from iotdb_cluster.errors import PathIllegal, RequestError, RowsRefused, StatusCode
 from iotdb_cluster.line_protocol.parser import Batch, parse
 from iotdb_cluster.line_protocol.paths import DevicePaths
 from iotdb_cluster.line_protocol.values import add_reason
@@ -28,10 +28,16 @@ class Outcome:
 
 
 class LineWriter:
-    """Keep one for many writes, because it caches paths. Any thread may use it."""
+    """Keep one for many writes, because it caches paths. Any thread may use it.
 
-    def __init__(self) -> None:
-        self.paths = DevicePaths()
+    `may_pass` chooses the errors that are raised, so that the caller sends the lines again. Others refuse their line.
+    """
+
+    def __init__(
+        self, paths: DevicePaths | None = None, *, may_pass: Callable[[RequestError], bool] = is_transient
+    ) -> None:
+        self.paths = paths or DevicePaths()
+        self._may_pass = may_pass
 
     def write(self, session: Session, database: str, data: bytes, precision: str = "ns", policy: str = "") -> Outcome:
         """Write whole lines. For each series and time, the last value counts.
@@ -47,23 +53,25 @@ class LineWriter:
             outcome.line_count += batch.line_count
             outcome.refused |= batch.refused
             row_count += len(batch.rows)
-            errors = self._write(session, path, batch, outcome)
-            outcome.refused |= {batch.line_numbers[row]: error.message for row, error in errors.items()}
+            errors = self.write_batch(session, path, batch, outcome)
             denied += [error for error in errors.values() if error.code == StatusCode.NO_PERMISSION_ERROR]
         if denied and len(denied) == row_count:
             raise denied[0]
         return outcome
 
-    def _write(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:
-        """Returns the errors of whole rows. Refused fields go to `outcome`."""
+    def write_batch(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:
+        """Write rows to the database at `path`, and add them to `outcome`. Returns the errors of whole rows."""
         heads = batch.rows.devices
         devices, of_heads = self.paths.devices(session, path, heads)
+        for error in of_heads.values():
+            if not isinstance(error, PathIllegal) and self._may_pass(error):
+                raise error
         rows, places = replace(batch.rows, devices=devices), np.arange(len(heads))
         errors = {row: of_heads[head] for row, head in enumerate(heads) if head in of_heads} if of_heads else {}
         if errors:
             places = np.delete(places, list(errors))
             rows = rows.take(places)
-        refused = _refused(session, rows)
+        refused = self._refused(session, rows)
         # The cluster refuses a whole row for one value. So the values are sent again, one in a row. That includes the
         # other rows of these devices, or an earlier line would overwrite a later one.
         doubtful = {rows.devices[row] for row, error in refused.items() if error.code not in _OF_WHOLE_LINES}
@@ -75,13 +83,14 @@ class LineWriter:
         if doubtful:
             values, origins = rows.take((~is_done).nonzero()[0]).single_values()
             self._write_values(session, path, values, places[~is_done][origins].tolist(), batch, outcome)
+        outcome.refused |= {batch.line_numbers[row]: error.message for row, error in errors.items()}
         return errors
 
     def _write_values(
         self, session: Session, path: str, values: MixedRows, origins: Sequence[int], batch: Batch, outcome: Outcome
     ) -> None:
         """Write rows of one value each. `origins` are their rows in the batch."""
-        refused = _refused(session, values)
+        refused = self._refused(session, values)
         outcome.points += len(values) - len(refused)
         moved: dict[int, str] = {}
         for row, error in refused.items():
@@ -96,13 +105,12 @@ class LineWriter:
             values = replace(values.take(np.array(list(moved))), devices=list(moved.values()))
             self._write_values(session, path, values, [origins[row] for row in moved], batch, outcome)
 
-
-def _refused(session: Session, rows: MixedRows) -> dict[int, RequestError]:
-    """Write rows, and return the errors of the refused ones in their order. Raises an error that may pass."""
-    try:
-        session.insert_columns(rows)
-    except RowsRefused as refusal:
-        for error in filter(is_transient, refusal.errors.values()):
-            raise error from refusal
-        return refusal.errors
-    return {}
+    def _refused(self, session: Session, rows: MixedRows) -> dict[int, RequestError]:
+        """Write rows, and return the errors of the refused ones in their order. Raises an error that may pass."""
+        try:
+            session.insert_columns(rows)
+        except RowsRefused as refusal:
+            for error in filter(self._may_pass, refusal.errors.values()):
+                raise error from refusal
+            return refusal.errors
+        return {}

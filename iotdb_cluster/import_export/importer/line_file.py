@@ -12,7 +12,6 @@ from numpy.typing import NDArray
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.client.time_texts import time_text
-from iotdb_cluster.columns.values import NATIVE
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.import_export.importer.layout import Layout
 from iotdb_cluster.import_export.importer.overlaps import Overlaps, Points
@@ -24,7 +23,6 @@ from iotdb_cluster.line_protocol.paths import DevicePaths
 from iotdb_cluster.line_protocol.writer import LineWriter, Outcome
 from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, stored_path
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.time_zones import zone_of
 
 _STATEMENT = re.compile(rb"^(?:# CONTEXT-(DATABASE|RETENTION-POLICY):([^\n]*)|CREATE DATABASE [^=\n]*)\n", re.MULTILINE)
@@ -156,15 +154,8 @@ class LineFile:
             for at, head in zip(rows.times.tolist(), rows.devices, strict=True)
         ]
         for row, place, at in zip(*cells, strict=True):
-            found[row][2 + names.index(name_of(fields[place].name))] = _text_at(rows, at, fields[place].data_type)
+            found[row][2 + names.index(name_of(fields[place].name))] = rows.text_at(at, fields[place].data_type)
         return {"columns": ["Time", "Measurement and tags", *names], "rows": found}
 
     def _time_text(self, time: int) -> str:
         return time_text(time, zone_of(self.layout.time_zone), self._precision)
-
-
-def _text_at(rows: MixedRows, at: int, kind: DataType) -> str:
-    number = rows.numbers[at]
-    if kind is DataType.TEXT:
-        return rows.texts[int(number)].decode()[:200]
-    return str(bool(number) if kind is DataType.BOOLEAN else number.view(NATIVE[kind])).lower()

@@ -1,0 +1,126 @@
+"""The command `iotdb-cluster mqtt`."""
+
+import hashlib
+import os
+import signal
+import threading
+from contextlib import closing
+from pathlib import Path
+from typing import Annotated, Any
+from urllib.parse import urlsplit
+
+import typer
+
+from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, say, zone_named
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.paths import ROOT, check_device, stored_path
+from iotdb_cluster.types.time_zones import zone_of
+
+USER_VARIABLE, PASSWORD_VARIABLE = "IOTDB_BROKER_USER", "IOTDB_BROKER_PASSWORD"
+PORTS = {"mqtt": 1883, "mqtts": 8883}
+WRITE_TIMEOUT_MS = 10_000
+"""One attempt must end well before the broker misses the subscriber."""
+
+
+def _option(metavar: str, text: str, **more: Any) -> Any:
+    return typer.Option(metavar=metavar, help=text, **{"show_default": False, **more})
+
+
+def mqtt(
+    broker: Annotated[str, typer.Argument(metavar="BROKER", help="mqtt://HOST:1883, or mqtts://HOST:8883 for TLS.")],
+    topic: Annotated[list[str], _option("FILTER", "Topics to subscribe to, such as 'hall/#'; repeatable.")],
+    prefix: Annotated[str, _option("PATH", "The path above the devices.")],
+    template: Annotated[str, _option("TEXT", "Chooses the levels of the topic, as in '{2}/{4...}'.")] = "",
+    time_key: Annotated[str | None, _option("KEY", "The key of the time in JSON; '' for the arrival time.")] = None,
+    time_format: Annotated[str, _option("FORMAT", "s, ms, us, ns; dmy, mdy; or as in '%d/%m/%Y %H:%M'.")] = "",
+    time_zone: ZoneOption = None,
+    client_id: Annotated[
+        str, _option("ID", "Names the session at the broker.", show_default="from the topics and the prefix")
+    ] = "",
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Print what each message would become.")] = False,
+    broker_protocol: Annotated[str, _option("5|3.1.1", "The version of MQTT.", show_default=True)] = "5",
+    broker_user: Annotated[str | None, _option("NAME", "User name at the broker.", envvar=USER_VARIABLE)] = None,
+    broker_ca_file: Annotated[Path | None, _option("FILE", "The authority of the broker's certificate.")] = None,
+    broker_cert_file: Annotated[Path | None, _option("FILE", "A client certificate for the broker.")] = None,
+    broker_key_file: Annotated[Path | None, _option("FILE", "Its private key.")] = None,
+    node: NodeOption = None,
+    user: UserOption = "root",
+    password: PasswordOption = "root",
+) -> None:
+    """Subscribe to an MQTT broker, and write its messages.
+
+    It reads JSON, bare values, IoTDB's messages and line protocol, and runs until it is stopped. The password for the
+    broker comes from IOTDB_BROKER_PASSWORD.
+
+    \b
+    iotdb-cluster mqtt mqtt://127.0.0.1:1883 --topic 'hall/#' --prefix root.plant --dry-run
+    """
+    # These take most of a second, which other commands need not wait for.
+    from iotdb_cluster.cli.target import client_nodes
+    from iotdb_cluster.client.session import Session
+    from iotdb_cluster.mqtt.broker import PROTOCOLS, Broker, BrokerSettings
+    from iotdb_cluster.mqtt.decoder import TIME_KEYS, Mapping
+    from iotdb_cluster.mqtt.sinks import ClusterSink, PrintingSink
+    from iotdb_cluster.mqtt.subscriber import Subscriber
+    from iotdb_cluster.mqtt.topics import Template, check_filter, without_share
+    from iotdb_cluster.node.logging import set_up_logging
+    from iotdb_cluster.settings import Settings
+
+    host, port, has_tls = _parse_broker(broker)
+    if not has_tls and (broker_ca_file or broker_cert_file or broker_key_file):
+        raise CommandRefused(f"{broker}: has no TLS, so it takes no certificates; write mqtts:// for TLS")
+    if broker_protocol not in PROTOCOLS:
+        raise CommandRefused(f"--broker-protocol {broker_protocol!r}: choose {' or '.join(PROTOCOLS)}")
+    for each in topic:
+        check_filter(each)
+    if (path := stored_path(prefix)) != ROOT:
+        check_device(path)
+    time_keys = TIME_KEYS if time_key is None else [time_key]
+    mapping = Mapping(path, Template(template), time_keys, time_format, zone_of(zone_named(time_zone)))
+    settings = BrokerSettings(
+        host,
+        port,
+        # A dry run must take no messages away from the session or the group of a real subscriber.
+        topics=[without_share(each) for each in topic] if dry_run else topic,
+        client_id="" if dry_run else client_id or _default_client_id(topic, path),
+        protocol=broker_protocol,
+        user=broker_user,
+        password=os.environ.get(PASSWORD_VARIABLE),
+        has_tls=has_tls,
+        ca_file=broker_ca_file,
+        cert_file=broker_cert_file,
+        key_file=broker_key_file,
+    )
+
+    set_up_logging(Settings(log_file=""))
+    stop = threading.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: stop.set())
+    if dry_run:
+        Subscriber(Broker(settings), mapping, PrintingSink(path, mapping.zone, say), stop.is_set).run()
+        return
+    # The session logs in with its first write, so that the subscriber also starts while the cluster is away.
+    with closing(Session(client_nodes(node), user, password, timeout_ms=WRITE_TIMEOUT_MS)) as session:
+        Subscriber(Broker(settings), mapping, ClusterSink(session, path), stop.is_set).run()
+
+
+def _parse_broker(text: str) -> tuple[str, int, bool]:
+    """Host, port, and whether it has TLS."""
+    if "@" in text:
+        raise CommandRefused(f"the address of the broker has a login: set {USER_VARIABLE} and {PASSWORD_VARIABLE}")
+    refusal = CommandRefused(f"{text!r} is no broker: write mqtt://HOST:1883, or mqtts://HOST:8883 for TLS")
+    try:
+        url = urlsplit(text)
+        port = url.port
+        (url.hostname or "").encode("idna")
+    except ValueError:
+        raise refusal from None
+    if url.scheme not in PORTS or not url.hostname or url.path.strip("/"):
+        raise refusal
+    return url.hostname, port or PORTS[url.scheme], url.scheme == "mqtts"
+
+
+def _default_client_id(topics: list[str], prefix: str) -> str:
+    """The same at each start and on each machine. Every broker must accept 23 letters and digits."""
+    digest = hashlib.sha256("\0".join([prefix, *sorted(topics)]).encode(errors="surrogateescape"))
+    return f"iotdb{digest.hexdigest()[:18]}"

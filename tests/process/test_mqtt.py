@@ -1,0 +1,142 @@
+"""`iotdb-cluster mqtt` as a process."""
+
+import itertools
+import json
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+from typer.testing import CliRunner
+
+from iotdb_cluster.cli.main import app
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import CommandRefused
+from tests.mqtt.mosquitto import Mosquitto
+from tests.nodes.rig import free_ports
+from tests.process.clusters import leader_of_most
+from tests.process.conftest import COMMAND, wait_for
+
+pytestmark = pytest.mark.process
+
+T = 1_700_000_000_000
+DEVICES = 7
+
+
+class Command:
+    def __init__(self, directory, *arguments):
+        self.output = directory / "subscriber.txt"
+        self._arguments = [*COMMAND, "mqtt", *arguments, "--prefix", "root.plant"]
+
+    def start(self):
+        with self.output.open("wb") as output:
+            self.process = subprocess.Popen(self._arguments, stdout=output, stderr=output)
+        self.wait_for("broker_subscribed")
+
+    def wait_for(self, text):
+        wait_for(lambda: text in self.output.read_text() or self.process.poll() is not None, text, 60)
+        assert text in self.output.read_text()
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    @contextmanager
+    def running(self):
+        try:
+            self.start()
+            yield self
+        finally:
+            self.kill()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        (["127.0.0.1:1883"], "write mqtt://HOST:1883"),
+        (["mqtt://127.0.0.1:port"], "write mqtt://HOST:1883"),
+        (["mqtt://me:secret@127.0.0.1"], "has a login: set IOTDB_BROKER_USER"),
+        (["mqtt://127.0.0.1", "--broker-ca-file", "ca.pem"], "write mqtts://"),
+        (["mqtt://127.0.0.1", "--broker-protocol", "4"], "choose 5 or 3.1.1"),
+    ],
+)
+def test_wrong_options_are_refused(arguments, words):
+    error = CliRunner().invoke(app, ["mqtt", *arguments, "--topic", "#", "--prefix", "root.plant"]).exception
+    assert isinstance(error, CommandRefused) and words in str(error)
+
+
+def test_a_dry_run_needs_no_cluster_and_ends_cleanly(tmp_path):
+    with (
+        Mosquitto(tmp_path / "broker", *free_ports(1)) as mosquitto,
+        Command(tmp_path, mosquitto.url, "--topic", "$share/g/hall/#", "--dry-run").running() as command,
+    ):
+        mosquitto.publish(("hall/kiln-1", '{"time": "2024-02-01T10:00:00Z", "t": 812}'))
+        command.wait_for("hall/kiln-1 -> root.plant.hall.`kiln-1`.t  2024-02-01T10:00:00.000Z  DOUBLE  812.0")
+        command.process.terminate()
+        assert 0 == command.process.wait()
+
+
+def publish_until(stop, mosquitto):
+    """Returns the number of messages, all of which the broker has saved."""
+    acknowledged, reconnected = threading.Semaphore(0), threading.Event()
+
+    def publish(number):
+        payload = json.dumps({"ts": T + number, "v": number, "s": f"s{number}"})
+        client.publish(f"hall/d{number % DEVICES}", payload, qos=1)
+        assert acknowledged.acquire(timeout=60)
+
+    with mosquitto.publisher() as client:
+        client.on_publish = lambda *_: acknowledged.release()
+        client.on_connect = lambda *_: reconnected.set()
+        for number in itertools.count():
+            if stop.is_set():
+                return number
+            publish(number)
+            # Mosquitto acknowledges a message just before it saves it, so a kill can take the last one.
+            if reconnected.is_set():
+                reconnected.clear()
+                publish(number - 1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("protocol", ["5", "3.1.1"])
+def test_no_point_is_lost_when_the_subscriber_the_broker_and_a_leader_are_killed(cluster, tmp_path, protocol):
+    addresses = [(node.ip, node.client_port) for node in cluster.nodes]
+    options = ["--node", ",".join(f"{ip}:{port}" for ip, port in addresses), "--broker-protocol", protocol]
+    # By default, Mosquitto itself loses up to 30 minutes of acknowledged messages when it is killed.
+    durable = ["allow_anonymous true", "autosave_interval 1", "autosave_on_changes true"]
+    stop = threading.Event()
+
+    def stored():
+        return sum(sum(row) for row in session.query("SELECT count(v) FROM root.plant.hall.*"))
+
+    def wait_for_progress():
+        before = stored()
+        wait_for(lambda: stored() > before + 100, "more points are written")
+
+    with (
+        Session(addresses, dialect="current") as session,
+        Mosquitto(tmp_path / "broker", *free_ports(1), *durable) as mosquitto,
+        Command(tmp_path, mosquitto.url, "--topic", "hall/#", *options).running() as command,
+        ThreadPoolExecutor(8) as threads,
+    ):
+        session.execute("CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM=3")
+        publishing = threads.submit(publish_until, stop, mosquitto)
+        try:
+            for victim in (command, mosquitto, command, mosquitto):
+                wait_for_progress()
+                victim.kill()
+                victim.start()
+            wait_for_progress()
+            cluster.kill(leader_of_most(cluster))
+            command.kill()
+            command.start()
+            wait_for_progress()
+        finally:
+            stop.set()
+        count = publishing.result()
+        wait_for(lambda: stored() >= count, f"all {count} messages are written", 60)
+        for device in range(DEVICES):
+            expected = [(T + number, float(number), f"s{number}") for number in range(device, count, DEVICES)]
+            assert expected == [tuple(row) for row in session.query(f"SELECT v, s FROM root.plant.hall.d{device}")]
