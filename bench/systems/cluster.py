@@ -50,8 +50,8 @@ class Cluster(System):
         self.local.wait_until_ready()
         addresses = [(node.ip, node.client_port) for node in self.local.nodes]
         self.session, self.session_2020 = (
-            self._running.enter_context(Session(addresses, timeout_ms=TIMEOUT_MS, time_zone="UTC", todays_sql=each))
-            for each in (True, False)
+            self._running.enter_context(Session(addresses, timeout_ms=TIMEOUT_MS, time_zone="UTC", dialect=each))
+            for each in ("current", "2020")
         )
 
     def _start_nodes(self) -> None:

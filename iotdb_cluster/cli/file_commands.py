@@ -74,6 +74,8 @@ def export(
             typed_header=typed_header,
             guard=guard,
         )
+    if session.warning:
+        print(session.warning, file=sys.stderr)
     print(counted(rows, "row"))
 
 

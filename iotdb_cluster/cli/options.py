@@ -24,7 +24,12 @@ NodeOption = Annotated[
 UserOption = Annotated[str, typer.Option(metavar="NAME", envvar="IOTDB_USER", help="User name.")]
 PasswordOption = Annotated[str, typer.Option(envvar="IOTDB_PASSWORD", help="Password.")]
 DialectOption = Annotated[
-    str | None, typer.Option(metavar="current|2020", show_default="2020", help="Dialect of SQL: see docs/sql.md.")
+    str | None,
+    typer.Option(
+        metavar="current|2020",
+        show_default="IOTDB_DIALECT; else current at the prompt, and 2020 elsewhere",
+        help="Dialect of SQL: see docs/sql.md.",
+    ),
 ]
 ZoneOption = Annotated[
     str | None,

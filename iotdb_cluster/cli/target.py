@@ -45,14 +45,21 @@ QUORUM_S = 4.0
 
 
 def logged_in(
-    node: Sequence[str] | None, user: str, password: str, *, needs_quorum: bool = False, **more: Any
+    node: Sequence[str] | None,
+    user: str,
+    password: str,
+    *,
+    needs_quorum: bool = False,
+    dialect: str | None = "2020",
+    **more: Any,
 ) -> Session:
     """Log in, and name the node at a terminal; raises `CommandRefused` soon if no node serves.
 
     Weak reads work without a quorum, so its lack is only a warning, unless the command `needs_quorum`.
+    Commands write their own statements in the `dialect` of 2020. Those that run a user's statements pass the option.
     """
     nodes = client_nodes(node)
-    session = Session(nodes, user, password, **more)
+    session = Session(nodes, user, password, dialect=dialect, **more)
     try:
         session.open(within_ms=LOGIN_MS * len(nodes))
     except TlsFailed as error:

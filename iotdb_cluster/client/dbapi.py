@@ -217,7 +217,7 @@ def connect(
     *,
     timeout_ms: int = 20_000,
     time_zone: str | None = None,
-    dialect: str = "2020",
+    dialect: str | None = None,
     tls: bool | None = None,
     ca_file: File | None = None,
     cert_file: File | None = None,
@@ -225,8 +225,8 @@ def connect(
 ) -> Connection:
     """Log in to one of these nodes (`host:client_port`). If it fails, the next one is used.
 
-    `dialect` is that of the SQL: `"2020"` or `"current"`. `tls`, `ca_file`, `cert_file` and `key_file` are as for
-    `Session`.
+    `dialect` is that of the SQL: `"current"` or `"2020"`. Its default, and `tls`, `ca_file`, `cert_file` and
+    `key_file`, are as for `Session`.
     """
     secure: dict[str, Any] = {"tls": tls, "ca_file": ca_file, "cert_file": cert_file, "key_file": key_file}
     with translated():

@@ -11,7 +11,7 @@ from iotdb_cluster.client.statuses import check
 from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import SQL, SqlDialect
+from iotdb_cluster.types.dialect import NOT_CHOSEN, SQL, SqlDialect
 from iotdb_cluster.types.identity import NodeId, Term
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
@@ -37,7 +37,8 @@ class Account:
     user: str
     password: str
     time_zone: str
-    dialect: SqlDialect = SqlDialect.V2020
+    dialect: SqlDialect | None = SqlDialect.V2020
+    """None if the user has chosen none. Then that of 2020 applies, and the node warns of differences."""
     tls: Tls | None = None
     configuration: Mapping[str, str] = field(default_factory=dict)
     """More entries for `openSession`."""
@@ -198,7 +199,10 @@ class Logins:
                 client_protocol=PROTOCOL_V1,
                 username=account.user,
                 password=account.password,
-                configuration={SQL: account.dialect.on_wire, **account.configuration},
+                configuration={
+                    SQL: account.dialect.on_wire if account.dialect else NOT_CHOSEN,
+                    **account.configuration,
+                },
             )
             answer = _retryable(lambda: client.call("openSession", (request,), timeout_ms))
             check(answer.status)

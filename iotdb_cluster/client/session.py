@@ -1,5 +1,6 @@
 """Reads and writes data through the client port of a cluster."""
 
+import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -16,7 +17,7 @@ from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
 from iotdb_cluster.client.failover import Address, parse_address
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.client.logins import Account, Login, Logins
-from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.result import QueryHandle, Result
 from iotdb_cluster.client.row_calls import Refused, RowCalls, TextRow, check_all_written
 from iotdb_cluster.client.sql_calls import SqlCalls
 from iotdb_cluster.client.statuses import check, check_tablet
@@ -28,7 +29,7 @@ from iotdb_cluster.columns.device_pages import Devices
 from iotdb_cluster.errors import WARNING, RemoteError, ValueRefused
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.devices import RowChoice
-from iotdb_cluster.types.dialect import SqlDialect
+from iotdb_cluster.types.dialect import DIALECT_VARIABLE, SqlDialect
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
@@ -78,8 +79,9 @@ class Session:
       the zone of this machine.
     - `direct`: send the rows and tablets of a device to the leader of its group, if its address is among `nodes`. No
       node has to forward them then. Without it, all calls go to one node.
-    - `dialect` of SQL: `"2020"`, the default, or `"current"`, that of Apache IoTDB 2 (docs/sql.md has the differences).
-      `todays_sql=True` means `dialect="current"`.
+    - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"`. `todays_sql=True` means `dialect="current"`.
+      Without either, the variable `IOTDB_DIALECT` counts. Without that, the dialect of 2020 applies, and `warning` says
+      if a statement would mean something else in the current one. docs/compatibility.md lists the differences.
     - `ca_file` turns TLS on: each node needs a certificate for its address from this authority. `tls=True` alone trusts
       the system's authorities. `cert_file` and `key_file` are a client certificate. Without any of these, the variables
       `IOTDB_CA_FILE`, `IOTDB_CERT_FILE` and `IOTDB_KEY_FILE` count, unless `tls=False`.
@@ -112,7 +114,7 @@ class Session:
         self._logins = Logins(addresses, self._account, timeout_ms, direct=direct and len(addresses) > 1)
         self._rows = RowCalls(self._logins, repeatable=repeatable)
         self.warning: str | None = None
-        """The warning of the node, if any, about the last statement of `execute`."""
+        """The warnings of the node, if any, about the last statement or batch: a line for each."""
         self._sql = SqlCalls(self._logins, timeout_ms)
         self._devices = DeviceCalls(self._logins)
         self._repeatable = repeatable
@@ -406,7 +408,7 @@ class Session:
     def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
         """Run a query. Its rows arrive in pages of `fetch_size`. Raises `StatusError`."""
         repeatable = _MAY_WRITE.search(sql) is None
-        ask = partial(self._sql.start, sql, fetch_size, is_query=True, repeatable=repeatable)
+        ask = partial(self._start, sql, fetch_size, is_query=True, repeatable=repeatable)
         return Result(sql, fetch_size, ask, self._zone, repeatable=repeatable)
 
     def execute(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result | None:
@@ -415,12 +417,10 @@ class Session:
         A statement that may have had an effect is never retried, not even with `repeatable`: `INSERT ... VALUES(now(),
         ...)` would write a second row.
         """
-        words, self.warning = first_words(sql), None
+        words = first_words(sql)
         if words[0] in READING:
             return self.query(sql, fetch_size=fetch_size)
-        started = self._sql.start(sql, fetch_size, is_query=False, repeatable=False)
-        if (message := started.first.answer.status.statusType.message).startswith(WARNING):
-            self.warning = message
+        started = self._start(sql, fetch_size, is_query=False, repeatable=False)
         if started.first.answer.columns is None:
             if words == ("SET", "TIME_ZONE"):
                 self._account.time_zone = self.get_time_zone()
@@ -429,8 +429,9 @@ class Session:
 
     def execute_batch(self, statements: Sequence[str]) -> None:
         """Run all statements in order, even if some fail. Raises `RowsRefused` with those that failed."""
+        self.warning = None
         if statements:
-            self._sql.batch(statements)
+            self.warning = _warning_in(self._sql.batch(statements))
 
     def paths(self, pattern: str = "root") -> list[str]:
         """The paths of all series that a prefix or pattern matches."""
@@ -441,13 +442,21 @@ class Session:
 
     @property
     def dialect(self) -> str:
-        """The dialect of SQL: `2020` or `current`. To set it logs in again, which ends the open queries."""
-        return self._account.dialect.value
+        """The dialect of SQL: `2020` or `current`. To set it logs in again, which ends the open queries.
+
+        To set it to None takes back the choice, as if the session had been made without one.
+        """
+        return (self._account.dialect or SqlDialect.V2020).value
 
     @dialect.setter
-    def dialect(self, name: str) -> None:
+    def dialect(self, name: str | None) -> None:
         self._account.dialect = _dialect_of(name)
         self._logins.close()
+
+    @property
+    def has_chosen_dialect(self) -> bool:
+        """False if the dialect of 2020 applies only because it is the default."""
+        return self._account.dialect is not None
 
     @property
     def todays_sql(self) -> bool:
@@ -489,6 +498,12 @@ class Session:
 
     # -- inside --------------------------------------------------------------------------------------------------------
 
+    def _start(self, sql: str, fetch_size: int, *, is_query: bool, repeatable: bool) -> QueryHandle:
+        self.warning = None
+        started = self._sql.start(sql, fetch_size, is_query=is_query, repeatable=repeatable)
+        self.warning = _warning_in(started.first.answer.status.statusType.message)
+        return started
+
     def _call(
         self,
         method: str,
@@ -517,9 +532,23 @@ def first_words(sql: str) -> tuple[str, str]:
     return found[1].upper(), found[2].upper()
 
 
-def _dialect_of(name: str | None, todays_sql: bool = False) -> SqlDialect:
+def _warning_in(message: str | None) -> str | None:
+    return message if message and message.startswith(WARNING) else None
+
+
+def _dialect_of_environment() -> SqlDialect | None:
+    name = os.environ.get(DIALECT_VARIABLE)
+    if not name:
+        return None
+    if name not in tuple(SqlDialect):
+        raise ValueRefused(f"{DIALECT_VARIABLE} is {name!r}, but there is no such dialect: choose 'current' or '2020'")
+    return SqlDialect(name)
+
+
+def _dialect_of(name: str | None, todays_sql: bool = False) -> SqlDialect | None:
+    """The dialect that the arguments or the environment choose, if any."""
     if name is None:
-        return SqlDialect.CURRENT if todays_sql else SqlDialect.V2020
+        return SqlDialect.CURRENT if todays_sql else _dialect_of_environment()
     if name not in tuple(SqlDialect):
         raise ValueRefused(f"there is no dialect {name!r}: choose 'current' or '2020'")
     if todays_sql and name != SqlDialect.CURRENT:

@@ -25,8 +25,11 @@ class SqlCalls:
         self._only_mirrored: set[Address] = set()
         """Servers that only have the calls of IoTDB 0.10."""
 
-    def batch(self, statements: Sequence[str]) -> None:
-        """Run all statements in order, even if some fail. Raises `RowsRefused` with those that failed."""
+    def batch(self, statements: Sequence[str]) -> str:
+        """Run all statements in order, even if some fail, and return the node's message.
+
+        Raises `RowsRefused` with those that failed.
+        """
 
         def attempt(login: Login, timeout_ms: int) -> Any:
             request = structs.TSExecuteBatchStatementReq(sessionId=login.session_id, statements=statements)
@@ -39,6 +42,7 @@ class SqlCalls:
         error = error_of_status(answer.status)
         if error is not None:
             raise RowsRefused(_batch_errors(answer.result, error), len(statements))
+        return str(answer.status.statusType.message)
 
     def start(self, sql: str, fetch_size: int, *, is_query: bool, repeatable: bool) -> QueryHandle:
         """Send a statement. Unless it is `repeatable`, it is only repeated if it certainly had no effect."""

@@ -16,7 +16,8 @@ BEAT_S = 0.1
 
 def connect(nodes: Sequence[LocalNode]) -> Session:
     """A session that repeats writes with an unknown outcome. That is safe, because each time has one value."""
-    return Session([(node.ip, node.client_port) for node in nodes], timeout_ms=60_000, repeatable=True, time_zone="UTC")
+    addresses = [(node.ip, node.client_port) for node in nodes]
+    return Session(addresses, timeout_ms=60_000, repeatable=True, time_zone="UTC", dialect="2020")
 
 
 def create_databases(nodes: Sequence[LocalNode], sites: Sequence[Site]) -> None:

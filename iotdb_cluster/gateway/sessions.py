@@ -132,9 +132,8 @@ class Sessions:
             if sessions := self._idle.get((account, timeout_ms)):
                 return sessions.pop()
         user, password, time_zone, todays_sql = account
-        new = _PooledSession(
-            self._nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, todays_sql=todays_sql
-        )
+        dialect = "current" if todays_sql else "2020"
+        new = _PooledSession(self._nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, dialect=dialect)
         new.created_at_s = new.logged_in_at_s = now_s
         return new
 

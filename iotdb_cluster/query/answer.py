@@ -29,6 +29,8 @@ class Answer:
     has_time: bool = True
     aligned: bool = True
     on_close: Callable[[], None] | None = None
+    warnings: Sequence[str] = ()
+    """What the user should know about the query. It comes with the first page."""
 
     def close(self) -> None:
         """Free all memory and files, also on other nodes."""

@@ -3,19 +3,21 @@
 import itertools
 import secrets
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.metagroup.accounts import Accounts
 from iotdb_cluster.sql.rules import PLAIN_2020, Rules
+from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.dialect import ClientProtocol
 
 SESSIONS_MAX_COUNT = 100_000
 """Maximum number on a node. It limits the memory that clients can use by many logins without a logout."""
 SESSION_ID_MAX = (1 << 63) - 1
 """The interface has signed numbers of 64 bits for them."""
+CHECKED_SERIES_MAX_COUNT = 10_000
 
 
 class NotLoggedIn(RequestError):
@@ -67,6 +69,8 @@ class Session:
     """The read consistency; None for the setting `read_consistency`."""
     is_abandoned: Callable[[], bool] = lambda: False
     """True if the client has closed the connection with which the session ends."""
+    checked_series: BoundedCache[str, bool] = field(default_factory=lambda: BoundedCache(CHECKED_SERIES_MAX_COUNT))
+    """The series that an INSERT has looked up for a warning about their type."""
 
     @property
     def user(self) -> str:

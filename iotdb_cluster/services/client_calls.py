@@ -8,6 +8,7 @@ from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.statements.updates import UpdateExecutor
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.wording import warning_text
 
 Status = TypeVar("Status")
 
@@ -48,4 +49,4 @@ class ClientCalls(Generic[Status]):
         return self._status_after(change)
 
     def _status_after(self, change: UpdateExecutor) -> Status:
-        return self._saying(message=change.warning) if change.warning else self._done
+        return self._saying(message=warning_text(change.warnings)) if change.warnings else self._done

@@ -4,8 +4,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.sql.names import current_path_text, v2020_path_text
-from iotdb_cluster.types.dialect import ClientProtocol, SqlDialect
-from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.dialect import NOT_CHOSEN, ClientProtocol, SqlDialect
+from iotdb_cluster.types.paths import ROOT, nodes_of
+from iotdb_cluster.types.patterns import Pattern, is_wildcard
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -54,6 +55,15 @@ class Rules:
     """`sum`, `avg` and writes may round an integer beyond 2^53. Otherwise they are refused."""
     is_strict: bool = False
     """Clauses and wildcards that came after 2020 get the refusals of 2020."""
+    warns_of_differences: bool = False
+    """A statement gets a warning if it would mean something else in the current dialect."""
+
+    def pattern_text(self, pattern: str) -> str:
+        """Write a stored pattern as SQL. Unlike `path_text`, it keeps wildcards such as `a*`."""
+        first, *nodes = nodes_of(pattern)
+        # A node alone may need more quotes than one in a path.
+        texts = [node if is_wildcard(node) else self.path_text(f"{ROOT}.{node}").partition(".")[2] for node in nodes]
+        return ".".join([first, *texts])
 
     def matcher(self, pattern: str) -> Callable[[str], bool]:
         """A function that tells whether a pattern matches a path. Raises `PathIllegal`."""
@@ -84,6 +94,9 @@ V2020 = Rules(
 
 PLAIN_2020 = replace(V2020, rounds_integers=True, is_strict=True)
 """For the clients of IoTDB 0.10, which know of no dialects."""
+
+DEFAULT_2020 = replace(V2020, warns_of_differences=True)
+"""For this project's own client, if its user has chosen no dialect."""
 
 CURRENT = Rules(
     matches_below=False,
@@ -122,4 +135,6 @@ def rules_at_login(protocol: ClientProtocol, asked_for: str | None) -> Rules:
         return CURRENT_0_13
     if asked_for is None:
         return PLAIN_2020
+    if asked_for == NOT_CHOSEN:
+        return DEFAULT_2020
     return CURRENT if asked_for == SqlDialect.CURRENT.on_wire else V2020

@@ -5,7 +5,7 @@ may be relative to the FROM paths. The parser does not check the length of paths
 times are numbers since 1970 in the unit of the cluster, and so are durations. Only a time to live is in milliseconds.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import ClassVar
 
@@ -65,12 +65,14 @@ class CreateDatabase(Statement):
 
     database: str
     groups: int | None = None
+    unknown_attributes: tuple[str, ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)
 class AlterDatabase(Statement):
     database: str
     groups: int
+    unknown_attributes: tuple[str, ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +102,8 @@ class SetTtl(Statement):
 
     database: str
     ttl_ms: int
+    has_unit: bool = field(default=True, repr=False, compare=False)
+    """False if the time was written as a bare number."""
 
 
 @dataclass(frozen=True, slots=True)

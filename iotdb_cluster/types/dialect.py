@@ -4,6 +4,9 @@ from enum import Enum, StrEnum
 
 SQL = "sql"
 """The key in the configuration of `openSession` by which our client chooses a dialect. Clients of 2020 send none."""
+NOT_CHOSEN = "default"
+"""The value for `SQL` if the user has chosen no dialect. It means that of 2020, also for nodes that do not know it."""
+DIALECT_VARIABLE = "IOTDB_DIALECT"
 
 
 class SqlDialect(StrEnum):

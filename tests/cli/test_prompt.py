@@ -155,11 +155,23 @@ def test_a_query_is_drawn_and_a_file_is_carried_out(typed: Callable[..., str], t
 
 def test_the_prompt_switches_its_dialect_and_explains_an_empty_answer(typed, capsys) -> None:
     query = "SELECT * FROM root.farm LIMIT 1;" + ENTER
-    shown = typed(query, "\\dialect current", ENTER, query, "\\dialect new", ENTER, CTRL_D)
-    before, after = shown.split("the dialect is current")
-    assert ("the dialect is 2020" in before, ["1000"], []) == (True, values(before), values(after))
+    shown = typed(query, "\\dialect 2020", ENTER, query, "\\dialect new", ENTER, CTRL_D)
+    before, after = shown.split("the dialect is 2020")
+    assert ("the dialect is current" in before, [], ["1000"]) == (True, values(before), values(after))
     assert "there is no dialect 'new'" in after
     assert "root.farm.* matches no series; try root.farm.**" in capsys.readouterr().err
+
+
+def test_a_file_keeps_the_dialect_of_2020_unless_one_was_chosen(typed, tmp_path: Path, monkeypatch, capsys) -> None:
+    query, file = "SELECT * FROM root.farm LIMIT 1;", tmp_path / "old.sql"
+    file.write_text(query)
+    include = f"\\i {file}{ENTER}"
+    assert ["1000"] == values(typed(include, query, ENTER, CTRL_D)), "only the file reads below root.farm"
+    assert 1 == capsys.readouterr().err.count("warning: no dialect was chosen")
+    assert [] == values(typed("\\dialect current", ENTER, include, CTRL_D))
+    monkeypatch.setenv("IOTDB_DIALECT", "2020")
+    assert ["1000", "1000"] == values(typed(include, query, ENTER, CTRL_D))
+    assert "warning" not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -168,7 +180,7 @@ def test_the_prompt_switches_its_dialect_and_explains_an_empty_answer(typed, cap
 def test_the_prompt_deletes_only_after_a_yes(typed, node: RunningNode, answer: str, left: int) -> None:
     with Session([node.client_address]) as session:
         session.insert_row("root.doomed.d", 1, ["s"], [1])
-        typed("DELETE TIMESERIES root.doomed;", ENTER, answer, "exit", ENTER)
+        typed("DELETE TIMESERIES root.doomed.**;", ENTER, answer, "exit", ENTER)
         assert left == len(session.paths("root.doomed"))
 
 

@@ -2,14 +2,18 @@
 
 import pytest
 
-from iotdb_cluster.client.advice import confirmation_for, hints_for
+from iotdb_cluster.client.advice import hints_for
+from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 
 
 @pytest.fixture(scope="module")
 def sessions(node):
     """A session in each dialect. No test here runs a statement that changes something."""
-    with Session([node.client_address]) as old, Session([node.client_address], dialect="current") as current:
+    with (
+        Session([node.client_address], dialect="2020") as old,
+        Session([node.client_address], dialect="current") as current,
+    ):
         old.insert_row("root.works.line", 1, ["oee"], [0.5])
         old.insert_row("root.works.line.press", 1, ["temperature"], [1.5])
         old.insert_row("root.works.line.oven-1", 1, ["temperature"], [1.5])

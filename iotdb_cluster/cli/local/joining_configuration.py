@@ -257,7 +257,7 @@ def _members(existing: Configuration) -> tuple[Node, ...]:
 
 
 def _accepts_default_password(settings: Settings) -> bool:
-    session = Session([(settings.local_ip, settings.local_client_port)], "root", "root")
+    session = Session([(settings.local_ip, settings.local_client_port)], "root", "root", dialect="2020")
     try:
         session.open(within_ms=LOGIN_MS)
     except RequestError as error:

@@ -37,6 +37,7 @@ class _PrivateHistory(FileHistory):
 
 
 def run_prompt(session: Session, statements: Statements, console: Console) -> None:
+    statements.begin_prompt()
     completer = SqlCompleter(session.paths)
     keys = KeyBindings()
 

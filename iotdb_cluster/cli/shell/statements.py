@@ -10,13 +10,15 @@ from rich.console import Console
 
 from iotdb_cluster.cli.shell.script import COMMAND, first_of
 from iotdb_cluster.cli.shell.table import show_table
-from iotdb_cluster.client.advice import confirmation_for, hints_for
+from iotdb_cluster.client.advice import hints_for, notes_for
+from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.result import Result
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.import_export.exporter.formats import PARQUET, WRITERS
 from iotdb_cluster.import_export.guard import guarded_tables
 from iotdb_cluster.sql.rules import RULES
+from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.wording import plural
 
 HELP = """\
@@ -31,7 +33,7 @@ A statement ends with ; or where it is complete; an empty line sends what is the
 
   \\dialect [current|2020]         show or switch the dialect of SQL; these examples work in both
   \\plot [FILE.png] [SELECT ...]   draw a query, or the last one, here or into a file
-  \\i FILE                         run the statements of a file
+  \\i FILE                         run the statements of a file; in the dialect of 2020, unless you chose one
   help, \\h                        this page; docs/sql.md has every statement with an example
   exit, quit, \\q                  leave (so does Ctrl-D); Ctrl-C ends a query that runs
 """
@@ -75,6 +77,23 @@ class Statements:
         self._last_query = ""
         self._depth = 0
         self._paused_s = 0.0
+        self._consistency = ""
+        """The last SET CONSISTENCY LEVEL."""
+        self._has_default_of_prompt = False
+        """True while the dialect is the current one only because the prompt starts in it."""
+
+    def begin_prompt(self) -> None:
+        """People at a terminal get the current dialect, unless they have chosen one."""
+        if not self._session.has_chosen_dialect:
+            self._switch_dialect(SqlDialect.CURRENT)
+            self._has_default_of_prompt = True
+
+    def _switch_dialect(self, name: str | None) -> None:
+        """The session logs in again, which would lose its consistency level."""
+        self._session.dialect = name
+        self._has_default_of_prompt = False
+        if self._consistency:
+            self._session.execute(self._consistency)
 
     def run(self, text: str) -> None:
         position = 0
@@ -99,8 +118,10 @@ class Statements:
             except StatusError as error:
                 error.message = "\n".join([error.message, *hints_for(self._session, sql, found_nothing=True)])
                 raise
-            for hint in hints_for(self._session, sql, found_nothing=rows == 0, columns=columns):
-                print(hint, file=sys.stderr)
+            for note in notes_for(self._session, sql, found_nothing=rows == 0, columns=columns):
+                print(note, file=sys.stderr)
+            if first_words(sql) == ("SET", "CONSISTENCY"):
+                self._consistency = sql
 
     def _execute(self, sql: str) -> tuple[int, int] | tuple[None, None]:
         """Run a statement and show its result. Returns the numbers of rows and columns of a query."""
@@ -108,8 +129,6 @@ class Statements:
         result = self._session.execute(sql)
         if result is None:
             self._tell("done", begun)
-            if self._session.warning:
-                print(self._session.warning, file=sys.stderr)
             return None, None
         self._last_query = sql
         with result, self._cancelled_when_interrupted():
@@ -167,7 +186,7 @@ class Statements:
                 self._console.print(HELP, markup=False)
             case "\\dialect":
                 if rest:
-                    self._session.dialect = rest.lower()
+                    self._switch_dialect(rest.lower())
                 self._console.print(f"the dialect is {self._session.dialect}", highlight=False, style="dim")
             case "\\i":
                 self._include(Path(rest))
@@ -185,11 +204,17 @@ class Statements:
             raise CommandRefused(f"{path}: {error.strerror or error}") from error
         except UnicodeDecodeError as error:
             raise CommandRefused(f"{path}: is not UTF-8 text: {error.reason} at byte {error.start}") from error
+        # A file means the same here as on standard input, so the default of the prompt does not apply to it.
+        leaves_default = self._has_default_of_prompt
         self._depth += 1
         try:
+            if leaves_default:
+                self._switch_dialect(None)
             self.run(text)
         finally:
             self._depth -= 1
+            if leaves_default:
+                self.begin_prompt()
 
     def _plot(self, rest: str) -> None:
         from iotdb_cluster.cli.shell.chart import curves_of, draw_in_terminal, draw_png
@@ -204,6 +229,8 @@ class Statements:
         with result, self._cancelled_when_interrupted():
             curves = curves_of(result)
         self._last_query = sql
+        if self._session.warning:
+            print(self._session.warning, file=sys.stderr)
         if path is None:
             self._console.print(draw_in_terminal(curves, self._console.width, zone=result.zone))
         else:

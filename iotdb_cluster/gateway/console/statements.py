@@ -7,7 +7,8 @@ from typing import Any
 import pyarrow as pa
 from starlette.responses import JSONResponse, Response
 
-from iotdb_cluster.client.advice import confirmation_for, hints_for
+from iotdb_cluster.client.advice import hints_for, notes_for
+from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.session import FETCH_ROWS, Session
 from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import RequestError
@@ -47,8 +48,7 @@ def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> d
             raise
         raise RequestError("\n".join([error.message, *hints]), code=error.code) from error
     is_empty = not any(found["columns"]) if found else question is not None
-    hints = [session.warning] if session.warning else []
-    hints += hints_for(session, sql, found_nothing=is_empty, columns=len(found.get("names", ())))
+    hints = notes_for(session, sql, found_nothing=is_empty, columns=len(found.get("names", ())))
     return {**found, "hints": hints}
 
 

@@ -13,6 +13,7 @@ const FIRST_ROWS = 1000;
 const ROWS_MAX = 100000;
 const HISTORY_MAX = 30;
 const DIALECTS = { current: "Current dialect", 2020: "Dialect of 2020" };
+const WARNING = "warning: ";
 const HAS_PASSWORD = /\b(create|alter)\b[^]*\buser\b/i;
 const EXAMPLES = ["SHOW DATABASES", "SHOW TIMESERIES root.** LIMIT 100", "SELECT LAST ** FROM root"].map((sql) => ({ sql, dialect: "current" }));
 
@@ -92,7 +93,7 @@ export function sqlPage(place, signal) {
     const took = `${Math.ceil(ms).toLocaleString("en")} ms`;
     const rows = result.columns && counted(rowCount(result), "row");
     say(!rows ? `Done in ${took}` : result.is_cut ? `The first ${rows}, in ${took}. The result has more.` : `${rows} in ${took}`);
-    message.append(...result.hints.map((hint) => h("p", { class: "note" }, hint)));
+    message.append(...result.hints.map((hint) => h("p", { class: "note", role: hint.startsWith(WARNING) ? "alert" : "note" }, hint)));
     if (rows && rowCount(result)) showResult(statement, result, limit);
     if (!onlyReads(statement.sql)) tree.reload();
     const all = [statement, ...history().filter(({ sql }) => sql !== statement.sql)];

@@ -1,7 +1,9 @@
 """Executes the SQL statements of sessions: queries, and changes of data and accounts."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from iotdb_cluster.errors import RequestError, SqlTreeRefused, StatusCode
 from iotdb_cluster.query.answer import Answer
@@ -18,6 +20,7 @@ from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Per
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
 from iotdb_cluster.requests.statements.continuous_queries import show_continuous_queries
+from iotdb_cluster.requests.statements.dialect_warnings import DialectComparison, dialect_warnings
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.select_into import SelectInto
 from iotdb_cluster.requests.statements.updates import UpdateExecutor
@@ -25,13 +28,19 @@ from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.time_zones import zone_of
 
 
 class QueryInBatch(RequestError):
     code = StatusCode.QUERY_NOT_ALLOWED
+
+
+class BatchResult(NamedTuple):
+    """The outcome of each statement of a batch, and the warnings about all of them."""
+
+    outcomes: list[Outcome]
+    warnings: list[str]
 
 
 class Statements:
@@ -93,7 +102,11 @@ class Statements:
             # Other nodes may get a call to close readers late. So those of a failed attempt end with the query.
             for pages in query.answer.pages if query.answer else ():
                 pages.close()
-            answer = query.answer = await self._answer(statement, context, session)
+            differences = await DialectComparison(self._node, session).of_statement(statement, text)
+            answer = await self._answer(statement, context, session, differences)
+            if differences:
+                answer = replace(answer, warnings=dialect_warnings(differences))
+            query.answer = answer
             return query.id, answer, await query.page(fetch_size or 0, self._node.page_max_bytes)
 
         try:
@@ -124,10 +137,13 @@ class Statements:
             self.queries.end(query, "it came to its end")
         return answer, pages
 
-    async def _answer(self, statement: sql.Statement, context: QueryContext, session: Session) -> Answer:
-        permissions = Permissions(self._node, session)
+    async def _answer(
+        self, statement: sql.Statement, context: QueryContext, session: Session, differences: list[str]
+    ) -> Answer:
+        """A SELECT adds to the `differences` between the dialects, once it knows its series."""
         if isinstance(statement, Query | ExplainQuery):
-            return await self._select(statement, context, permissions, session.rules)
+            return await self._select(statement, context, session, differences)
+        permissions = Permissions(self._node, session)
         if isinstance(statement, AccountQuery):
             permissions.check_list(statement)
             state = await CatalogReader(self._node, context).sync_meta()
@@ -148,8 +164,9 @@ class Statements:
         return await show_server(statement.what, self._node, session.rules.columns_of, session.user)
 
     async def _select(
-        self, statement: Query | ExplainQuery, context: QueryContext, permissions: Permissions, rules: Rules
+        self, statement: Query | ExplainQuery, context: QueryContext, session: Session, differences: list[str]
     ) -> Answer:
+        permissions, rules = Permissions(self._node, session), session.rules
         planner = QueryPlanner(self._node, context, rules)
         query = statement.query if isinstance(statement, ExplainQuery) else statement
         hides = rules.hides_unreadable and not permissions.is_unlimited
@@ -159,6 +176,8 @@ class Statements:
             bound = await planner.bound(query, found)
         else:
             bound = await planner.bound(query, found, partial(permissions.require, READ_TIMESERIES))
+        series = (known for scope in bound.scopes for known in scope.series)
+        differences += DialectComparison(self._node, session).of_series(query, series)
         if isinstance(statement, ExplainQuery):
             return await planner.explain(bound)
         if query.into:
@@ -169,32 +188,41 @@ class Statements:
         """The executor for one statement that is not a query."""
         return UpdateExecutor(self._node, self._writes, self.new_context(session), session, self._running)
 
-    async def batch(self, texts: Sequence[str], session: Session) -> list[Outcome]:
-        """Run statements in order, with an outcome for each. Successive INSERTs are written together."""
-        outcomes: list[Outcome] = [None] * len(texts)
-        inserts: list[tuple[int, sql.InsertRows]] = []
+    async def change_for(self, statement: sql.Statement, text: str, session: Session) -> UpdateExecutor:
+        """As `change`, for a statement that a user wrote. The executor has the warning about its dialect, if any."""
+        differences = await DialectComparison(self._node, session).of_statement(statement, text)
+        change = self.change(session)
+        change.warnings += dialect_warnings(differences)
+        return change
+
+    async def batch(self, texts: Sequence[str], session: Session) -> BatchResult:
+        """Run statements in order. Successive INSERTs are written together."""
+        result = BatchResult([None] * len(texts), [])
+        inserts: dict[int, sql.InsertRows] = {}
         for number, text in enumerate(texts):
             try:
                 statement = self.parsed(text, session)
                 if isinstance(statement, sql.InsertRows):
                     Permissions(self._node, session).check(statement)
-                    inserts.append((number, statement))
+                    inserts[number] = statement
                     continue
                 if statement.is_query:
                     raise QueryInBatch("a query cannot stand in a batch")
-                await self._insert(inserts, outcomes, session)
-                await self.change(session).carry_out(statement)
+                await self._insert(inserts, result, session)
+                change = await self.change_for(statement, text, session)
+                await change.carry_out(statement)
+                result.warnings.extend(f"statement {number}: {warning}" for warning in change.warnings)
             except RequestError as error:
-                outcomes[number] = error
-        await self._insert(inserts, outcomes, session)
-        return outcomes
+                result.outcomes[number] = error
+        await self._insert(inserts, result, session)
+        return result
 
-    async def _insert(
-        self, inserts: list[tuple[int, sql.InsertRows]], outcomes: list[Outcome], session: Session
-    ) -> None:
-        """Carry out the collected statements, and record the outcome of each."""
-        if inserts:
-            found = await self.change(session).insert([statement for _, statement in inserts])
-            for (number, _), outcome in zip(inserts, found, strict=True):
-                outcomes[number] = outcome
-            inserts.clear()
+    async def _insert(self, inserts: dict[int, sql.InsertRows], result: BatchResult, session: Session) -> None:
+        """Carry out the collected statements, which are keyed by position, and record the outcome of each."""
+        if not inserts:
+            return
+        statements = list(inserts.values())
+        result.warnings.extend(dialect_warnings(await DialectComparison(self._node, session).of_inserts(statements)))
+        for number, outcome in zip(inserts, await self.change(session).insert(statements), strict=True):
+            result.outcomes[number] = outcome
+        inserts.clear()

@@ -1,6 +1,6 @@
 """Executes statements that change something."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import TypeVar
@@ -9,7 +9,6 @@ import structlog
 
 from iotdb_cluster.columns.values import is_large_integer
 from iotdb_cluster.errors import (
-    WARNING,
     AliasExists,
     MetadataRefused,
     PathIllegal,
@@ -38,11 +37,14 @@ from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
 from iotdb_cluster.requests.statements.continuous_queries import change_continuous_queries
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
+from iotdb_cluster.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.requests.statements.tags import altered
+from iotdb_cluster.requests.statements.ttl_warnings import coverage_warning, unit_warning
 from iotdb_cluster.requests.writes import Writes, row_plan
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQuery
+from iotdb_cluster.timeseries.schema.listing import Kind, Listing
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
 from iotdb_cluster.types.formats import Feature, supports
@@ -99,7 +101,9 @@ class UpdateExecutor:
         """For the audit log: the paths that the patterns of the running statement have matched."""
         self.has_begun = False
         """False while the statement is checked. Clients of 2020 get no id with such a refusal."""
-        self.warning = ""
+        self._created: set[str] = set()
+        """The databases of CREATE DATABASE. That they have no device yet needs no warning."""
+        self.warnings: list[str] = []
         """What the user should know about a statement that has succeeded."""
 
     async def carry_out(self, statement: sql.Statement) -> None:
@@ -137,10 +141,13 @@ class UpdateExecutor:
                 await self._delete_points(statement)
             case sql.CreateDatabase(path, groups):
                 await self._create_database(path, groups)
+                self._warn_of_attributes(statement.unknown_attributes)
             case sql.AlterDatabase(path, groups):
                 await self._spread(path, groups)
+                self._warn_of_attributes(statement.unknown_attributes)
             case sql.SetTtl(path, ttl_ms):
                 await self._set_ttl(path, ttl_ms)
+                await self._warn_of_ttl(statement)
             case sql.UnsetTtl(path):
                 await self._set_ttl(path, None)
             case sql.DropDatabases(patterns):
@@ -228,14 +235,32 @@ class UpdateExecutor:
 
     async def _delete_points(self, statement: sql.DeleteData) -> None:
         if statement.first > statement.last:
+            self._warn("no time fulfils the condition, so nothing was deleted")
             return
-        targets = [target for each in statement.patterns for target in await self._targets(each)]
+        by_pattern = {pattern: await self._targets(pattern) for pattern in statement.patterns}
+        targets = [target for each in by_pattern.values() for target in each]
         if targets:
             first, last = statement.first, statement.last
             self._affected += targets
             await self._writes.delete_points(targets, last, self._deadline, first=first, series=self._series)
         elif self._rules.needs_match:
             raise PathNotFound(f"{statement.patterns[0]} matches no time series")
+        self._warn_of_unmatched(await self._unmatched(by_pattern), "series")
+
+    async def _unmatched(self, targets: Mapping[str, Sequence[str]]) -> list[str]:
+        """The patterns of a successful DELETE that match no series."""
+        unmatched = [pattern for pattern, own in targets.items() if not own]
+        if self._rules.matches_below and len(targets) > 1:
+            # Such patterns go to the data groups as they are, and those only refuse a DELETE without any match.
+            probe = SchemaProbe(self._node, self._session)
+            for pattern, own in targets.items():
+                if pattern in own and await probe.first(Listing(pattern, True, Kind.SERIES, limit=1)) == "":
+                    unmatched.append(pattern)
+        return unmatched
+
+    def _warn_of_unmatched(self, patterns: Sequence[str], kind: str) -> None:
+        for pattern in patterns:
+            self._warn(f"{self._rules.pattern_text(pattern)} matches no {kind}, so nothing was deleted there")
 
     async def _delete_series(self, patterns: Sequence[str]) -> None:
         """Delete series with their points. If the rules need a match for each pattern, one without deletes nothing."""
@@ -252,6 +277,7 @@ class UpdateExecutor:
             )
         self._affected += distinct
         await self._writes.delete_series(distinct, self._deadline, self._series)
+        self._warn_of_unmatched([pattern for pattern in targets if not targets[pattern]], "series")
 
     async def _targets(self, pattern: str) -> Sequence[str]:
         """A pattern as patterns for `Writes`, which match all series below them, and have no `**`."""
@@ -279,6 +305,7 @@ class UpdateExecutor:
             found = [path for path in known if any(each.matches(path) for each in wanted)]
             if not found:
                 raise PathNotFound(f"Path [{', '.join(patterns)}] does not exist")
+            self._warn_of_unmatched([each.path for each in wanted if not any(map(each.matches, found))], "database")
         else:
             found = list(dict.fromkeys(patterns))
             for path in found:
@@ -301,6 +328,7 @@ class UpdateExecutor:
                 self._warn(f"{path} is not spread, because the upgrade is not finished: run ALTER DATABASE afterwards")
                 groups = None
         await self._writes.databases.create(path, self._deadline, groups)
+        self._created.add(path)
 
     async def _spread(self, path: str, groups: int) -> None:
         state = await self._finder.sync_meta()
@@ -314,8 +342,23 @@ class UpdateExecutor:
             )
 
     def _warn(self, text: str) -> None:
-        self.warning = WARNING + text
+        self.warnings.append(text)
         log.warning(text, user=self._session.user)
+
+    def _warn_of_attributes(self, unknown: Sequence[str]) -> None:
+        for name in unknown:
+            self._warn(
+                f"{name[:60]} is no attribute of a database, and was ignored. "
+                "Only TTL and DATA_REGION_GROUP_NUM have an effect"
+            )
+
+    async def _warn_of_ttl(self, statement: sql.SetTtl) -> None:
+        if warning := unit_warning(statement, self._rules):
+            self._warn(warning)
+        if statement.database not in self._created:
+            state, probe = self._node.cluster.ready_state(), SchemaProbe(self._node, self._session)
+            if warning := await coverage_warning(statement, state, probe, self._rules):
+                self._warn(warning)
 
     async def _check_new_database(self, path: str) -> None:
         if len(path) > _LONGEST_DATABASE:
@@ -342,7 +385,14 @@ class UpdateExecutor:
                 raise MetadataRefused(f"{path} is not a database")
         check_rule(path)
         if ttl_ms is not None and not path.endswith(BELOW) and state.database_of(path) not in (None, path):
-            devices = {paths.split_series(each.path)[0] for each in (await self._finder.find([path]))[path]}
+            series = {each.path for each in (await self._finder.find([path]))[path]}
+            devices = {paths.split_series(each)[0] for each in series}
+            parent = paths.split_series(path)[0]
+            if parent in devices and path not in devices:
+                raise MetadataRefused(
+                    f"{path} is not a device, but a series. A TTL governs all series of a device: "
+                    f"set it to {self._rules.path_text(parent)}"
+                )
             if devices and path not in devices:
                 raise MetadataRefused(f"{path} is not a device. A TTL needs one, or a pattern such as {path}{BELOW}")
         await self._writes.databases.set_ttl(path, ttl_ms, self._deadline)

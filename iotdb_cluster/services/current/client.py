@@ -190,7 +190,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
 
     async def execute_batch(self, request: structs.TSExecuteBatchStatementReq, session: Session) -> structs.TSStatus:
         """Run all statements in order, even if some fail."""
-        outcomes = await self._statements.batch(request.statements, session)
+        outcomes = (await self._statements.batch(request.statements, session)).outcomes
         if any(outcomes):
             raise PartsRefused(outcomes, self.statuses.of_parts(outcomes))
         return self.statuses.of_parts(outcomes)

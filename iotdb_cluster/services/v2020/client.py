@@ -37,6 +37,7 @@ from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
 from iotdb_cluster.types.time_zones import normalised
+from iotdb_cluster.types.wording import warning_text
 from iotdb_cluster.version import INTERFACE_VERSION
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import EncodedResult
@@ -254,7 +255,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         statement = self._statements.parsed(request.statement, session)
         if statement.is_query:
             return first_reply(*await self._query(statement, request, session))
-        return await self._change(statement, session)
+        return await self._change(statement, request.statement, session)
 
     async def execute_query_statement(
         self, request: structs.TSExecuteStatementReq, session: Session
@@ -279,17 +280,17 @@ class ClientService(ClientCalls[structs.TSStatus]):
             raise WrongStatementKind("a query: executeQueryStatement takes this statement")
         if statement.is_admin:
             raise RequestError("admin commands go by executeStatement only", code=StatusCode.SQL_PARSE_ERROR)
-        return await self._change(statement, session)
+        return await self._change(statement, request.statement, session)
 
     async def execute_batch_statement(
         self, request: structs.TSExecuteBatchStatementReq, session: Session
     ) -> structs.TSExecuteBatchStatementResp:
         """Run all statements in order, even after an error. The message has the errors."""
-        outcomes = await self._statements.batch(request.statements, session)
+        outcomes, warnings = await self._statements.batch(request.statements, session)
         failed = [(number, outcome) for number, outcome in enumerate(outcomes) if outcome is not None]
         result = [BATCH_DONE if outcome is None else BATCH_FAILED for outcome in outcomes]
         if not failed:
-            done = status(message="Execute batch statements successfully")
+            done = status(message=warning_text(warnings) or "Execute batch statements successfully")
             return structs.TSExecuteBatchStatementResp(status=done, result=result)
         lines = [f"{int(outcome.code)}: statement {number}: {outcome.message}" for number, outcome in failed]
         refused = status(StatusCode.EXECUTE_STATEMENT_ERROR, "\n".join(lines))
@@ -308,9 +309,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
             statement, request.statement, session, request.statementId, request.fetchSize
         )
 
-    async def _change(self, statement: sql.Statement, session: Session) -> structs.TSExecuteStatementResp:
+    async def _change(self, statement: sql.Statement, text: str, session: Session) -> structs.TSExecuteStatementResp:
         """Run a statement that is not a query. Its id is set even if it fails (interface page)."""
-        change = self._statements.change(session)
+        change = await self._statements.change_for(statement, text, session)
         query_id = None if statement.is_admin else change.id
         try:
             await change.carry_out(statement)

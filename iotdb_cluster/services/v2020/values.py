@@ -11,6 +11,7 @@ from iotdb_cluster.services.convert import ordinal, status
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.wording import warning_text
 from iotdb_cluster.wire import structs
 
 
@@ -28,7 +29,7 @@ def tablet_plan(tablet: Tablet) -> TabletPlan:
 def first_reply(query_id: int, answer: Answer, pages: Sequence[Rows]) -> structs.TSExecuteStatementResp:
     aligned, apart = _data_sets(answer, pages)
     return structs.TSExecuteStatementResp(
-        status=status(),
+        status=status(message=warning_text(answer.warnings)) if answer.warnings else status(),
         queryId=query_id,
         columns=[column.label for column in answer.columns],
         operationType=answer.operation,

@@ -35,6 +35,11 @@ _ABANDONED = frozenset({"BITMAP", "DIFF", "FREQ", "GORILLA_V1", "REGULAR"})
 """Encodings that Apache IoTDB still knows. It allows them for no type, or hardly any."""
 _DEFAULT_ENCODING = {"BOOLEAN": "RLE", "FLOAT": "GORILLA", "DOUBLE": "GORILLA"}
 _GROUPS = "DATA_REGION_GROUP_NUM"
+_DATABASE_ATTRIBUTES = frozenset({
+    "TTL", _GROUPS, "SCHEMA_REGION_GROUP_NUM", "SCHEMA_REPLICATION_FACTOR", "DATA_REPLICATION_FACTOR",
+    "TIME_PARTITION_INTERVAL", "TIME_PARTITION_ORIGIN",
+})  # fmt: skip
+"""Those that Apache IoTDB knows."""
 _LABELS = {"TAGS": TAG, "ATTRIBUTES": ATTRIBUTE}
 _SHOWN_AS = {"DICTIONARY": "PLAIN_DICTIONARY", "CAMEL": "GORILLA"}
 _ENCODINGS_2020 = ("PLAIN", "PLAIN_DICTIONARY", "RLE", "DIFF", "TS_2DIFF", "GORILLA", "REGULAR")
@@ -44,7 +49,7 @@ def create_database(reader: Reader) -> sql.Statement:
     """CREATE DATABASE, or SET STORAGE GROUP TO."""
     path = reader.pattern()
     options = _database_options(reader) if reader.accept_new("WITH") else {}
-    return _with_ttl(sql.CreateDatabase(path, options.get(_GROUPS) or None), options)
+    return _with_ttl(sql.CreateDatabase(path, options.get(_GROUPS) or None, _unknown(options)), options)
 
 
 def alter_database(reader: Reader) -> sql.Statement:
@@ -53,7 +58,7 @@ def alter_database(reader: Reader) -> sql.Statement:
     token, options = reader.next, _database_options(reader)
     if not options.get(_GROUPS):
         reader.invalid(token, f"ALTER DATABASE needs {_GROUPS}=1 or more; SET TTL changes the time to live")
-    return _with_ttl(sql.AlterDatabase(path, options[_GROUPS]), options)
+    return _with_ttl(sql.AlterDatabase(path, options[_GROUPS], _unknown(options)), options)
 
 
 def _database_options(reader: Reader) -> dict[str, int]:
@@ -67,8 +72,14 @@ def _database_options(reader: Reader) -> dict[str, int]:
     return options
 
 
+def _unknown(options: dict[str, int]) -> tuple[str, ...]:
+    return tuple(key for key in options if key not in _DATABASE_ATTRIBUTES)
+
+
 def _with_ttl(first: sql.CreateDatabase | sql.AlterDatabase, options: dict[str, int]) -> sql.Statement:
-    return StatementSequence((first, sql.SetTtl(first.database, options["TTL"]))) if "TTL" in options else first
+    if "TTL" not in options:
+        return first
+    return StatementSequence((first, sql.SetTtl(first.database, options["TTL"], has_unit=False)))
 
 
 def create_series(reader: Reader) -> sql.Statement:
@@ -219,8 +230,9 @@ def set_ttl(reader: Reader) -> sql.Statement:
     path = reader.pattern()
     if reader.accept_new("INF"):
         return sql.SetTtl(path, FOR_EVER)
-    is_duration = reader.next.kind == "duration"
-    return sql.SetTtl(path, reader.duration(Precision.MS) if is_duration else reader.integer("the time to live"))
+    if reader.next.kind == "duration":
+        return sql.SetTtl(path, reader.duration(Precision.MS))
+    return sql.SetTtl(path, reader.integer("the time to live"), has_unit=False)
 
 
 def unset_ttl(reader: Reader) -> sql.Statement:

@@ -1,0 +1,128 @@
+"""Counts what a statement would delete, so that the prompt and the console can ask first."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from time import time_ns
+from typing import NamedTuple
+
+from iotdb_cluster.client.schema_lookup import SchemaLookup, parsed
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.paths import WILDCARD, split_series
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.plans import FOR_EVER
+from iotdb_cluster.types.ttl_rules import rule_for
+from iotdb_cluster.types.wording import counted, duration_in_words, plural
+
+MOST_COUNTED_SERIES = 100_000
+"""To count the points of more series would keep the user waiting for too long."""
+
+
+@dataclass(frozen=True, slots=True)
+class Confirmation:
+    """What a statement would delete. Without any series, there is no need to ask."""
+
+    series: int
+    message: str
+
+
+class _Removal(NamedTuple):
+    """The points from `first` to `last` of those series that the patterns match and that are `chosen`."""
+
+    patterns: Sequence[str]
+    first: int = LEAST_TIME
+    last: int = GREATEST_TIME
+    chosen: Callable[[str], bool] | None = None
+
+
+class _Count(NamedTuple):
+    series: int
+    points: str
+    """Such as `5 of 20 points`."""
+    remark: str = ""
+    """A sentence about the points that are not counted."""
+
+
+def confirmation_for(session: Session, text: str) -> Confirmation | None:
+    """What to tell the user before a statement runs. None if it deletes nothing, or does not parse.
+
+    Raises `RequestError` if the series cannot be counted.
+    """
+    schema = SchemaLookup(session)
+    match parsed(text, schema.rules, session):
+        case sql.DeleteData(patterns, first, last):
+            count = _count(schema, _Removal(patterns, first, last))
+            return _confirmation(count, f"This deletes {count.points} of {count.series:,} series.")
+        case sql.DeleteTimeseries(patterns):
+            count = _count(schema, _Removal(patterns))
+            return _confirmation(count, f"This deletes {count.series:,} series with {count.points}.")
+        case sql.DropDatabases(patterns):
+            databases = schema.databases(patterns)
+            count = _count(schema, _Removal([schema.below(each) for each in databases]))
+            what = f"{counted(len(databases), 'database')} with {count.series:,} series and {count.points}"
+            return _confirmation(count, f"This deletes {what}.")
+        case sql.SetTtl(path, ttl_ms) | sql.StatementSequence((_, sql.SetTtl(path, ttl_ms))) if ttl_ms != FOR_EVER:
+            return _of_ttl(session, schema, path, ttl_ms)
+        case sql.UnsetTtl(path):
+            return _of_ttl(session, schema, path, None)
+    return None
+
+
+def _confirmation(count: _Count, message: str) -> Confirmation:
+    return Confirmation(count.series, f"{message} {count.remark}".rstrip())
+
+
+def _of_ttl(session: Session, schema: SchemaLookup, path: str, ttl_ms: int | None) -> Confirmation | None:
+    """Without `ttl_ms`, the rule is removed. That deletes points if a shorter rule above it takes over."""
+    above, rules = path.removesuffix(BELOW), schema.ttl_rules()
+    is_database = bool(schema.databases([above])) and WILDCARD not in above
+    own = {above, above + BELOW} if is_database else {path}
+    if ttl_ms is None:
+        others = {rule: time for rule, time in rules.items() if rule not in own}
+        ttl_ms = others.get(rule_for(path, others), FOR_EVER)
+        if ttl_ms >= min((rules[rule] for rule in own if rule in rules), default=0):
+            return None
+    known = {*rules, *own}
+    is_device = path == above and not is_database
+    removal = _Removal(
+        [f"{path}.{WILDCARD}" if is_device else schema.below(above)],
+        last=session.precision.from_ns(max(LEAST_TIME, time_ns() - ttl_ms * 1_000_000)) - 1,
+        chosen=lambda series: rule_for(split_series(series)[0], known) in own,
+    )
+    count = _count(schema, removal)
+    return _confirmation(
+        count,
+        f"This deletes {count.points} of {count.series:,} series now, and from then on every point that is older "
+        f"than {duration_in_words(ttl_ms)}.",
+    )
+
+
+def _count(schema: SchemaLookup, removal: _Removal) -> _Count:
+    """If the points cannot be counted, the remark says why. That must not keep the user from deleting them."""
+    series = schema.count(removal.patterns)
+    is_all = (removal.first, removal.last) == (LEAST_TIME, GREATEST_TIME)
+    uncounted = "all points" if is_all else "some or all points"
+    if series > MOST_COUNTED_SERIES:
+        return _Count(series, uncounted, "There are too many series to count their points.")
+    try:
+        totals = schema.points(removal.patterns)
+        removed = totals if is_all else schema.points(removal.patterns, removal.first, removal.last)
+    except RequestError as error:
+        return _Count(series, uncounted, f"The points could not be counted: {error.message}.")
+    chosen = list(filter(removal.chosen, totals))
+    total = _sum(totals, chosen)
+    points = f"{total:,} {plural(total, 'point')}"
+    points = f"all {points}" if is_all and total > 1 else points
+    if not is_all:
+        points = f"{_sum(removed, chosen):,} of {points}"
+    unreadable = series - len(totals)
+    if unreadable <= 0:
+        return _Count(len(chosen), points)
+    remark = f"You may not read {unreadable:,} of these series, so their points are not counted."
+    return _Count(len(chosen) + unreadable, f"at least {points.removeprefix('all ')}", remark)
+
+
+def _sum(counts: Mapping[str, int], series: Sequence[str]) -> int:
+    return sum(counts.get(path, 0) for path in series)

@@ -1,0 +1,185 @@
+"""Slips of the hand: a program gets a warning and no refusal, and a person is first told what will be deleted."""
+
+import time
+
+import pytest
+
+from iotdb_cluster.client.advice import notes_for
+from iotdb_cluster.client.confirmations import confirmation_for
+from iotdb_cluster.client.dbapi import connect
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError, ValueRefused
+
+DAY_MS = 86_400_000
+
+
+@pytest.fixture
+def db(node, request):
+    """A database. `line` has the series `oee`, and `line.press` and `line.oven` have `t`. Each has two points."""
+    path = f"root.slips{abs(hash(request.node.name))}"
+    times = (1, int(time.time() * 1000) - DAY_MS)
+    with Session([node.client_address]) as session:
+        series = (("line", "oee"), ("line.press", "t"), ("line.oven", "t"))
+        session.insert_rows([(f"{path}.{device}", at, [name], [1.5]) for device, name in series for at in times])
+    return path
+
+
+@pytest.fixture(params=["current", "2020"])
+def chosen(node, request):
+    with Session([node.client_address], dialect=request.param, time_zone="Asia/Tokyo") as session:
+        yield session
+
+
+@pytest.fixture
+def default(node):
+    with Session([node.client_address], time_zone="Europe/Berlin") as session:
+        yield session
+
+
+def warning_of(session, db, statement):
+    result = session.execute(statement.replace("DB", db))
+    if result is not None:
+        result.close()
+    return (session.warning or "").replace(db, "DB")
+
+
+def question_of(session, db, statement):
+    found = confirmation_for(session, statement.replace("DB", db))
+    return found and found.message
+
+
+def test_a_short_ttl_without_a_unit_says_how_long_it_is(chosen, db):
+    for ttl in ("3600000", "30s", "INF"):
+        assert "" == warning_of(chosen, db, f"SET TTL TO DB {ttl}")
+    assert "so 30 is 30 milliseconds. All older points of DB " in warning_of(chosen, db, "SET TTL TO DB 30")
+    assert "86400 is 1 minute 26 seconds 400 milliseconds" in warning_of(chosen, db, "SET TTL TO DB 86400")
+    assert ["warning: a TTL without"] == [
+        line[:22] for line in warning_of(chosen, db, "CREATE DATABASE DB_new WITH TTL=7").splitlines()
+    ]
+
+
+def test_a_ttl_rule_says_which_devices_it_misses(chosen, db):
+    assert warning_of(chosen, db, "SET TTL TO DB.line.press.** INF").endswith("run SET TTL TO DB.line.press INF")
+    assert warning_of(chosen, db, "SET TTL TO DB.line.** 36500d").endswith("run SET TTL TO DB.line 36500d")
+    assert warning_of(chosen, db, "SET TTL TO DB.line.oven.t.** 1h").endswith("run SET TTL TO DB.line.oven 1h")
+    for rule in ("DB.line.pres", "DB.lines.**", "DB_none.**"):
+        assert f"the TTL of {rule} governs no device" in warning_of(chosen, db, f"SET TTL TO {rule} 1d")
+    for rule in ("DB.line", "DB.line.press", "DB.line.**", "DB.line.oven"):
+        assert "" == warning_of(chosen, db, f"SET TTL TO {rule} INF")
+    assert "governs no device" in warning_of(chosen, db, "SET TTL TO DB 1d"), "each device has its own rule"
+    with pytest.raises(RequestError, match=rf"is not a device, but a series.*set it to {db}.line.press$"):
+        chosen.execute(f"SET TTL TO {db}.line.press.t INF")
+
+
+def test_a_delete_names_the_paths_without_a_match(chosen, db):
+    expected = "warning: DB.line.pres.t matches no series, so nothing was deleted there"
+    assert expected == warning_of(chosen, db, "DELETE FROM DB.line.oven.t, DB.line.pres.t")
+    assert "" == warning_of(chosen, db, "DELETE FROM DB.line.oven.t, DB.line.oee")
+    assert "no time fulfils" in warning_of(chosen, db, "DELETE FROM DB.** WHERE time > 5 AND time < 2")
+    if chosen.dialect == "current":
+        assert expected == warning_of(chosen, db, "DELETE FROM DB.line.pres.t")
+        assert 1 == len(notes_for(chosen, f"DELETE FROM {db}.line.pres.t", found_nothing=True)[1:]), "the proposal"
+        assert "DB.line.press matches no series" in warning_of(chosen, db, "DELETE FROM DB.line.press")
+        assert expected == warning_of(chosen, db, "DELETE TIMESERIES DB.line.oven.t, DB.line.pres.t")
+        assert "DB_none matches no database" in warning_of(chosen, db, "DROP DATABASE DB, DB_none")
+
+
+def test_an_unknown_attribute_of_a_database_is_named(chosen, db):
+    assert "" == warning_of(chosen, db, "CREATE DATABASE DB_a WITH TTL=3600000, TIME_PARTITION_INTERVAL=5")
+    assert "warning: TLL is no attribute" in warning_of(chosen, db, "CREATE DATABASE DB_b WITH TLL=3600000")
+    assert "TLL is no attribute" in warning_of(chosen, db, "ALTER DATABASE DB WITH DATA_REGION_GROUP_NUM=1, TLL=5")
+
+
+def test_a_batch_has_the_warnings_of_its_statements(default, db):
+    default.execute_batch([f"INSERT INTO {db}.new(time, v) VALUES (1, 22)", f"SET TTL TO {db} 30"])
+    first, second = default.warning.splitlines()
+    assert ("INT64" in first, second.startswith("warning: statement 1: a TTL")) == (True, True)
+    default.execute_batch([f"UNSET TTL TO {db}"])
+    assert default.warning is None
+
+
+DIFFERENT = {
+    "SELECT * FROM DB.line": "all levels below it, such as DB.line.",
+    "SELECT LAST * FROM DB": "all levels below it",
+    "SELECT count(press) FROM DB.**": "such as DB.line.press.t",
+    "SHOW TIMESERIES DB": "DB also matches all levels below",
+    "COUNT DEVICES DB.line": "DB.line also matches all levels below",
+    "SELECT got FROM DB.c WHERE want != got": "got is a string",
+    "SELECT got FROM DB.c WHERE \"want\" = 'A'": '"want" is a series',
+    "SELECT t FROM DB.line.oven WHERE t = NaN": "NaN equals itself",
+    "SELECT count(oee) FROM DB.line GROUP BY ([2026-01-01, 2027-01-01), 1mo)": "1mo is 30 days",
+    "SELECT oee FROM DB.line WHERE time > 2024-03-31 12:00 - 1d": "1d is 24 hours",
+    "INSERT INTO DB.line(time, oee, parts) VALUES (1, 1, 22)": "The new series DB.line.parts is INT64",
+    "DELETE FROM DB.line.* WHERE time < 0": "DB.line.* also matches all levels below it",
+    "DELETE TIMESERIES DB.line.oven": "such as DB.line.oven.t",
+}
+SAME = (
+    "SELECT ** FROM DB",
+    "SELECT t, press.t FROM DB.**",
+    "SELECT * FROM DB.line.press WHERE t > 1 ALIGN BY DEVICE",
+    "SELECT got FROM DB.c WHERE want != 'got' AND want = (got) AND got = \"want\"",
+    "SELECT got FROM DB.c WHERE want = '1mo'",
+    "SELECT oee FROM DB.line WHERE time > 2024-03-20 - 1d",
+    "SHOW TIMESERIES DB.**.t",
+    "INSERT INTO DB.line(time, oee, speed) VALUES (1, 1, 2.5)",
+    "DELETE FROM DB.line.press.*, DB.line.oee WHERE time < 0",
+    "SET TTL TO DB 100y",
+)
+
+
+def test_only_a_session_without_a_chosen_dialect_hears_of_differences(node, default, db):
+    default.insert_row(f"{db}.c", 1, ["want", "got"], ["A", "B"])
+    assert dict.fromkeys(SAME, "") == {statement: warning_of(default, db, statement) for statement in SAME}
+    with Session([node.client_address], dialect="2020", time_zone="Europe/Berlin") as chosen:
+        for statement, difference in DIFFERENT.items():
+            if statement.startswith(("SELECT", "SHOW", "COUNT")):
+                assert "" == warning_of(chosen, db, statement)
+            warning = warning_of(default, db, statement)
+            assert difference in warning, statement
+            assert "--dialect current" in warning
+
+
+def test_the_environment_chooses_the_dialect_unless_an_argument_does(node, monkeypatch):
+    nodes = [node.client_address]
+    monkeypatch.setenv("IOTDB_DIALECT", "current")
+    assert ("current", "2020") == (Session(nodes).dialect, Session(nodes, dialect="2020").dialect)
+    with connect(nodes) as connection:
+        assert "current" == connection.session.dialect
+    monkeypatch.setenv("IOTDB_DIALECT", "new")
+    with pytest.raises(ValueRefused, match="IOTDB_DIALECT is 'new'"):
+        Session(nodes)
+
+
+def test_the_question_counts_the_points_that_a_delete_removes(chosen, db):
+    questions = {
+        "DELETE FROM DB.**.t, DB.line.oven.*, DB.none": "This deletes all 4 points of 2 series.",
+        "DELETE FROM DB.** WHERE time < 1970-01-01 09:01": "This deletes 3 of 6 points of 3 series.",
+        "DELETE FROM DB.** WHERE time < 1970-01-01 08:59": "This deletes 0 of 6 points of 3 series.",
+        "DELETE TIMESERIES DB.line.oee": "This deletes 1 series with all 2 points.",
+        "DROP DATABASE DB": "This deletes 1 database with 3 series and all 6 points.",
+    }
+    assert questions == {statement: question_of(chosen, db, statement) for statement in questions}
+
+
+def test_the_question_counts_the_points_of_the_devices_that_a_ttl_governs(chosen, db):
+    assert question_of(chosen, db, "SET TTL TO DB 30").endswith("older than 30 milliseconds.")
+    assert "6 of 6 points of 3 series" in question_of(
+        chosen, db, "ALTER DATABASE DB WITH TTL=30, DATA_REGION_GROUP_NUM=1"
+    )
+    assert "1 of 2 points of 1 series" in question_of(chosen, db, "SET TTL TO DB.line 2d")
+    assert "2 of 4 points of 2 series" in question_of(chosen, db, "SET TTL TO DB.line.** 2d")
+    chosen.execute(f"SET TTL TO {db}.line.press INF")
+    assert "2 of 4 points of 2 series" in question_of(chosen, db, "SET TTL TO DB 2d")
+    assert question_of(chosen, db, "UNSET TTL TO DB.line.press") is None
+    chosen.execute(f"SET TTL TO {db} 2d")
+    assert "1 of 2 points of 1 series" in question_of(chosen, db, "UNSET TTL TO DB.line.press")
+    assert question_of(chosen, db, "UNSET TTL TO DB") is None
+
+
+def test_a_user_who_may_not_read_is_still_asked(node, chosen, db):
+    user = db.removeprefix("root.")
+    chosen.execute(f"CREATE USER {user} 'secret123'")
+    chosen.execute(f"GRANT USER {user} PRIVILEGES 'DELETE_TIMESERIES' ON {db}")
+    with Session([node.client_address], user, "secret123", dialect=chosen.dialect) as writer:
+        found = confirmation_for(writer, f"DELETE FROM {db}.**")
+    assert (3, True) == (found.series, "not counted" in found.message or "could not be counted" in found.message)
