@@ -52,13 +52,21 @@ def table_answer(
     data_types = tuple([data_type for _, data_type in columns])
     made = Rows(
         np.zeros(len(known), TIME) if times is None else np.array(times, TIME),
-        tuple([_column([row[at] for row in known], data_type) for at, data_type in enumerate(data_types)]),
+        tuple([column_of_cells([row[at] for row in known], data_type) for at, data_type in enumerate(data_types)]),
     )
+    return rows_answer(columns, made, operation, has_time=times is not None)
+
+
+def rows_answer(
+    columns: Sequence[tuple[str, DataType]], rows: Rows, operation: str = "SHOW", *, has_time: bool = False
+) -> Answer:
+    """As `table_answer`, for rows that are in columns already."""
     output = tuple([OutputColumn(label, data_type) for label, data_type in columns])
-    return Answer(output, operation, (Pages(in_memory(made, data_types)),), has_time=times is not None)
+    stream = in_memory(rows, tuple([data_type for _, data_type in columns]))
+    return Answer(output, operation, (Pages(stream),), has_time=has_time)
 
 
-def _column(cells: Sequence[Cell], data_type: DataType) -> Column:
+def column_of_cells(cells: Sequence[Cell], data_type: DataType) -> Column:
     valid = np.array([cell is not None for cell in cells], np.bool_)
     is_text = data_type is DataType.TEXT
     known = [str(cell).encode("utf-8", "surrogateescape") if is_text else cell for cell in cells if cell is not None]

@@ -32,7 +32,7 @@ TEXT = DataType.TEXT
 COLUMNS = (OutputColumn("Timeseries", TEXT), OutputColumn("Value", TEXT), OutputColumn("DataType", TEXT))
 """The column names of Apache IoTDB. The time of a row is the time of the point."""
 
-MANY_SERIES = 32
+MANY_SERIES = 64
 """Fewer series are faster one by one, because each step on a column has a fixed cost."""
 
 _BLOB = LogicalType.BLOB.name.encode()

@@ -24,7 +24,8 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import split_series
 
 MANY_DEVICES = 8
-"""For fewer devices, a scan saves nothing."""
+MANY_ROWS = 100
+"""For fewer devices, or if LIMIT needs fewer rows, a scan saves nothing."""
 BATCH_CELLS = 1 << 17
 """A device with more cells is read series by series. That is as fast, and keeps each series one snapshot."""
 _MOST_DEVICES = 2_048
@@ -43,9 +44,13 @@ class PlainDevices:
     last: int
 
 
-def plain_devices(finder: RouteFinder, scopes: Sequence[Scope], times: Predicate | None) -> PlainDevices | None:
-    """None unless scans can read these scopes of ALIGN BY DEVICE."""
-    if len(scopes) < MANY_DEVICES or not supports(finder.node.cluster.state.format, Feature.DEVICE_SCANS):
+def plain_devices(
+    finder: RouteFinder, scopes: Sequence[Scope], times: Predicate | None, needed_rows: int | None
+) -> PlainDevices | None:
+    """None unless scans can read these scopes of ALIGN BY DEVICE, and are faster."""
+    if len(scopes) < MANY_DEVICES or (needed_rows is not None and needed_rows < MANY_ROWS):
+        return None
+    if not supports(finder.node.cluster.state.format, Feature.DEVICE_SCANS):
         return None
     condition = PointFilters(times).of(0)
     if condition is not None and not is_time_range(condition):

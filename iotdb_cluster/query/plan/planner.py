@@ -227,11 +227,11 @@ class _Plan:
                 yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
             return
         may_scan = query.by_device and not (order.within_scope or query.fill or query.fill_at)
-        plain = plain_devices(self._finder, scopes, self._bound.times) if may_scan else None
+        needed_rows = None if order.across_scopes else self._needed_rows
+        plain = plain_devices(self._finder, scopes, self._bound.times, needed_rows) if may_scan else None
         if plain is None:
             yield from map(alone, scopes)
         else:
-            needed_rows = None if order.across_scopes else self._needed_rows
             yield from DeviceBatches(self._finder, plain, types, needed_rows).streams(alone)
 
     def _raw_rows(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:

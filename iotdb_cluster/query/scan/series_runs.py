@@ -1,7 +1,6 @@
 """The matches of patterns as runs: consecutive series of one device. Very many series then need few objects."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
 from itertools import groupby
 from typing import NamedTuple
 
@@ -10,7 +9,7 @@ from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.scan.slot_checks import owner_of
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
+from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.timeseries.schema.tree import measurement_of, schema_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import META_GROUP, GroupId
@@ -67,11 +66,13 @@ class RunFinder:
             return False
         if self._rules.matches_below and await self._catalog.spread_series(self._patterns):
             return False  # Such a path means only itself, but a listing would also find what lies below it.
-        counts = [
-            await self._catalog.listings.listed(replace(self._listing(pattern), summed_level=0), total)
-            for pattern in self._patterns
-        ]
-        return sum(counts) > FEW_SERIES
+        count = 0
+        for pattern in self._patterns:
+            listing = Listing(pattern, self._rules.matches_below, Kind.SERIES, summed_level=0, limit=FEW_SERIES + 1)
+            count += await self._catalog.listings.listed(listing, _count_beyond_few)
+            if count > FEW_SERIES:
+                return True
+        return False
 
     def remember(self, matches: int) -> bool:
         """Record how many single series were found. Returns True if they are few."""
@@ -79,11 +80,20 @@ class RunFinder:
 
     async def runs(self, pattern: str, may_read: Callable[[str], bool] | None) -> Iterator[SeriesRun]:
         """The readable matches of a pattern. The schema is searched while they are taken."""
-        rows = await self._catalog.listings.listed(replace(self._listing(pattern), in_runs=True), iter)
+        rules = self._rules
+        listing = Listing(pattern, rules.matches_below, Kind.SERIES, rules.in_creation_order, in_runs=True)
+        rows = await self._catalog.listings.listed(listing, iter)
         return _readable_runs(rows, self._node.cluster.ready_state(), may_read)
 
-    def _listing(self, pattern: str) -> Listing:
-        return Listing(pattern, self._rules.matches_below, Kind.SERIES, self._rules.in_creation_order)
+
+def _count_beyond_few(rows: Iterable[Listed]) -> int:
+    """The number of matches, or some number above `FEW_SERIES`. A full count would walk all devices once more."""
+    count = 0
+    for row in rows:
+        count += row.matches
+        if count > FEW_SERIES:
+            break
+    return count
 
 
 def _readable_runs(

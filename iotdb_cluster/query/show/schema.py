@@ -1,6 +1,5 @@
 """SHOW and COUNT of databases, devices and series."""
 
-import json
 import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
@@ -10,13 +9,14 @@ from itertools import islice
 from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.query.answer import Answer
+from iotdb_cluster.query.answer import Answer, rows_answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.show import columns
 from iotdb_cluster.query.show.columns import Columns, Row, answer_of
+from iotdb_cluster.query.show.series_rows import SeriesRows
 from iotdb_cluster.query.show.server import show_regions
 from iotdb_cluster.sql.expressions import Call, Expression, Path
 from iotdb_cluster.sql.rules import CURRENT, Rules
@@ -26,11 +26,10 @@ from iotdb_cluster.sql.tree import Item, Query
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.hash_order import in_hash_order
-from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, split_series
+from iotdb_cluster.types.paths import ROOT, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
 from iotdb_cluster.types.plans import FOR_EVER
-from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, TimeseriesSchema
+from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.ttl_rules import rule_for
 
 T = TypeVar("T")
@@ -81,7 +80,7 @@ class SchemaListing:
             case ShowTarget.REGIONS:
                 return await show_regions(self._node, {path: self._text(path) for path in await self._databases()})
             case ShowTarget.TIMESERIES:
-                return self._answer(columns.TIMESERIES, map(self._series_row, await self._series(self._cut)))
+                return await self._show_series()
             case ShowTarget.DEVICES:
                 first, *others = columns.DEVICES[self._protocol]
                 database = columns.DATABASES[self._protocol][:1] if statement.with_database else []
@@ -167,6 +166,27 @@ class SchemaListing:
 
     # ---- series and devices
 
+    async def _show_series(self) -> Answer:
+        statement, headings = self._statement, columns.TIMESERIES[self._protocol]
+        is_whole = not (statement.filter or statement.latest_first or statement.offset) and statement.limit is None
+        if not is_whole:
+            found = await self._series(self._cut)
+            describe = SeriesRows(self._node.cluster.ready_state(), self._rules)
+            return answer_of(headings, [describe.row(each.schema) for each in found if each.schema is not None])
+        listing = replace(self._listing(Kind.SERIES, None), in_runs=True)
+        runs = await self._catalog.listings.listed(listing, self._seen_runs)
+        rows = SeriesRows(self._node.cluster.ready_state(), self._rules).of_runs(headings, runs)
+        return rows_answer([(heading.label, heading.data_type) for heading in headings], rows)
+
+    def _seen_runs(self, runs: Iterable[Listed]) -> list[Listed]:
+        if self._sees is None:
+            return list(runs)
+        found = []
+        for row in runs:
+            seen = tuple([each for each in row.run if self._sees(series_path(row.path, each.name))])
+            found.append(row if len(seen) == row.matches else row._replace(matches=len(seen), run=seen))
+        return found
+
     async def _series(self, take: Callable[[Iterable[Listed]], T]) -> T:
         wanted, pattern = self._statement.filter, self._pattern
         active = await self._last_times(pattern, wanted.condition) if isinstance(wanted, TimeFilter) else None
@@ -187,7 +207,7 @@ class SchemaListing:
 
     def _fits(self, schema: TimeseriesSchema, wanted: SchemaFilter) -> bool:
         if wanted.subject.startswith(TAG):
-            value = dict(self._with_tags(schema).props).get(wanted.subject)
+            value = dict(self._node.cluster.state.tag_keys.with_tags(schema).props).get(wanted.subject)
         elif wanted.subject == "datatype":
             return wanted.text.upper() == (
                 schema.type_name if self._protocol is ClientProtocol.V1 else schema.data_type.name
@@ -197,21 +217,6 @@ class SchemaListing:
         else:
             raise RequestError(f"WHERE {wanted.subject} is not supported", code=StatusCode.SQL_PARSE_ERROR)
         return value is not None and (wanted.text in value if wanted.contains else wanted.text == value)
-
-    def _with_tags(self, schema: TimeseriesSchema) -> TimeseriesSchema:
-        return self._node.cluster.state.tag_keys.with_tags(schema)
-
-    def _series_row(self, series: Listed) -> Row:
-        assert series.schema is not None, "rows are only summed for COUNT"
-        schema = self._with_tags(series.schema)
-        alias = dict(schema.props).get(ALIAS)
-        return {
-            "path": self._text(series.path), "alias": alias and self._text(node_of(alias)),
-            "database": self._text(self._database_of(series.path)), "type": schema.type_name,
-            "stored_type": schema.data_type.name, "encoding": schema.encoding.name,
-            "compression": schema.compression.name, "tags": _labels(schema, TAG),
-            "attributes": _labels(schema, ATTRIBUTE), "view_type": "BASE",
-        }  # fmt: skip
 
     async def _devices(self, take: Callable[[Iterable[Listed]], T]) -> T:
         wanted, active = self._statement.filter, None
@@ -302,12 +307,3 @@ def _totals(level: int, rows: Iterable[Listed]) -> Counter[str]:
         if len(nodes := nodes_of(row.path)) > level:
             totals[".".join(nodes[: level + 1])] += row.matches
     return totals
-
-
-def _labels(schema: TimeseriesSchema, kind: str) -> str | None:
-    """The tags or attributes of a series as JSON. None if it has none."""
-    found = {key.removeprefix(kind): value for key, value in schema.props if key.startswith(kind)}
-    if not found:
-        return None
-    ordered = {key: found[key] for key in in_hash_order(found, size=1)}
-    return json.dumps(ordered, ensure_ascii=False, separators=(",", ":"))

@@ -1,8 +1,9 @@
 """Finds the last points of many series, a chunk and a column at a time."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import numpy as np
 
@@ -64,6 +65,13 @@ class LastPoints:
             self.values[data_type][positions] = values
 
 
+class _Wanted(NamedTuple):
+    """The series of one column in a chunk: their positions in the table, and those of their parts in the chunk."""
+
+    series: Positions
+    places: Positions
+
+
 @dataclass(frozen=True, slots=True)
 class LastPointSearch:
     """Searches between two times, both included. `check` is called between chunks, and may stop the search."""
@@ -114,32 +122,36 @@ class LastPointSearch:
         may_be_later = ~points.is_found[wanted] | (points.times[wanted] < parts[part_of, LAST])
         wanted, part_of = wanted[may_be_later], part_of[may_be_later]
         is_whole = parts[:, WHOLE] == 1
-        to_decode: dict[ColumnKey, Positions] = {}
+        file = source if isinstance(source, FileSource) else None
+        has_statistics = is_whole & (file is not None and file.has_statistics(parts[:, END] - parts[:, BEGIN]))
+        all_rows_count = self.row_rule is not None and self.row_rule.are_all
+        to_decode: dict[ColumnKey, _Wanted] = {}
         for number, own in _equal_numbers(points.series.key_of[wanted]):
-            key, own_parts = points.series.keys[number], parts[part_of[own]]
-            are_whole = is_whole[part_of[own]].all()
-            if key == ROW and are_whole and self.row_rule is not None and self.row_rule.are_all:
-                self._keep_later(wanted[own], own_parts[:, LAST], np.ones(len(own), np.bool_), key[1])
-            elif key == ROW or not isinstance(source, FileSource):
-                to_decode[key] = own
-            elif source.is_empty(own_parts, key):
-                continue
-            elif are_whole and key[1] is not DataType.TEXT and _are_described(source, own_parts):
-                self._keep_runs(wanted[own], source.statistics(own_parts, key, _LAST_VALUE), key[1])
-            else:
-                to_decode[key] = own
-        if not to_decode:
-            return
-        times = source.times(chunk.number)
+            key, series, places = points.series.keys[number], wanted[own], part_of[own]
+            if key == ROW and all_rows_count and is_whole[places].all():
+                self._keep_later(series, parts[places, LAST], np.ones(len(series), np.bool_), key[1])
+            elif key == ROW or file is None:
+                to_decode[key] = _Wanted(series, places)
+            elif key[1] is not DataType.TEXT and has_statistics[places].all():
+                self._keep_runs(series, file.statistics(parts[places], key, _LAST_VALUE), key[1])
+            elif not file.is_empty(parts[places], key):
+                to_decode[key] = _Wanted(series, places)
+        if to_decode:
+            self._decode(reader, chunk, to_decode)
+
+    def _decode(self, reader: DatabaseReader, chunk: Chunk, wanted: Mapping[ColumnKey, _Wanted]) -> None:
+        times, parts = chunk.source.times(chunk.number), chunk.parts
         begins, ends = parts[:, BEGIN], parts[:, END]
-        if not is_whole.all():
+        if not parts[:, WHOLE].all():
             begins, ends = chunk.rows_between(parts[:, FIRST], parts[:, LAST])
-        for key, column in self._columns(reader, chunk, list(to_decode)):
-            own = to_decode[key]
-            own = own[ends[part_of[own]] > begins[part_of[own]]]
-            if column is not None and len(own):
-                runs = Runs(begins[part_of[own]], ends[part_of[own]])
-                self._keep_runs(wanted[own], runs.statistics(times, column, _LAST_VALUE), key[1])
+        has_rows = ends > begins
+        for key, column in self._columns(reader, chunk, list(wanted)):
+            series, places = wanted[key]
+            kept = has_rows[places]
+            series, places = series[kept], places[kept]
+            if column is not None and len(series):
+                found = Runs(begins[places], ends[places]).statistics(times, column, _LAST_VALUE)
+                self._keep_runs(series, found, key[1])
 
     def _columns(
         self, reader: DatabaseReader, chunk: Chunk, keys: list[ColumnKey]
@@ -162,11 +174,6 @@ class LastPointSearch:
         points.is_found[later] = True
         points.times[later] = times[is_later]
         points.values[data_type][later] = values[is_later]
-
-
-def _are_described(source: FileSource, parts: Positions) -> bool:
-    """True if the file has statistics of all these parts."""
-    return bool(np.all(source.has_statistics(parts[:, END] - parts[:, BEGIN])))
 
 
 def _equal_numbers(numbers: Positions) -> Iterator[tuple[int, Positions]]:

@@ -195,6 +195,7 @@ def test_align_by_device_has_the_same_rows_with_scans(trio, fleet, monkeypatch):
     ]
     scans, scan_devices = [], by_device.scan_devices
     monkeypatch.setattr(by_device, "scan_devices", lambda *given: scans.append(1) or scan_devices(*given))
+    monkeypatch.setattr(by_device, "MANY_ROWS", 1)
     in_one_batch = answers(trio, statements)
     assert len(scans) >= 2 * len(statements)
     monkeypatch.setattr(by_device, "BATCH_CELLS", 60)
@@ -242,3 +243,17 @@ def test_select_last_prints_each_type_alike_by_column(sessions, new_name, monkey
     monkeypatch.setattr(planner, "MANY_SERIES", 1)
     assert len(values) == len(expected)
     assert expected == rows(session, f"SELECT LAST * FROM {db}.d")
+
+
+def test_show_timeseries_has_the_same_rows_by_column(trio, sessions, fleet, new_name):
+    session, db = sessions[0], new_name()
+    for device in ("press.a", "press.b", "press.`c.d`", "probe"):
+        session.execute(f"INSERT INTO {db}.{device}(time, t, `u.v`) VALUES (1, 1.5, true)")
+    session.execute(f"ALTER TIMESERIES {db}.press.b.t UPSERT ALIAS=heat TAGS(unit=K) ATTRIBUTES(maker=x)")
+    session.tag_keys(f"{db}.press", ["line"])
+    for dialect in ("current", "2020"):
+        with Session([trio[1].client_address], dialect=dialect) as each:
+            for pattern in (f"{db}.**", f"{db}.press.*.heat", "root.fleet.**"):
+                one_by_one = rows(each, f"SHOW TIMESERIES {pattern} LIMIT 1000")
+                assert one_by_one
+                assert one_by_one == rows(each, f"SHOW TIMESERIES {pattern}")
