@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from bench.run import Run
-from bench.workloads import cardinality, files, history, membership, mqtt, queries, spread, writes
+from bench.workloads import cardinality, files, fleets, history, membership, mqtt, queries, spread, writes
 
 
 class Workload(NamedTuple):
@@ -35,6 +35,8 @@ WORKLOADS = {
     "history": Workload(history.history, beside=("release", "duckdb")),
     "sparse": Workload(cardinality.sparse),
     "series": Workload(cardinality.series),
+    "fleet": Workload(fleets.fleet),
+    "polled": Workload(fleets.polled, (3,)),
     "databases": Workload(cardinality.databases),
     "failover": Workload(membership.failover, (3,), ()),
     "moves": Workload(membership.moves, (3,), ()),

@@ -53,7 +53,7 @@ def series(run: Run) -> None:
     for cluster in run.clusters:
         for count in (run.scaled(1_000, least=10), run.scaled(100_000, least=20)):
             devices = [f"root.many.d{number:06}" for number in range(count)]
-            size, values = f"{count * FIELDS:,} series", _write_row(cluster, devices, BEGIN_MS)
+            size, values = f"{count * FIELDS:,} series", write_row(cluster, devices, BEGIN_MS)
             cluster.flush()
             cluster.restart()
             cluster.session.execute("SHOW DATABASES")  # The first statement of a process imports modules.
@@ -72,7 +72,7 @@ def series(run: Run) -> None:
             run.add(f"CREATE TIMESERIES beside {width:,} series, CPU ms", cluster, _create_ms(cluster, width))
 
 
-def _write_row(cluster: Cluster, devices: Sequence[str], time_ms: int) -> np.ndarray:
+def write_row(cluster: Cluster, devices: Sequence[str], time_ms: int) -> np.ndarray:
     """Write one row for each device. Returns the values by field and device."""
     values = np.random.default_rng(time_ms).normal(20, 5, (FIELDS, len(devices))).round(2)
     table = {
@@ -108,10 +108,10 @@ def databases(run: Run) -> None:
         for name, count in (("1 database", 1), ("100 databases", 100)):
             cluster.restart(empty=True)
             devices = [f"root.db{number % count:02}.d{number:03}" for number in range(ROWS)]
-            sums = _write_row(cluster, devices, BEGIN_MS)
+            sums = write_row(cluster, devices, BEGIN_MS)
             before = cluster.cpu_s()
             for number in range(1, requests + 1):
-                sums += _write_row(cluster, devices, BEGIN_MS + number * STEP_MS)
+                sums += write_row(cluster, devices, BEGIN_MS + number * STEP_MS)
             run.add(f"a request, {name}, CPU ms", cluster, 1000 * (cluster.cpu_s() - before) / requests)
             run.add(f"FLUSH, {name}, CPU ms", cluster, cluster.cpu_ms(partial(cluster.session.execute, "FLUSH")))
             cluster.query_ms("SELECT sum(*) FROM root.*.*", sums.T[np.argsort(devices)])
