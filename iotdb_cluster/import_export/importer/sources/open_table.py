@@ -11,8 +11,9 @@ from iotdb_cluster.import_export.guard import unguarded
 from iotdb_cluster.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed
 from iotdb_cluster.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool, chunks_of
 from iotdb_cluster.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
-from iotdb_cluster.import_export.importer.sources.documents import JSON_BEGIN, json_as_csv, sheet_as_csv
+from iotdb_cluster.import_export.importer.sources.documents import sheet_as_csv
 from iotdb_cluster.import_export.importer.sources.header import Header, find_header
+from iotdb_cluster.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
 from iotdb_cluster.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.import_export.importer.sources.table import Table
 from iotdb_cluster.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
