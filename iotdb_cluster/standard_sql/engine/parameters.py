@@ -150,10 +150,10 @@ def _type_of(node: exp.Expr, column_types: ColumnTypes) -> pa.DataType | None:
 
 
 def _type_of_cast(target: exp.Expr) -> pa.DataType | None:
-    if target.this is exp.DataType.Type.ARRAY:
+    if target.this is exp.DType.ARRAY:
         element = _type_of_cast(target.expressions[0])
         return pa.list_(pa.string() if element is None else element)
-    if target.this is exp.DataType.Type.DECIMAL:
+    if target.this is exp.DType.DECIMAL:
         return pa.float64()
     return _CAST_TYPES.get(target.this)
 

@@ -59,9 +59,6 @@ class TimeRange:
         return " ".join(ends) or "all"
 
 
-NO_TIMES = TimeRange(1, 0)
-
-
 def first_time_from(micros: int, precision: Precision) -> int:
     """The first time of the cluster that is not before a microsecond."""
     return -(-micros * precision.per_second // SECOND_US)

@@ -11,6 +11,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.standard_sql.engine import parse
+from iotdb_cluster.standard_sql.engine.pushdown import partial_scan
 from iotdb_cluster.standard_sql.errors import PgError
 from tests.nodes.rig import CALM, new_nodes, running, wait_until_settled
 from tests.standard_sql.engine.postgres import postgres_answer, real_postgres
@@ -19,14 +20,21 @@ from tests.standard_sql.engine.random_rows import MOMENTS, ZONES, load
 from tests.standard_sql.engine.rig import Database, Row, opened, read
 
 SEED = int(os.environ.get("FIRST", "1"))
-QUERIES = int(os.environ.get("QUERIES", "600"))
+QUERIES = int(os.environ.get("QUERIES", "400"))
 QUERIES_OF_A_DATABASE = 100
+
+THRESHOLDS = {
+    "DEVICES_OF_A_REQUEST": [2, partial_scan.DEVICES_OF_A_REQUEST],
+    "FEW_ROWS_OF_A_DEVICE": [100, partial_scan.FEW_ROWS_OF_A_DEVICE],
+    "CELLS_OF_A_REQUEST": [2000, partial_scan.CELLS_OF_A_REQUEST],
+}
+"""With the low values, few devices and rows take the paths of many."""
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("precision", ["ms", "us", "ns"])
-def test_random_queries(precision, tmp_path):
+def test_random_queries(precision, tmp_path, monkeypatch):
     random = Random(f"{SEED} {precision}")
     scans, differences = Counter(), []
     nodes = new_nodes(tmp_path, 3, replica_num=2, timestamp_precision=precision, **CALM)
@@ -39,6 +47,8 @@ def test_random_queries(precision, tmp_path):
                 postgres.execute("DROP TABLE IF EXISTS m, e")
                 moments = random.sample(MOMENTS, random.choice([1, 1, 2]))
                 load(random, moments, database, postgres)
+                for name, values in THRESHOLDS.items():
+                    monkeypatch.setattr(partial_scan, name, random.choice(values))
                 queries = Queries(random, moments)
                 for _ in range(QUERIES_OF_A_DATABASE):
                     sql, zone = queries.next(), random.choice(ZONES)

@@ -1,6 +1,7 @@
 """The nodes read only what a query needs, and the answer is the same as without pushdown."""
 
 import math
+from unittest.mock import Mock
 
 import pyarrow as pa
 import pytest
@@ -58,7 +59,8 @@ def check(database, sql, *parts):
         ("SELECT flow FROM pump WHERE '2024-10-27 00:00:00.0005Z' < time", f"times: from {START + 2 * HOUR + 1};"),
         ("SELECT flow FROM pump WHERE time < date '2024-10-27'", f"times: to {START - 1};"),
         ("SELECT flow FROM pump WHERE time < 'infinity'", "times: all"),
-        ("SELECT flow FROM pump WHERE time > NULL", "times: none"),
+        ("SELECT flow FROM pump WHERE time > NULL", "times: all"),
+        (f"SELECT flow FROM pump WHERE {LATE} AND time < '2024-01-01'", "times: none"),
         ("SELECT flow FROM pump WHERE time > now() - interval '1 hour'", "times: from "),
         (f"SELECT * FROM (SELECT id AS name, * FROM pump) p WHERE {LATE}", f"times: {TWO};"),
         ("WITH p AS (SELECT id AS name, flow FROM pump) SELECT * FROM p WHERE name = 'a'", "devices: 1 of 4"),
@@ -126,6 +128,16 @@ def test_aggregates(plant, sql, part):
 def test_many_windows_come_in_several_requests(plant, monkeypatch):
     monkeypatch.setattr(partial_scan, "CELLS_OF_A_REQUEST", 4)
     check(plant, "SELECT id, date_trunc('hour', time), avg(flow), max(flow) FROM pump GROUP BY 1, 2", "Aggregates")
+
+
+@pytest.mark.parametrize(("few_rows", "requests"), [(500, 0), (1, 3)])
+def test_many_devices_are_read_as_rows_until_some_have_many(plant, monkeypatch, few_rows, requests):
+    monkeypatch.setattr(partial_scan, "DEVICES_OF_A_REQUEST", 1)
+    monkeypatch.setattr(partial_scan, "FEW_ROWS_OF_A_DEVICE", few_rows)
+    aggregate = Mock(wraps=partial_scan.aggregate)
+    monkeypatch.setattr(partial_scan, "aggregate", aggregate)
+    check(plant, "SELECT id, count(flow), max(time) FROM pump GROUP BY 1", "Aggregates")
+    assert requests == aggregate.call_count
 
 
 def test_plain_aggregates_read_no_rows(plant, monkeypatch):

@@ -15,19 +15,19 @@ _MACROS = """
 
 def _cast(node: exp.Cast) -> exp.Expr:
     value = without_parentheses(node.this)
-    if node.to.is_type("decimal") and not node.to.expressions:
+    if node.to.is_type(exp.DType.DECIMAL) and not node.to.expressions:
         if isinstance(value, exp.Literal) and NUMBER.fullmatch(value.name) and "." in value.name:
             return exp.paren(exp.Literal.number(value.name))
         return by_type("pg_numeric", node.this)
-    if node.to.is_type("array") and value.is_string and value.name.lstrip().startswith("{"):
+    if node.to.is_type(exp.DType.ARRAY) and value.is_string and value.name.lstrip().startswith("{"):
         node.set("this", array_of(value.name))
-    elif node.to.is_type("varbinary") and value.is_string and value.name.startswith("\\x"):
+    elif node.to.is_type(exp.DType.VARBINARY) and value.is_string and value.name.startswith("\\x"):
         return call("unhex", exp.Literal.string(value.name[2:]))
-    elif node.to.is_type("varchar", "char") and node.to.expressions:
+    elif node.to.is_type(exp.DType.VARCHAR, exp.DType.CHAR) and node.to.expressions:
         return call("left", cast(node.this, "TEXT"), node.to.expressions[0].this)
-    elif node.to.is_type("time"):
+    elif node.to.is_type(exp.DType.TIME):
         return call("pg_time", node.this)
-    elif node.to.is_type("jsonb"):
+    elif node.to.is_type(exp.DType.JSONB):
         return cast(node.this, "JSON")
     return node
 

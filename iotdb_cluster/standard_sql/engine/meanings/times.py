@@ -149,7 +149,7 @@ def _series(node: exp.GenerateSeries) -> exp.Expr:
 
 def _date_as_instant(node: exp.Expr) -> exp.Expr:
     """Where a function needs a time, PostgreSQL takes a date's midnight in the zone, and DuckDB one without a zone."""
-    is_date = isinstance(value := without_parentheses(node), exp.Cast) and value.to.is_type("date")
+    is_date = isinstance(value := without_parentheses(node), exp.Cast) and value.to.is_type(exp.DType.DATE)
     return cast(node, "TIMESTAMPTZ") if is_date else node
 
 

@@ -34,7 +34,7 @@ def windows_around(time: exp.Expr, statement: Statement, zone: str) -> Windows |
     while isinstance(time.parent, exp.Paren):
         time = time.parent
     parent = time.parent
-    if isinstance(parent, exp.Cast) and parent.to.is_type("date"):
+    if isinstance(parent, exp.Cast) and parent.to.is_type(exp.DType.DATE):
         return _of_unit("day", zone)
     if isinstance(parent, exp.Extract):
         return _of_field(parent.name, parent, zone)

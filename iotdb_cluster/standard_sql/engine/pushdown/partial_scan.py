@@ -27,6 +27,8 @@ DEVICES_OF_A_REQUEST = 200
 
 CELLS_OF_A_REQUEST = 500_000
 
+FEW_ROWS_OF_A_DEVICE = 500
+
 FEW_WINDOWS = 20_000
 """For more windows of all devices together, it pays to ask first where the data is, and how much there is."""
 
@@ -66,9 +68,14 @@ class PartialScan:
             regular = first_time_from(REGULAR_SINCE_US, selection.table.precision)
             yield from self._rows(reader, selection.within(TimeRange(last=regular - 1)))
             selection = selection.within(TimeRange(first=regular))
-        if not selection.is_empty:
-            for similar in self._similar_devices(selection):
-                yield from self._of_similar_devices(reader, similar)
+        if selection.is_empty:
+            return
+        # Aggregates cost the nodes much for each series. So many devices are read as rows, until some have many.
+        tries_rows = len(selection.devices) > DEVICES_OF_A_REQUEST
+        for similar in self._similar_devices(selection):
+            rows = self._few_rows(reader, similar) if tries_rows else None
+            tries_rows = rows is not None
+            yield from self._of_similar_devices(reader, similar) if rows is None else rows
 
     @property
     def _width(self) -> int:
@@ -85,6 +92,15 @@ class PartialScan:
         for positions in groups.values():
             for begin in range(0, len(positions), DEVICES_OF_A_REQUEST):
                 yield replace(selection, devices=np.array(positions[begin : begin + DEVICES_OF_A_REQUEST]))
+
+    def _few_rows(self, reader: NodeReader, selection: Selection) -> list[pa.RecordBatch] | None:
+        """All rows of the selection, unless they are many."""
+        batches = []
+        for batch in self._rows(reader, selection):
+            batches.append(batch)
+            if sum(map(len, batches)) > FEW_ROWS_OF_A_DEVICE * len(selection.devices):
+                return None
+        return batches
 
     def _of_similar_devices(self, reader: NodeReader, selection: Selection) -> Iterator[pa.RecordBatch]:
         try:
@@ -142,7 +158,7 @@ class PartialScan:
             found, values = self._of_fields(reader, selection, own)
             marks = [values[each].is_valid() for each in own]
             has_points = np.logical_or.reduce([each.to_numpy(zero_copy_only=False) for each in marks])
-            batches.append(self._batch(found, values).filter(has_points))
+            batches.append(self._batch(found.places(table), values).filter(has_points))
             filled_windows = np.bincount(found.devices[has_points], minlength=len(table.devices))
 
         if all(each.field for each in self.partials):
@@ -152,7 +168,7 @@ class PartialScan:
             unsure = [at for at in incomplete.tolist() if len(table.devices[at].series) > len(asked)]
             selection = replace(selection, devices=np.array(unsure, np.int64))
         if not selection.is_empty:
-            batches.append(self._of_rows(reader, selection))
+            batches += self._of_rows(reader, selection)
         return batches
 
     def _of_fields(
@@ -176,24 +192,26 @@ class PartialScan:
             values[each] = pc.if_else(pc.equal(column, 0), None, column) if each.function == "count" else column
         return found, values
 
-    def _of_rows(self, reader: NodeReader, selection: Selection) -> pa.RecordBatch:
+    def _of_rows(self, reader: NodeReader, selection: Selection) -> list[pa.RecordBatch]:
         """The first and last times of the rows, for the windows that have any."""
         precision = selection.table.precision
         first, last = Partial("min_time", None), Partial("max_time", None)
+        if not self._width and first not in self.partials:
+            newest = RowScan(selection, [TIME, *selection.table.keys], only_newest=True)
+            return [self._batch(rows, {last: rows[TIME]}) for rows in newest.batches(reader)]
         items = ["max_time(*)", "min_time(*)"] if first in self.partials else ["max_time(*)"]
         found = _ask(reader, selection, items, self._width)
         values = {
             first: to_timestamps(_least(found, "min_time"), precision),
             last: to_timestamps(_greatest(found, "max_time"), precision),
         }
-        return self._batch(found, values).filter(values[last].is_valid())
+        return [self._batch(found.places(selection.table), values).filter(values[last].is_valid())]
 
-    def _batch(self, found: Aggregates, values: Mapping[Partial, pa.Array]) -> pa.RecordBatch:
-        table = self.selection.table
-        columns = [to_timestamps(found.times, table.precision)]
-        columns += [key.take(found.devices) for key in table.keys.values()]
+    def _batch(self, places: pa.RecordBatch, values: Mapping[Partial, pa.Array]) -> pa.RecordBatch:
+        """`places` has the time and the keys of each row. Partials without `values` are null."""
+        columns = list(places.columns)
         for each in self.partials:
-            columns.append(values[each] if each in values else pa.nulls(len(found.devices), each.type))
+            columns.append(values[each] if each in values else pa.nulls(len(places), each.type))
         return pa.record_batch(columns, schema=self.schema)
 
     def _rows(self, reader: NodeReader, selection: Selection) -> Iterator[pa.RecordBatch]:
@@ -202,8 +220,8 @@ class PartialScan:
         fields = {each.field.name for each in self.partials if each.field}
         columns = [name for name in table.schema.names if name in fields or name not in table.fields]
         for rows in RowScan(selection, columns).batches(reader):
-            values = [_of_one_row(each, rows, table.precision) for each in self.partials]
-            yield pa.record_batch([rows[TIME], *[rows[name] for name in table.keys], *values], schema=self.schema)
+            values = {each: _of_one_row(each, rows, table.precision) for each in self.partials}
+            yield self._batch(rows.select([TIME, *table.keys]), values)
 
 
 def _of_one_row(partial: Partial, rows: pa.RecordBatch, precision: Precision) -> pa.Array:

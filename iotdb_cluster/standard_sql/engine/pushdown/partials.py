@@ -9,8 +9,8 @@ import pyarrow.compute as pc
 
 from iotdb_cluster.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.standard_sql.engine.scans import Positions, Selection
-from iotdb_cluster.standard_sql.engine.tables import Field
-from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ, TimeRange
+from iotdb_cluster.standard_sql.engine.tables import TIME, Field, Table
+from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ, TimeRange, to_timestamps
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, stored_path
 
 
@@ -42,6 +42,11 @@ class Aggregates(NamedTuple):
     times: pa.Array
     """For each row, the first selected time of its window."""
     columns: dict[str, pa.Array]
+
+    def places(self, table: Table) -> pa.RecordBatch:
+        """The time and the keys of each row."""
+        keys = {name: values.take(self.devices) for name, values in table.keys.items()}
+        return pa.record_batch({TIME: to_timestamps(self.times, table.precision), **keys})
 
     def of_all_series(self, function: str) -> list[pa.Array]:
         """The columns of `function(*)`."""

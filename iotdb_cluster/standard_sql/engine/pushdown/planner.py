@@ -1,6 +1,7 @@
 """Chooses the scan for each table of a query."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from sqlglot import exp
 
@@ -13,7 +14,7 @@ from iotdb_cluster.standard_sql.engine.pushdown.expressions import (
     where_of,
 )
 from iotdb_cluster.standard_sql.engine.pushdown.newest_rows import needs_only_newest
-from iotdb_cluster.standard_sql.engine.pushdown.selections import is_about_keys, is_time_bound, selection_of
+from iotdb_cluster.standard_sql.engine.pushdown.selections import is_selecting, selection_of
 from iotdb_cluster.standard_sql.engine.scans import RowScan, Scan
 from iotdb_cluster.standard_sql.engine.statement import Statement
 from iotdb_cluster.standard_sql.engine.tables import TIME, Table
@@ -27,21 +28,16 @@ def plan_scans(
     names = {identifier.name.lower() for identifier in tree.find_all(exp.Identifier)}
     scans: list[Scan] = []
     for node, table in tables:
-        conditions = conditions_on(node, nodes)
+        selection, is_exact = selection_of(table, conditions_on(node, nodes), statement)
+        rows = RowScan(selection, _columns_of(node, table, names))
         select = only_reader_of(node)
-        columns = _columns_of(node, table, names)
-        if select is None or not _has_only_own_columns(select, node):
-            scans.append(RowScan(selection_of(table, conditions, statement)[0], columns))
-            continue
-
-        applied = [each for each in conditions if is_about_keys(each, table) or is_time_bound(each, table)]
-        selection, is_exact = selection_of(table, applied, statement)
-        partials = push_aggregates(select, selection, statement, zone) if is_exact else None
-        if partials is not None:
+        if select is None or not is_exact or not _has_only_own_columns(select, node):
+            scans.append(rows)
+        elif (partials := push_aggregates(select, selection, statement, zone)) is not None:
             scans.append(partials)
-            continue
-        applies_where = all(is_about_keys(each, table) or is_time_bound(each, table) for each in where_of(select))
-        scans.append(RowScan(selection, columns, is_exact and applies_where and needs_only_newest(select, table)))
+        else:
+            applies_where = all(is_selecting(each, table) for each in where_of(select))
+            scans.append(replace(rows, only_newest=applies_where and needs_only_newest(select, table)))
     return scans
 
 

@@ -1,6 +1,7 @@
 """Turns conditions into the devices and the range of time that a scan reads. DuckDB evaluates their constants."""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -11,30 +12,34 @@ from iotdb_cluster.standard_sql.engine.scans import Positions, Selection
 from iotdb_cluster.standard_sql.engine.statement import Statement
 from iotdb_cluster.standard_sql.engine.tables import TIME, FreeNames, Table
 from iotdb_cluster.standard_sql.engine.templates import call, cast, column, without_parentheses
-from iotdb_cluster.standard_sql.engine.times import NO_TIMES, TimeRange
+from iotdb_cluster.standard_sql.engine.times import TimeRange
 
 _OPERATORS: dict[type[exp.Expr], str] = {exp.EQ: "=", exp.GT: ">", exp.GTE: ">=", exp.LT: "<", exp.LTE: "<="}
 _MIRRORED = {"=": "=", ">": "<", ">=": "<=", "<": ">", "<=": ">="}
 
 
-def selection_of(table: Table, conditions: Sequence[exp.Expr], statement: Statement) -> tuple[Selection, bool]:
-    """The rows that may meet the conditions, and whether the selection applies all of them exactly."""
-    times = TimeRange()
-    on_keys = []
-    is_exact = True
-    for condition in conditions:
-        if is_about_keys(condition, table):
-            on_keys.append(condition)
-        elif (bounds := _times_of(condition, table, statement)) is not None:
-            times &= bounds
-        else:
-            is_exact = False
+class _Bound(NamedTuple):
+    """A comparison of a column of time with a constant."""
 
-    devices = _devices_of(on_keys, table, statement) if on_keys else None
-    if devices is None:
-        devices = np.arange(len(table.devices))
-        is_exact = is_exact and not on_keys
-    return Selection(table, devices, times), is_exact
+    column: str
+    operator: str
+    value: exp.Expr
+
+
+def selection_of(table: Table, conditions: Sequence[exp.Expr], statement: Statement) -> tuple[Selection, bool]:
+    """The rows that may meet the conditions, and whether it applies all those for which `is_selecting` is true."""
+    bounds = [bound for each in conditions for bound in _bounds_in(each, table)]
+    on_keys = [each for each in conditions if is_about_keys(each, table)]
+    everything = Selection.of_all(table)
+    times = _times_of(bounds, table, statement) if bounds else everything.times
+    devices = _devices_of(on_keys, table, statement) if on_keys else everything.devices
+    selection = Selection(table, everything.devices if devices is None else devices, times or everything.times)
+    return selection, devices is not None and times is not None
+
+
+def is_selecting(condition: exp.Expr, table: Table) -> bool:
+    """True if a selection can apply the condition."""
+    return is_about_keys(condition, table) or is_time_bound(condition, table)
 
 
 def is_about_keys(node: exp.Expr, table: Table) -> bool:
@@ -45,15 +50,15 @@ def is_about_keys(node: exp.Expr, table: Table) -> bool:
 
 def is_time_bound(condition: exp.Expr, table: Table) -> bool:
     """True if a condition compares the time with constants."""
-    return _comparisons(condition, table) is not None
+    return bool(_bounds_in(condition, table))
 
 
-def _comparisons(condition: exp.Expr, table: Table) -> tuple[str, list[tuple[str, exp.Expr]]] | None:
-    """The column of time in a condition, and each operator with its constant."""
+def _bounds_in(condition: exp.Expr, table: Table) -> list[_Bound]:
+    """The bounds that together are the condition. Any other condition has none."""
     if isinstance(condition, exp.Between) and not condition.args.get("symmetric"):
         subject, tests = condition.this, [(">=", condition.args["low"]), ("<=", condition.args["high"])]
     elif (operator := _OPERATORS.get(type(condition))) is None:
-        return None
+        return []
     elif is_constant(condition.expression):
         subject, tests = condition.this, [(operator, condition.expression)]
     else:
@@ -62,36 +67,25 @@ def _comparisons(condition: exp.Expr, table: Table) -> tuple[str, list[tuple[str
     subject = without_parentheses(subject)
     name = table.column_named(subject.name) if isinstance(subject, exp.Column) else None
     if name is None or not table.is_time(name):
-        return None
+        return []
     are_values = all(is_constant(value) and not isinstance(value, exp.Any | exp.All) for _, value in tests)
-    return (name, tests) if are_values else None
+    return [_Bound(name, *test) for test in tests] if are_values else []
 
 
-def _times_of(condition: exp.Expr, table: Table, statement: Statement) -> TimeRange | None:
-    """Exactly the times that meet a condition, if it is a bound."""
-    comparisons = _comparisons(condition, table)
-    if comparisons is None:
+def _times_of(bounds: Sequence[_Bound], table: Table, statement: Statement) -> TimeRange | None:
+    """Exactly the times within all bounds. None if a bound is no whole number, as with null and infinity."""
+    values = [
+        call("epoch_us", cast(each.value.copy(), "TIMESTAMPTZ")) if each.column == TIME else each.value.copy()
+        for each in bounds
+    ]
+    rows = statement.evaluate(exp.Select(expressions=values))
+    if rows is None or not all(isinstance(number, int) for number in rows[0]):
         return None
-    name, tests = comparisons
-    values = [value.copy() for _, value in tests]
-    if name == TIME:
-        # An infinite time has no number, and would pass for null.
-        numbers = [call("epoch_us", cast(value.copy(), "TIMESTAMPTZ")) for value in values]
-    else:
-        numbers = [value.copy() for value in values]
-    are_null = [exp.Is(this=exp.paren(value), expression=exp.Null()) for value in values]
-    rows = statement.evaluate(exp.Select(expressions=[*numbers, *are_null]))
-    if rows is None:
-        return None
-    if any(rows[0][len(tests) :]):
-        return NO_TIMES
-
     times = TimeRange()
-    for (operator, _), number in zip(tests, rows[0], strict=False):
-        if not isinstance(number, int):
-            return None
-        times &= _compared(operator, number)
-    return TimeRange.of_micros(times, table.precision) if name == TIME else times
+    for bound, number in zip(bounds, rows[0], strict=True):
+        within = _compared(bound.operator, number)
+        times &= TimeRange.of_micros(within, table.precision) if bound.column == TIME else within
+    return times
 
 
 def _compared(operator: str, number: int) -> TimeRange:
