@@ -28,7 +28,8 @@ from iotdb_cluster.standard_sql.engine.tables import Table
 from iotdb_cluster.standard_sql.engine.zones import zone_named
 from iotdb_cluster.standard_sql.errors import PgError, SqlState, pg_error_of
 
-BATCH_ROWS = 16_384
+_BATCH_ROWS = 16_384
+_BATCH_CELLS = 500_000
 
 _EXPLAIN_SCHEMA = pa.schema([("QUERY PLAN", pa.string())])
 
@@ -161,7 +162,8 @@ class Engine:
                     schema = _EXPLAIN_SCHEMA
                     batches = iter([pa.record_batch([statement.describe_scans()], schema=schema)])
                 else:
-                    batches = iter(resources.enter_context(relation.to_arrow_reader(BATCH_ROWS)))
+                    batch_rows = min(_BATCH_ROWS, 1 + _BATCH_CELLS // len(schema))
+                    batches = iter(resources.enter_context(relation.to_arrow_reader(batch_rows)))
             return Rows(schema, batches, partial(self._call, statement), resources.pop_all())
 
     def interrupt(self) -> None:

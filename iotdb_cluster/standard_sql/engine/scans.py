@@ -19,6 +19,8 @@ from iotdb_cluster.standard_sql.engine.times import TimeRange, to_timestamps
 Positions = NDArray[np.int64]
 """Positions in `Table.devices`."""
 
+_BATCH_ROWS = 65_536
+
 
 class Scan(Protocol):
     """What DuckDB reads in place of a table. It may read it several times."""
@@ -79,24 +81,40 @@ class RowScan:
             return
         fields = selection.table.fields
         measurements = sorted({fields[name].measurement for name in self.columns if name in fields})
-        schema = self.schema
         for block in reader.rows(selection.paths, measurements, selection.times, only_newest=self.only_newest):
-            yield pa.record_batch([self._column(name, block) for name in self.columns], schema=schema)
+            yield from self._batches_of(block)
 
     def describe(self) -> str:
         what = "Newest rows" if self.only_newest else "Rows"
         return f"{what} of {self.selection.describe()}; columns: {', '.join(self.columns)}"
 
-    def _column(self, name: str, block: DeviceBlock) -> pa.Array:
+    def _batches_of(self, block: DeviceBlock) -> Iterator[pa.RecordBatch]:
+        """The size of a block limits its values, but not the keys that each row repeats, nor the missing fields."""
+        table, schema = self.selection.table, self.schema
+        stored = {name: self._stored(name, block) for name in self.columns if name not in table.keys}
+        devices = self.selection.devices[block.positions].repeat(block.counts)
+        nulls = {kind: pa.nulls(min(len(block), _BATCH_ROWS), kind) for kind in set(schema.types)}
+        for begin in range(0, len(block), _BATCH_ROWS):
+            rows = slice(begin, begin + _BATCH_ROWS)
+            columns = []
+            for field in schema:
+                if field.name in table.keys:
+                    columns.append(table.keys[field.name].take(devices[rows]))
+                elif (values := stored[field.name]) is not None:
+                    columns.append(values[rows])
+                else:
+                    columns.append(nulls[field.type][: len(block) - begin])
+            yield pa.record_batch(columns, schema=schema)
+
+    def _stored(self, name: str, block: DeviceBlock) -> pa.Array | None:
+        """The times, or the values of a field. None if no device of the block has the field."""
         table = self.selection.table
         if name in table.fields:
             return self._values(table.fields[name], block)
-        if name in table.keys:
-            return table.keys[name].take(self.selection.devices[block.positions].repeat(block.counts))
         times = pa.array(block.times, pa.int64())
         return to_timestamps(times, table.precision) if name == TIME else times
 
-    def _values(self, field: Field, block: DeviceBlock) -> pa.Array:
+    def _values(self, field: Field, block: DeviceBlock) -> pa.Array | None:
         table = self.selection.table
         parts = []
         for data_type in {stored_type(each) for each in field.series_types}:
@@ -111,5 +129,5 @@ class RowScan:
                 values = pc.if_else(belongs.repeat(block.counts), values, None)
             parts.append(converted(values, field.type, table.precision))
         if not parts:
-            return pa.nulls(len(block), field.type)
+            return None
         return parts[0] if len(parts) == 1 else pc.coalesce(*parts)

@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from iotdb_cluster.standard_sql.engine.column_types import SeriesType, column_type, family_of
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ
-from iotdb_cluster.types.paths import name_of, nodes_of
+from iotdb_cluster.types.paths import name_of, nodes_of, split_series
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.tag_paths import split_keyed_name
 
@@ -109,6 +109,11 @@ class Table:
         """The measurements whose type differs between devices."""
         types = Counter(field.measurement for field in self.fields.values() for _ in field.series_types)
         return frozenset(measurement for measurement, number in types.items() if number > 1)
+
+    @cached_property
+    def devices_below(self) -> Counter[str]:
+        """The number of devices directly below each path."""
+        return Counter(split_series(device.path)[0] for device in self.devices)
 
     @cached_property
     def schema(self) -> pa.Schema:

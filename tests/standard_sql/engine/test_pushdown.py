@@ -1,12 +1,17 @@
 """The nodes read only what a query needs, and the answer is the same as without pushdown."""
 
 import math
+from contextlib import suppress
 from unittest.mock import Mock
 
+import duckdb
 import pyarrow as pa
 import pytest
 
+from iotdb_cluster.standard_sql.engine import parse
 from iotdb_cluster.standard_sql.engine.pushdown import partial_scan
+from iotdb_cluster.standard_sql.engine.pushdown.expressions import is_scalar
+from iotdb_cluster.standard_sql.errors import PgError
 from tests.standard_sql.engine.rig import opened
 
 HOUR = 3_600_000
@@ -140,10 +145,34 @@ def test_many_devices_are_read_as_rows_until_some_have_many(plant, monkeypatch, 
     assert requests == aggregate.call_count
 
 
+def test_aggregates_of_devices_with_odd_names_beside_another_table(database, monkeypatch):
+    names = ["`a.b`", "`it's`", "`x``y`", "`1`", "`select`", "`bad tölz`", "`a,b(c)`"]
+    database.execute(
+        *[f"INSERT INTO $.m.{name}(time, v, `w.x`) VALUES (1, 1, 1)" for name in names],
+        *[f"INSERT INTO $.{name}(time, v) VALUES (1, 1)" for name in ("m", "`m\\`", "other")],
+    )
+    check(database, 'SELECT device, sum(v), count("w.x"), min(time) FROM m GROUP BY 1', "Aggregates")
+    monkeypatch.setattr(database.session, "scan", None)
+    assert [(9,)] == database.rows("SELECT sum(v) FROM m")
+
+
 def test_plain_aggregates_read_no_rows(plant, monkeypatch):
     monkeypatch.setattr(plant.session, "scan", None)
     sql = f"SELECT avg(flow) FROM pump WHERE id = 'a' AND {LATE} GROUP BY date_trunc('hour', time) ORDER BY 1"
     assert [(2.25,), (3.25,), (None,), (None,)] == plant.rows(sql)
+
+
+def test_no_aggregate_or_random_function_of_duckdb_passes_for_a_plain_one():
+    """sqlglot knows some functions by name without knowing that they aggregate."""
+    sql = """SELECT DISTINCT function_name, len(parameters) FROM duckdb_functions()
+        WHERE function_type = 'aggregate' OR stability = 'VOLATILE'"""
+    plain = set()
+    for name, count in duckdb.connect().sql(sql).fetchall():
+        with suppress(PgError):
+            (item,) = parse(f"SELECT {name}({', '.join(['id'] * count)})").tree.selects
+            if is_scalar(item):
+                plain.add(name)
+    assert set() == plain
 
 
 @pytest.mark.parametrize(

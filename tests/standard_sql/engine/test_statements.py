@@ -135,6 +135,19 @@ def test_rows_stream_and_several_results_may_be_open(lab, monkeypatch):
         assert all(len(next(rows)) for rows in (first, second, first))
 
 
+def test_several_threads_share_the_session(node, lab):
+    with opened(node, "lab", limits=Limits(threads=4)) as database:
+        parts = " UNION ALL ".join(["SELECT v FROM probe"] * 8)
+        assert [(32,)] == database.rows(f"SELECT sum(v) FROM ({parts}) parts")
+
+
+def test_a_result_may_outlive_its_engine(node, lab):
+    with opened(node, "lab") as database:
+        rows = database.engine.execute(parse("SELECT * FROM generate_series(1, 1000000000)"))
+    rows.close()
+    assert [] == list(rows)
+
+
 def test_an_interrupt_ends_only_the_running_call(lab):
     ended = threading.Event()
 

@@ -2,6 +2,7 @@
 
 from datetime import date
 
+import pyarrow as pa
 import pytest
 
 from iotdb_cluster.standard_sql.errors import SqlState
@@ -101,6 +102,14 @@ def test_a_row_exists_if_any_field_has_a_value(database):
     database.execute("INSERT INTO $.d(time, a, b) VALUES (1, 1, null), (2, null, 2)")
     assert [(2,)] == database.rows("SELECT count(*) FROM d")
     assert [(1,), (None,)] == database.rows("SELECT a FROM d ORDER BY time")
+
+
+def test_a_long_block_is_divided(database):
+    times = list(range(70_000))
+    database.session.insert_tablet(f"root.{database.name}.m.a", pa.table({"time": times, "a": times}))
+    database.execute("INSERT INTO $.m.b(time, b) VALUES (1, 1)")
+    sql = "SELECT count(*), sum(a), count(b), count(device) FROM m WHERE device LIKE '%.a'"
+    assert [(70_000, sum(times), 0, 70_000)] == database.rows(sql)
 
 
 def test_changes_of_the_schema_appear_without_a_reconnect(database):

@@ -10,8 +10,10 @@ _PURE_FUNCTIONS = frozenset(
 )
 """Of the functions that sqlglot does not know, these are scalar, and give the same result for the same arguments."""
 
-_NOT_PURE = (exp.Query, exp.Rand, exp.Randn, exp.Uuid, exp.CurrentTime, exp.Localtime, exp.UDTF, exp.GenerateSeries)
-_COLUMN_SETS = (exp.Columns, exp.PositionalColumn, exp.Lambda)
+_CHANGING = (exp.Rand, exp.Randn, exp.Randstr, exp.Normal, exp.Uniform, exp.Uuid, exp.CurrentTime, exp.Localtime)
+_OF_MANY_ROWS = (exp.Query, exp.UDTF, exp.GenerateSeries, exp.Explode, exp.List)
+"""`list(x)` is an aggregate in DuckDB, but not for sqlglot."""
+_OF_UNNAMED_COLUMNS = (exp.Columns, exp.PositionalColumn, exp.Lambda)
 
 
 def conjuncts(condition: exp.Expr | None) -> list[exp.Expr]:
@@ -35,7 +37,7 @@ def where_of(select: exp.Select) -> list[exp.Expr]:
 def is_transparent(node: exp.Expr) -> bool:
     """True if the expression has no subquery, and no function that is random, unknown or returns rows."""
     for part in node.walk():
-        if isinstance(part, (*_NOT_PURE, *_COLUMN_SETS, exp.Explode)):
+        if isinstance(part, (*_CHANGING, *_OF_MANY_ROWS, *_OF_UNNAMED_COLUMNS)):
             return False
         if isinstance(part, exp.Anonymous) and function_name(part) not in _PURE_FUNCTIONS:
             return False

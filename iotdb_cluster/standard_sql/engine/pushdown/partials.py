@@ -1,5 +1,6 @@
 """Asks the nodes for partial aggregates of some devices, in IoTDB's SQL."""
 
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -11,7 +12,7 @@ from iotdb_cluster.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.standard_sql.engine.scans import Positions, Selection
 from iotdb_cluster.standard_sql.engine.tables import TIME, Field, Table
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ, TimeRange, to_timestamps
-from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, stored_path
+from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, split_series, stored_path
 
 
 class Partial(NamedTuple):
@@ -63,27 +64,45 @@ def aggregate(reader: NodeReader, selection: Selection, items: Sequence[str], wi
 
     A measurement must have one type in all selected devices. With a width, the selected times must have both ends.
     """
-    times, paths = selection.times, selection.paths
-    sources = ", ".join(".".join([ROOT, *map(_quoted, nodes_of(path)[1:])]) for path in paths)
-    sql = f"SELECT {', '.join(items)} FROM {sources}{_where(times)}"
+    times = selection.times
+    sql = f"SELECT {', '.join(items)} FROM {', '.join(_sources(selection))}{_where(times)}"
     if width:
-        sql += (
-            f" GROUP BY ([{times.first - times.first % width}, {times.last + 1}), {width}{selection.table.precision})"
-        )
+        start = times.first - times.first % width
+        sql += f" GROUP BY ([{start}, {times.last + 1}), {width}{selection.table.precision})"
     labels, page = reader.query(sql + " ALIGN BY DEVICE")
     if not len(page):
         return Aggregates(np.zeros(0, np.int64), pa.array([], pa.int64()), {})
 
-    written, *values = [
-        pa.array(each.values, mask=None if each.valid is None else ~each.valid) for each in page.columns
-    ]
-    encoded = pc.dictionary_encode(written)
-    position_of = dict(zip(paths, selection.devices.tolist(), strict=True))
-    positions = np.array([position_of[stored_path(path)] for path in encoded.dictionary.to_pylist()])
+    paths, *values = [pa.array(each.values, mask=None if each.valid is None else ~each.valid) for each in page.columns]
+    positions = _positions(paths, selection)
     # The query tests its bounds again, so the time of a row must lie within them.
     starts = np.maximum(page.times, times.first) if width else np.full(len(page), min(max(0, times.first), times.last))
-    columns = dict(zip(labels[1:], values, strict=True))
-    return Aggregates(positions[encoded.indices.to_numpy()], pa.array(starts, pa.int64()), columns)
+    # A wildcard also matches devices that are newer than the listing.
+    is_selected = positions >= 0
+    columns = {label: each.filter(is_selected) for label, each in zip(labels[1:], values, strict=True)}
+    return Aggregates(positions[is_selected], pa.array(starts[is_selected], pa.int64()), columns)
+
+
+def _sources(selection: Selection) -> list[str]:
+    """The paths after FROM. A node finds all devices below one path faster by a wildcard than by their names."""
+    siblings = defaultdict(list)
+    for path in selection.paths:
+        siblings[split_series(path)[0]].append(path)
+    sources = []
+    for parent, paths in siblings.items():
+        if 1 < len(paths) == selection.table.devices_below[parent]:
+            sources.append(f"{_written(parent)}.*")
+        else:
+            sources += map(_written, paths)
+    return sources
+
+
+def _positions(paths: pa.Array, selection: Selection) -> Positions:
+    """The position of each device of a result, or -1 if it is not selected."""
+    position_of = dict(zip(selection.paths, selection.devices.tolist(), strict=True))
+    encoded = pc.dictionary_encode(paths)
+    distinct = [position_of.get(stored_path(path), -1) for path in encoded.dictionary.to_pylist()]
+    return np.array(distinct, np.int64)[np.asarray(encoded.indices, np.intp)]
 
 
 def _where(times: TimeRange) -> str:
@@ -93,6 +112,10 @@ def _where(times: TimeRange) -> str:
     if times.has_last:
         bounds.append(f"time <= {times.last}")
     return f" WHERE {' AND '.join(bounds)}" if bounds else ""
+
+
+def _written(path: str) -> str:
+    return ".".join([ROOT, *map(_quoted, nodes_of(path)[1:])])
 
 
 def _quoted(node: str) -> str:
