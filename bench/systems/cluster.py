@@ -13,7 +13,7 @@ import pyarrow as pa
 from numpy.typing import ArrayLike
 
 from bench.answers import check
-from bench.systems.system import Protocol, System, wait_for
+from bench.systems.system import Protocol, System, process_cpu_s, wait_for
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
@@ -91,8 +91,8 @@ class Cluster(System):
         return node
 
     def cpu_s_by_node(self) -> list[float]:
-        """The CPU time of each node so far, by the clocks that `clock_getcpuclockid` gives on Linux."""
-        return [time.clock_gettime((~node.pid << 3) | 2) for node in self.local.nodes if node.pid]
+        """The CPU time of each node so far."""
+        return [process_cpu_s(node.pid) for node in self.local.nodes if node.pid]
 
     def cpu_s(self) -> float:
         return sum(self.cpu_s_by_node())

@@ -42,6 +42,11 @@ class System(ABC):
         return self._port
 
 
+def process_cpu_s(pid: int) -> float:
+    """The CPU time of a process so far, by the clock that `clock_getcpuclockid` gives on Linux."""
+    return time.clock_gettime((~pid << 3) | 2)
+
+
 def wait_for(find: Callable[[], T | None], what: str, timeout_s: float = 120) -> T:
     """The first true result of `find`. A server that does not listen yet is asked again."""
     ends_at_s, failure = time.monotonic() + timeout_s, None

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from bench.run import Run
-from bench.workloads import cardinality, files, fleets, history, membership, mqtt, queries, spread, writes
+from bench.workloads import cardinality, files, fleets, history, membership, mqtt, queries, spread, standard, writes
 
 
 class Workload(NamedTuple):
@@ -29,6 +29,7 @@ WORKLOADS = {
     "mqtt": Workload(mqtt.mqtt, beside=()),
     "dashboard": Workload(queries.dashboard, beside=("release", "iotdb")),
     "queries": Workload(queries.queries),
+    "standard": Workload(standard.standard),
     "dense": Workload(history.dense),
     "walk": Workload(files.walk),
     "kinds": Workload(files.kinds),

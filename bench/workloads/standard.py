@@ -1,0 +1,122 @@
+"""Standard SQL on the PostgreSQL port: what the pushdown saves, and what a scan of many devices costs."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+
+import numpy as np
+import psutil
+import psycopg
+import pyarrow as pa
+from numpy.typing import ArrayLike, NDArray
+
+from bench.answers import check
+from bench.run import Run
+from bench.systems.cluster import Cluster, EarlierRelease
+from bench.systems.system import process_cpu_s
+from bench.writers import BEGIN_MS, FIELDS, FLEET, NAMES
+
+STEP_MS, HOUR_MS, DAY_MS = 10_000, 3_600_000, 86_400_000
+ROWS_OF_AN_HOUR, ROWS_OF_A_DAY = HOUR_MS // STEP_MS, DAY_MS // STEP_MS
+ROUNDS = 5
+
+Values = NDArray[np.float64]
+"""By device, row and field."""
+
+Measure = Callable[[str, ArrayLike], float]
+
+_COLUMNS = ", ".join(NAMES)
+_DAY = f"time >= to_timestamp({BEGIN_MS // 1000}) AND time < to_timestamp({(BEGIN_MS + DAY_MS) // 1000})"
+_HOUR = f"time >= to_timestamp({BEGIN_MS // 1000}) AND time < to_timestamp({(BEGIN_MS + HOUR_MS) // 1000})"
+_MEANS = ", ".join(f"avg({name}) AS {name}" for name in NAMES)
+
+HOURLY_MEANS = (
+    f"SELECT id, date_trunc('hour', time) AS time, {_MEANS} FROM pump WHERE {_DAY} GROUP BY 1, 2 ORDER BY 1, 2"
+)
+NEWEST_ROWS = "SELECT DISTINCT ON (id) * FROM pump ORDER BY id, time DESC"
+ONE_HOUR = f"SELECT time, {_COLUMNS} FROM pump WHERE id = 'd0000' AND {_HOUR} ORDER BY time"
+
+
+def standard(run: Run) -> None:
+    """Standard SQL with and without pushdown, in CPU time of the node and its SQL process together."""
+    random = np.random.default_rng(41)
+    day = _walks(random, run.scaled(100), ROWS_OF_A_DAY)
+    fleet = _walks(random, run.scaled(FLEET), 10)
+    for cluster in run.clusters:
+        cluster.restart(empty=True, with_gateways=True)
+        cluster.session.execute("CREATE DATABASE root.plant")
+        _insert(cluster, "meter", fleet, BEGIN_MS, STEP_MS)
+        cluster.flush()
+        native = f"SELECT {_COLUMNS} FROM root.plant.meter.* ALIGN BY DEVICE"
+        case = f"all rows of {len(fleet):,} devices of 10 rows"
+        run.add(f"{case}, ALIGN BY DEVICE, CPU ms", cluster, min(cluster.query_ms(native, fleet) for _ in range(2)))
+        if not isinstance(cluster, EarlierRelease):
+            with _connected(cluster) as (measure, connection):
+                run.add(f"{case}, CPU ms", cluster, measure("SELECT * FROM meter ORDER BY id, time", fleet))
+                _insert(cluster, "pump", day, BEGIN_MS, STEP_MS)
+                cluster.flush()
+                _pushdown(run, cluster, measure, connection, day)
+                _history(run, cluster, measure, day, random)
+        cluster.stop()
+
+
+def _pushdown(run: Run, cluster: Cluster, measure: Measure, connection: psycopg.Connection, day: Values) -> None:
+    means = day.reshape(len(day), 24, ROWS_OF_AN_HOUR, FIELDS).mean(axis=2)
+    for case, sql, expected in (("hourly means", HOURLY_MEANS, means), ("newest rows", NEWEST_ROWS, day[:, -1])):
+        connection.execute("SET pushdown = off")
+        without_ms = measure(sql, expected)
+        connection.execute("SET pushdown = on")
+        with_ms = measure(sql, expected)
+        run.add(f"{case}, CPU ms", cluster, with_ms)
+        run.add(f"{case}, share of that without pushdown", cluster, with_ms / without_ms)
+
+
+def _history(run: Run, cluster: Cluster, measure: Measure, day: Values, random: np.random.Generator) -> None:
+    """The device of the query gets a year at its full rate. The others get a row every ten minutes."""
+    expected = day[0, :ROWS_OF_AN_HOUR]
+    before_ms = measure(ONE_HOUR, expected)
+    days = run.scaled(365, least=2)
+    for number in range(1, days):
+        begin_ms = BEGIN_MS + number * DAY_MS
+        _insert(cluster, "pump", _walks(random, len(day), ROWS_OF_A_DAY // 60), begin_ms + 1, 60 * STEP_MS)
+        _insert(cluster, "pump", _walks(random, 1, ROWS_OF_A_DAY), begin_ms, STEP_MS)
+    cluster.flush()
+    run.add("one device's hour, CPU ms", cluster, before_ms)
+    run.add(f"one device's hour, {days} days stored against one", cluster, measure(ONE_HOUR, expected) / before_ms)
+
+
+def _walks(random: np.random.Generator, devices: int, rows: int) -> Values:
+    return (50 + random.normal(0, 1, (devices, rows, FIELDS)).cumsum(axis=1)).round(2)
+
+
+def _insert(cluster: Cluster, table: str, values: Values, begin_ms: int, step_ms: int) -> None:
+    devices, rows, _ = values.shape
+    names = pa.array([f"d{number:04}" for number in range(devices)])
+    columns = {
+        "device": pa.DictionaryArray.from_arrays(np.arange(devices, dtype=np.int32).repeat(rows), names),
+        "time": np.tile(begin_ms + step_ms * np.arange(rows), devices),
+        **{name: values[:, :, number].ravel() for number, name in enumerate(NAMES)},
+    }
+    cluster.session.tag_keys(f"root.plant.{table}", ["id"])
+    cluster.session.insert_table(pa.table(columns), prefix=f"root.plant.{table}")
+
+
+@contextmanager
+def _connected(cluster: Cluster) -> Iterator[tuple[Measure, psycopg.Connection]]:
+    node = cluster.local.nodes[0]
+    login = {"user": "root", "password": "root", "dbname": "plant"}
+    with psycopg.connect(host=node.ip, port=node.pg_port, autocommit=True, **login) as connection:
+        children = psutil.Process(node.pid).children(recursive=True)
+        (process,) = [each for each in children if "iotdb_cluster.standard_sql" in each.cmdline()]
+        yield partial(_least_cpu_ms, cluster, process.pid, connection), connection
+
+
+def _least_cpu_ms(cluster: Cluster, pid: int, connection: psycopg.Connection, sql: str, expected: ArrayLike) -> float:
+    times_ms = []
+    for _ in range(ROUNDS):
+        before_s = cluster.cpu_s() + process_cpu_s(pid)
+        cursor = connection.execute(sql, prepare=False)
+        times_ms.append(1000 * (cluster.cpu_s() + process_cpu_s(pid) - before_s))
+        columns = zip(cursor.description, zip(*cursor, strict=True), strict=True)
+        check(pa.table({column.name: values for column, values in columns if column.name in NAMES}), expected, sql)
+    return min(times_ms)
