@@ -100,7 +100,7 @@ def mqtt(
         Subscriber(Broker(settings), mapping, PrintingSink(path, mapping.zone, say), stop.is_set).run()
         return
     # The session logs in with its first write, so that the subscriber also starts while the cluster is away.
-    with closing(Session(client_nodes(node), user, password, timeout_ms=WRITE_TIMEOUT_MS)) as session:
+    with closing(Session(client_nodes(node), user, password, timeout_ms=WRITE_TIMEOUT_MS, dialect="2020")) as session:
         Subscriber(Broker(settings), mapping, ClusterSink(session, path), stop.is_set).run()
 
 
