@@ -178,9 +178,10 @@ def _operation(call: Call, path_text: PathText) -> str:
     first = _operand_text(call.arguments[0], priority, path_text)
     match name:
         case "not" | "negative":
-            is_operation = isinstance(call.arguments[0], Call) and call.arguments[0].name in _PRIORITY
+            operand = call.arguments[0]
+            is_operation = isinstance(operand, Call) and (operand.name in _PRIORITY or operand.name == "case")
             is_plain = not is_operation and first[:1] != "-"
-            return _SIGNS[name] + (first if is_plain else f"({text_of(call.arguments[0], path_text)})")
+            return _SIGNS[name] + (first if is_plain else f"({text_of(operand, path_text)})")
         case "is null" | "is not null":
             return f"{first} {name.upper()}"
         case "in" | "not in":

@@ -6,7 +6,6 @@ Functions with `is_whole` need other rows, such as the previous one. They get th
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import reduce
 from typing import Any
 
 import numpy as np
@@ -130,12 +129,11 @@ def _replace(call: Call, array: Array, old: Array, new: Array) -> Array:
 
 
 def _concat(call: Call, *arrays: Array) -> Array:
-    """Null counts as an empty string, unless all series are null."""
+    """Null counts as an empty string."""
     texts = [pa.scalar(value) for key, value in call.options if key.lower().startswith("target")]
     series = [as_text(array) for array in arrays]
     in_order = [*texts, *series] if flag(call, "series_behind") else [*series, *texts]
-    joined = pc.binary_join_element_wise(*in_order, "", null_handling="replace")
-    return pc.if_else(reduce(pc.or_, map(pc.is_valid, series)), joined, None)
+    return pc.binary_join_element_wise(*in_order, "", null_handling="replace")
 
 
 def _each_text(function: Callable[..., Any], gives: DataType, *arrays: Array) -> Array:

@@ -4,7 +4,7 @@ These are tested where the points are stored. `query/predicates.py` has the tran
 """
 
 from collections.abc import Mapping
-from math import inf, isnan
+from math import ceil, floor, inf, isnan
 
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.query.functions.evaluation import needs_all_rows
@@ -59,6 +59,8 @@ def push_down(
     match condition:
         case Call(name, (Time(), Constant(int(time)))) if name in _OPERATORS and not isinstance(time, bool):
             return time_test(_OPERATORS[OPPOSITE[name] if negated else name], time), True
+        case Call(name, (Time(), Constant(float(time)))) if name in _OPERATORS and abs(time) < _LIMITS[DataType.INT64]:
+            return _decimal_time_test(OPPOSITE[name] if negated else name, time), True
         case Call(name, (Path(path), Constant(value))) if name in _OPERATORS:
             test = _comparison(name, *columns[path], value, rules, negated=negated)
             return test, test is not None
@@ -76,6 +78,13 @@ def push_down(
             return (AnyOf(tuple(known)), is_whole) if len(known) == len(terms) else (None, False)
     simpler = _simpler(condition)
     return (None, False) if simpler is None else push_down(simpler, columns, rules, negated=negated)
+
+
+def _decimal_time_test(name: str, time: float) -> Predicate | None:
+    """Compare the time with a decimal, which every quotient is. None if all times pass."""
+    if name in ("=", "!=") and not time.is_integer():
+        return Never() if name == "=" else None
+    return time_test(_OPERATORS[name], ceil(time) if name in ("<", ">=") else floor(time))
 
 
 def _simpler(condition: Expression) -> Expression | None:

@@ -233,3 +233,41 @@ def test_nan_fulfils_no_comparison(hall: CurrentSession, data_type: str, conditi
     answer_of(hall, f"CREATE TIMESERIES root.nan.{data_type}.x {data_type}")
     assert ["ok"] == answer_of(hall, f"INSERT INTO root.nan.{data_type}(time, x) VALUES (1, NaN), (2, 90), (3, 20)")
     assert [[count]] == hall.rows(f"SELECT count(x) FROM root.nan.{data_type} WHERE x {condition}")
+
+
+def test_concat_of_no_series_has_its_constants(hall: CurrentSession) -> None:
+    assert ["ok"] == answer_of(hall, "INSERT INTO root.words.d(time, s, n) VALUES (1, 'a', 1), (2, null, 2)")
+    _, *rows = answer_of(hall, "SELECT concat(s, 'target1'='!'), n FROM root.words.d")
+    assert ['[1, "a!", 1.0]', '[2, "!", 2.0]'] == rows
+    assert ['[1, "a!"]'] == answer_of(hall, "SELECT concat(s, 'target1'='!') FROM root.words.d")[1:]
+
+
+@pytest.mark.parametrize(("sign", "result"), [("-", "1"), ("!", "true")])
+def test_the_column_of_a_negated_case_keeps_its_parentheses(hall: CurrentSession, sign: str, result: str) -> None:
+    heading, *_ = answer_of(hall, f"SELECT {sign}(CASE WHEN s1 > 1 THEN {result} END) FROM root.hall.a")
+    assert f'"{sign}(CASE WHEN root.hall.a.s1 > 1 THEN {result} END) ' in heading
+
+
+@pytest.mark.parametrize(
+    ("condition", "times"),
+    [
+        ("time <= 100 / 4", [1, 2]),
+        ("time <= 4 / 4", [1]),
+        ("time <= 7 / 4", [1]),
+        ("time < 5 / 4", [1]),
+        ("time < 4 / 4", []),
+        ("time > 7 / 4", [2]),
+        ("time >= 9 / 4", []),
+        ("3 / 2 > time", [1]),
+        ("NOT(time > 3 / 2)", [1]),
+        ("time = 3 / 2", []),
+        ("time = 2 / 2", [1]),
+        ("time != 3 / 2", [1, 2]),
+        ("time BETWEEN -1 / 2 AND 3 / 2", [1]),
+    ],
+)
+def test_a_time_is_compared_with_a_quotient(hall: CurrentSession, condition: str, times: list[int]) -> None:
+    def times_of(selected: str) -> list[int]:
+        return [row[0] for row in hall.rows(f"SELECT {selected} FROM root.hall.a WHERE {condition}")]
+
+    assert (times, times[-1:]) == (times_of("s1"), times_of("LAST s1"))
