@@ -178,9 +178,10 @@ class OpenQueries:
             ]
             if kill:
                 self._killed.extend(query.id for query in found)
-        for query in found if kill else ():
-            query.context.kill()
-            self.end(query, "it was killed")
+        if kill:
+            for query in found:
+                query.context.kill()
+                self.end(query, "it was killed")
         return [replace(query.listed, elapsed_ms=now_ms - query.opened_at_ms) for query in found]
 
     def end_session(self, session_id: int) -> None:

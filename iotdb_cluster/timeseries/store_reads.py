@@ -57,18 +57,18 @@ class StoreReads:
 
     def expires(self, database: str, until: int) -> bool:
         """True if an `ExpirePlan` with this time would change something here."""
-        group = self._content.groups.get(database)
-        if group is None or until == group.expired:
+        found = self._content.groups.get(database)
+        if found is None or until == found.expired:
             return False
-        if until < group.expired or until == LEAST_TIME:
-            return group.expired != NOTHING_DELETED
+        if until < found.expired or until == LEAST_TIME:
+            return found.expired != NOTHING_DELETED
         # An unnecessary entry costs less than a search in memory.
-        return group.has_points(until)
+        return found.has_points(until)
 
     def size_of(self, database: str) -> tuple[list[int], int]:
         """The bytes of a database in files, by bucket, and the number of its points in memory."""
-        group = self._content.groups.get(database) or Database(database)
-        return group.bytes_by_bucket(), group.frozen.points + group.active.points
+        found = self._content.groups.get(database) or Database(database)
+        return found.bytes_by_bucket(), found.frozen.points + found.active.points
 
     def databases(self) -> list[str]:
         """The databases of this data group, sorted."""
@@ -80,8 +80,8 @@ class StoreReads:
 
     def generation_of(self, database: str) -> Generation | None:
         """None if the database is not here."""
-        group = self._content.groups.get(database)
-        return None if group is None else group.generation
+        found = self._content.groups.get(database)
+        return None if found is None else found.generation
 
     @property
     def has_generations(self) -> bool:

@@ -278,8 +278,8 @@ class _QueryBinder(ScopeBinder):
             self.scope((self.rules.path_text(each),), found, partial(own, each), partial(own, each))
             for each, found in parts.items()
         ]
-        for key, *found in zip(self.sort_keys, *[scope.keys for scope in scopes], strict=True) if scopes else ():
-            if not any(found):
+        for place, key in enumerate(self.sort_keys):
+            if scopes and not any(scope.keys[place] for scope in scopes):
                 raise ExpressionRefused(f"{text_of(key)} in order by clause doesn't exist.")
         return self._of_parts((DEVICE,), outputs, scopes)
 

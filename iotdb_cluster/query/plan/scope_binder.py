@@ -249,7 +249,9 @@ def _aggregates(results: Sequence[Expression]) -> tuple[Call, ...]:
         raise ExpressionRefused(f"Raw data and aggregation {what} is not supported.")
     parts = [part for each in results for part in parts_of(each)]
     found = tuple(dict.fromkeys(part for part in parts if isinstance(part, Call) and part.name in AGGREGATES))
-    for call in found if any(isinstance(part, MergedSeries) for part in parts) else ():
+    if not any(isinstance(part, MergedSeries) for part in parts):
+        return found
+    for call in found:
         merged = merged_in(call)
         if len(merged) > 1 and prod(len(each.paths) for each in merged) > _MOST_COMBINATIONS:
             raise ExpressionRefused(

@@ -50,8 +50,8 @@ class MetadataQueries:
         """The tree of all series and databases."""
         state = await self._catalog.sync_meta()
         tree: dict[str, Any] = {ROOT: {}}
-        for group in filter(self._sees, state.databases):
-            _place(tree, group)
+        for database in filter(self._sees, state.databases):
+            _place(tree, database)
         for series in await self._matching(ROOT):
             schema = series.schema
             leaf = {

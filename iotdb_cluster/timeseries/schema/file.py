@@ -3,7 +3,7 @@
 Every line is a JSON array:
     ["group", path]                                   creates a database
     ["drop", path]                                    deletes a database with its series
-    ["series", group, created, measurements, devices] adds the measurements to each device
+    ["series", path, created, measurements, devices]  adds the measurements to each device
     ["remove", pattern, bucket...]                    deletes series, of these buckets if there are any
     ["properties", path, pairs]                       replaces the properties of a series
 `created` is the position of the first series in the order of creation. The others follow, device by device. A
@@ -72,20 +72,20 @@ class SchemaJournal:
     def properties_changed(self, path: str, props: Properties) -> None:
         self._add(("properties", path, props))
 
-    def series_added(self, group: str, created: int, measurements: tuple[Measurement, ...], device: str) -> None:
+    def series_added(self, database: str, created: int, measurements: tuple[Measurement, ...], device: str) -> None:
         """A device got measurements. The first series has the number `created`."""
         if self._open is not None:
-            last_group, last_measurements, next_created, devices = self._open
-            if (last_group, next_created) == (group, created) and last_measurements == measurements:
+            last_database, last_measurements, next_created, devices = self._open
+            if (last_database, next_created) == (database, created) and last_measurements == measurements:
                 devices.append(device)
-                self._open = group, last_measurements, created + len(measurements), devices
+                self._open = database, last_measurements, created + len(measurements), devices
                 return
         devices = [device]
-        self._add(series_change(group, created, measurements, devices))
-        self._open = group, measurements, created + len(measurements), devices
+        self._add(series_change(database, created, measurements, devices))
+        self._open = database, measurements, created + len(measurements), devices
 
-    def run_added(self, group: str, run: SeriesRun) -> None:
-        self._add(series_change(group, *run))
+    def run_added(self, database: str, run: SeriesRun) -> None:
+        self._add(series_change(database, *run))
 
     def take(self) -> Sequence[Change]:
         """Return the changes since the last call."""
@@ -97,8 +97,8 @@ class SchemaJournal:
         self._open = None
 
 
-def series_change(group: str, created: int, measurements: Iterable[Measurement], devices: Sequence[str]) -> Change:
-    return "series", group, created, [_measurement_json(each) for each in measurements], devices
+def series_change(database: str, created: int, measurements: Iterable[Measurement], devices: Sequence[str]) -> Change:
+    return "series", database, created, [_measurement_json(each) for each in measurements], devices
 
 
 def runs_of(series: Iterable[tuple[int, str, Measurement]]) -> tuple[SeriesRun, ...]:
@@ -128,26 +128,26 @@ def apply_change(tree: SchemaTree, change: Any) -> None:
             tree.remove_series(list(tree.matching(Pattern.parse(pattern), frozenset(buckets) or None)))
         case ["properties", str(path), [*pairs]]:
             tree.change_properties(path, _properties(pairs))
-        case ["series", str(group), *fields]:
-            run = _run(group, *fields)
+        case ["series", str(database), *fields]:
+            run = _run(database, *fields)
             for here in filter(None, map(tree.devices.get, run.devices)):
                 if any(each.name in here.template.measurements for each in run.measurements):
                     raise ValueError(f"a series of {here.path} is created twice")
-            tree.add_run(group, run)
+            tree.add_run(database, run)
         case _:
             raise ValueError(f"no change of a schema: {str(change)[:100]}")
 
 
-def _run(group: str, created: Any, measurements: Any, devices: Any) -> SeriesRun:
+def _run(database: str, created: Any, measurements: Any, devices: Any) -> SeriesRun:
     run = SeriesRun(index(created), tuple(map(_measurement, measurements)), tuple(map(str, devices)))
     for each in run.measurements:
-        check_series(f"{group}.{each.name}")
+        check_series(f"{database}.{each.name}")
     for device in run.devices:
         check_device(device)
-        if not is_prefix(group, device):
-            raise ValueError(f"{device} does not lie in {group}")
+        if not is_prefix(database, device):
+            raise ValueError(f"{device} does not lie in {database}")
     if not run.size or len({*run.devices}) < len(run.devices):
-        raise ValueError(f"a change of {group} creates no series, or one twice")
+        raise ValueError(f"a change of {database} creates no series, or one twice")
     return run
 
 
@@ -226,26 +226,26 @@ def _encoded(changes: Iterable[Change]) -> bytes:
     return "".join([json.dumps(change, separators=(",", ":")) + "\n" for change in changes]).encode("ascii")
 
 
-def decoded_runs(group: str, changes: Any) -> tuple[SeriesRun, ...]:
+def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
     """Decode results of `series_change`. Raise `MalformedInput` for other changes."""
     runs: list[SeriesRun] = []
     devices: dict[str, set[str]] = {}
     for change in changes:
-        if change[:2] != ["series", group]:
-            raise MalformedInput(f"{group}: no series: {str(change)[:100]}")
+        if change[:2] != ["series", database]:
+            raise MalformedInput(f"{database}: no series: {str(change)[:100]}")
         runs.append(run := _run(*change[1:]))
         for each in run.measurements:
             if not devices.setdefault(each.name, set()).isdisjoint(run.devices):
-                raise MalformedInput(f"{group}: a series {each.name} is created twice")
+                raise MalformedInput(f"{database}: a series {each.name} is created twice")
             devices[each.name].update(run.devices)
     return tuple(runs)
 
 
-def runs_in(tree: SchemaTree, group: str, buckets: Buckets | None = None) -> tuple[SeriesRun, ...]:
+def runs_in(tree: SchemaTree, database: str, buckets: Buckets | None = None) -> tuple[SeriesRun, ...]:
     """The series of a database, or of some buckets. Another thread may change the other ones meanwhile."""
     return runs_of(
         (created, device.path, measurement)
-        for device in list(tree.databases.get(group, {}).values())
+        for device in list(tree.databases.get(database, {}).values())
         if is_in(device.path, buckets)
         for created, measurement in zip(device.created, device.template.measurements.values(), strict=False)
     )

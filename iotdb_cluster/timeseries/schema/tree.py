@@ -356,24 +356,24 @@ class SchemaTree:
         path = plan.path
         check_series(path)
         device, measurement = split_series(path)
-        group = self.database_of(path)
-        self._check_place(group, device)
-        self._check_measurement(group, device, measurement)
-        return group
+        database = self.database_of(path)
+        self._check_place(database, device)
+        self._check_measurement(database, device, measurement)
+        return database
 
-    def _check_place(self, group: str, device: str) -> None:
+    def _check_place(self, database: str, device: str) -> None:
         """Raise `PathExists` if a new device would lie below a series. One that another group has created may."""
         above = device
-        while len(above) > len(group) and device not in self.devices:
+        while len(above) > len(database) and device not in self.devices:
             above, last = split_series(above)
             other = self.devices.get(above)
             if other is not None and last in other.template.measurements:
                 raise PathExists(f"device {device}: lies below the series {series_path(above, last)}")
 
-    def _check_measurement(self, group: str, device: str, measurement: str) -> None:
+    def _check_measurement(self, database: str, device: str, measurement: str) -> None:
         """Raise `PathExists` if the series exists, or if something lies below its path."""
         path = series_path(device, measurement)
-        if path == group or self._has_node(path):
+        if path == database or self._has_node(path):
             raise PathExists(f"series {path}: the path has series below it or is a database")
         found = self.devices.get(device)
         if found is not None and measurement in found.template.measurements:
@@ -388,10 +388,10 @@ class SchemaTree:
             return refusal
         return PathNotFound(f"series {series_path(device, measurement)} does not exist")
 
-    def missing(self, group: str, device: str, measurements: Sequence[Measurement]) -> tuple[Measurement, ...]:
+    def missing(self, database: str, device: str, measurements: Sequence[Measurement]) -> tuple[Measurement, ...]:
         """The measurements that a device does not have but can get. Their names must be checked already."""
         try:
-            self._check_place(group, device)
+            self._check_place(database, device)
         except PathExists:
             return ()
         new = self.lacking(device, measurements)
@@ -404,18 +404,18 @@ class SchemaTree:
             return tuple(measurements)
         return tuple(each for each in measurements if each.name not in here.template.measurements)
 
-    def add_run(self, group: str, run: SeriesRun) -> None:
+    def add_run(self, database: str, run: SeriesRun) -> None:
         for number, device in enumerate(run.devices):
-            self.add_series(group, device, run.measurements, run.created + number * len(run.measurements))
+            self.add_series(database, device, run.measurements, run.created + number * len(run.measurements))
 
     def add_series(
-        self, group: str, device: str, measurements: tuple[Measurement, ...], first: int | None = None
+        self, database: str, device: str, measurements: tuple[Measurement, ...], first: int | None = None
     ) -> None:
         """Add checked series to a device. `first` is the position of the first one if they come from a file."""
         here = self.devices.get(device)
         is_new = here is None
         if here is None:
-            here = self.devices[device] = self.databases[group][device] = Device(device, group)
+            here = self.devices[device] = self.databases[database][device] = Device(device, database)
         first = self.next_created if first is None else first
         here.add(measurements, range(first, first + len(measurements)))
         child = here.path
