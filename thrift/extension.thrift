@@ -426,7 +426,7 @@ service ClientExtension extends rpc.TSIService {
   ClaimedTagKeys claimTagKeys(1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion)
 
   // From format 5 on. `pattern` matches series as in the current dialect. Only series that the user may read count.
-  // The version changes whenever the result of listDevices may have changed, and is the same on all nodes.
+  // The version changes with series, databases, tag keys and the user's grants, and is the same on all nodes.
   SchemaVersionAnswer schemaVersion(1: i64 sessionId, 2: string pattern)
   DevicesAnswer listDevices(1: i64 sessionId, 2: string pattern)
 

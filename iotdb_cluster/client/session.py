@@ -369,7 +369,7 @@ class Session:
         return self._devices.devices(pattern)
 
     def schema_version(self, pattern: str = "root.**") -> int:
-        """A number that changes whenever `devices(pattern)` may have changed. It is cheap, and equal on all nodes."""
+        """A number that changes with series, databases, tag keys and grants. It is cheap, and equal on all nodes."""
         return self._devices.schema_version(pattern)
 
     def scan(

@@ -6,7 +6,7 @@ from random import Random
 import numpy as np
 import pytest
 
-from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.payloads.devices import decode_page, encode_page
 from iotdb_cluster.query.remote.last_point_bytes import (
     decode_last_points,
@@ -108,26 +108,33 @@ def long_strings():
     for device in ("root.a.m", "root.a.n"):
         world.write(create(f"{device}.log", DataType.TEXT))
         world.write(tablet(device, {"log": (DataType.TEXT, [b"x" * 100] * 20)}, list(range(20))))
-    return world.store
+    return world
 
 
 @pytest.mark.parametrize(("rows", "count"), [(RowChoice.ALL, 40), (RowChoice.NEWEST, 2)])
 def test_long_strings_make_pages_shorter(long_strings, rows, count):
     scan = DeviceScan(["root.a.m", "root.a.n"], None, *EVER, rows)
-    pages = pages_of(long_strings, scan, PageLimits(10_000, text_bytes=150))
+    pages = pages_of(long_strings.store, scan, PageLimits(10_000, text_bytes=150))
     assert [1] * count == [len(page.times) for _, page in pages if len(page.times)]
+
+
+def test_a_scan_of_two_databases_must_be_routed_again(long_strings):
+    long_strings.write(create("root.b.c.d.s", DataType.INT32))
+    scan = DeviceScan(["root.a.m", "root.b.c.d"], None, *EVER, RowChoice.ALL)
+    with pytest.raises(SlotMoving):
+        long_strings.store.scan_devices(scan, PageLimits(100, 1_000), lambda: None)
 
 
 def test_a_response_has_as_many_last_points_as_fit(long_strings):
     series = SeriesTable(["root.a.m", "root.a.n"], [("log", DataType.TEXT)], np.arange(2), np.zeros(2, int))
     found = LastPoints(series)
-    LastPointSearch(found, long_strings.open_devices, *EVER, lambda: None).run(np.arange(2))
+    LastPointSearch(found, long_strings.store.open_devices, *EVER, lambda: None).run(np.arange(2))
     assert [19] == decode_last_points(encode_last_points(found, 10), series).times.tolist()
 
 
 def test_a_page_that_is_cut_off_is_refused(long_strings):
     scan = DeviceScan(["root.a.m"], None, 0, 1, RowChoice.ALL)
-    data = encode_page(long_strings.scan_devices(scan, PageLimits(100, 1_000), lambda: None))
+    data = encode_page(long_strings.store.scan_devices(scan, PageLimits(100, 1_000), lambda: None))
     for length in range(len(data)):
         with pytest.raises(MalformedInput):
             decode_page(data[:length])

@@ -55,7 +55,7 @@ def _devices_of(tag_keys: TagKeys, grants: ReadGrants | None, rows: Iterable[Lis
 
 
 async def schema_version(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> int:
-    """A hash of everything on which `list_devices` depends. Other series of the same data groups count, too."""
+    """A hash of what `list_devices` depends on, except aliases. Other series of the same data groups count, too."""
     wide = Pattern.of_statement(pattern).wide
 
     async def attempt() -> int:

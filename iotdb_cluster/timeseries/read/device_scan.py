@@ -4,7 +4,7 @@ A scan keeps no state between pages. Each page says how far it came, and the nex
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.frames import Column, Mask, ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import TIME, Times, Values, blank
+from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, Chunk
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.timeseries.read.last_points import LastPoints, LastPointSearch, OpenDevices, SeriesTable
@@ -104,13 +105,15 @@ class DeviceScanner:
 
     def _rows(self, limits: PageLimits) -> DevicePage:
         devices = self.scan.devices
-        readers = self.open_devices(devices, len(devices))
-        if not readers:
-            return _empty_page(len(devices))
-        with closing(readers[0]) as reader:
-            assert len(readers) == 1, "the caller has checked that the devices lie in one database"
+        with ExitStack() as stack:
+            readers = [stack.enter_context(closing(each)) for each in self.open_devices(devices, len(devices))]
+            if not readers:
+                return _empty_page(len(devices))
+            if len(readers) > 1:
+                # The caller still knows a database that has been replaced by several. It must route the scan again.
+                raise SlotMoving(f"the devices of a scan lie in {readers[0].database} and {readers[1].database}")
             # The schema is read after the reader was opened. So it has the series of all values that the reader sees.
-            return _PageReader(self.scan, reader, self._columns(), limits, self.check).page()
+            return _PageReader(self.scan, readers[0], self._columns(), limits, self.check).page()
 
     def _newest_rows(self, limits: PageLimits) -> DevicePage:
         scan, columns = self.scan, self._columns()

@@ -5,6 +5,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from itertools import count
 
+import numpy as np
 import pytest
 
 from iotdb_cluster.client.session import Session
@@ -44,6 +45,7 @@ QUESTIONS = [
     "SELECT a FROM {0}.d1 WHERE {0}.hall.m2.a > 0",
     "SELECT count(a), sum(b) FROM {}.** GROUP BY LEVEL=1",
     "SELECT max_value(a) FROM {}.** GROUP BY ([0, 4), 2ms) ALIGN BY DEVICE",
+    "SELECT * FROM {}.** ALIGN BY DEVICE",
     "SELECT LAST * FROM {}.**",
     "SELECT LAST * FROM {}.d4",
     "SHOW TIMESERIES {}.**",
@@ -112,7 +114,17 @@ def answers(session, db, questions=QUESTIONS):
         result = session.query(text)
         return repr((result.columns, [tuple(row) for row in result])).replace(db, "root.db")
 
-    return {text: answer(text.format(db)) for text in questions}
+    found = {text: answer(text.format(db)) for text in questions}
+    return found | {"scan": scanned(session, db)} if questions is QUESTIONS else found
+
+
+def scanned(session, db):
+    found = []
+    for block in session.scan(f"{db}.**", ["a"]):
+        (column,) = block.columns.values()
+        devices = np.repeat([path.removeprefix(db) for path in block.devices], block.counts)
+        found += zip(devices.tolist(), block.times.tolist(), column.values.tolist(), strict=True)
+    return sorted(found)
 
 
 def parts(node):
