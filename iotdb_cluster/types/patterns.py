@@ -9,6 +9,7 @@ Plans and stores know only the patterns of the 2020 interface, whose only wildca
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import chain, product
 from typing import NamedTuple
 
 from iotdb_cluster.types.paths import WILDCARD, check_pattern, name_of, nodes_of
@@ -128,7 +129,39 @@ class Places(NamedTuple):
 
 def overlap(patterns: Sequence[str], others: Sequence[str]) -> bool:
     """True if a path may match one of the patterns and one of the others."""
-    return any(_may_meet(nodes_of(one), nodes_of(other)) for one in patterns for other in others)
+    return any(
+        _may_meet(device, other_device) and _names_meet(names, other_names)
+        for device, names in _by_device(tuple(patterns))
+        for other_device, other_names in _by_device(tuple(others))
+    )
+
+
+class _Names(NamedTuple):
+    """The last nodes of some patterns."""
+
+    plain: frozenset[str]
+    wildcards: frozenset[str]
+
+
+@lru_cache(4_096)
+def _by_device(patterns: tuple[str, ...]) -> tuple[tuple[tuple[str, ...], _Names], ...]:
+    """Group patterns by all nodes but the last. A query often has hundreds of names below the same few paths."""
+    found: dict[tuple[str, ...], set[str]] = {}
+    for nodes in map(nodes_of, patterns):
+        if nodes[-1] == ANY_NODES:
+            found.setdefault(nodes[:-1], set()).add(WILDCARD)
+            found.setdefault(nodes, set()).add(WILDCARD)
+        else:
+            found.setdefault(nodes[:-1], set()).add(nodes[-1])
+    wildcards = {device: frozenset(filter(is_wildcard, names)) for device, names in found.items()}
+    return tuple((device, _Names(frozenset(found[device] - own), own)) for device, own in wildcards.items())
+
+
+def _names_meet(one: _Names, other: _Names) -> bool:
+    if (one.wildcards and other.wildcards) or not one.plain.isdisjoint(other.plain):
+        return True
+    pairs = chain(product(one.wildcards, other.plain), product(other.wildcards, one.plain))
+    return any(_agree(wildcard, name) for wildcard, name in pairs)
 
 
 @lru_cache(8_192)
