@@ -268,6 +268,9 @@ disk_reserve_mb: 512
 # Time between two checks for expired points.
 ttl_check_interval_ms: 60000
 
+# How long expired points stay for continuous queries that have yet to read them; 0 for not at all.
+ttl_max_wait_s: 604800
+
 # ---- The log of the node.
 
 # The lowest level that is logged.

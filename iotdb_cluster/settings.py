@@ -427,6 +427,11 @@ class Settings:
     )
 
     ttl_check_interval_ms: int = STORAGE.setting(60_000, "Time between two checks for expired points.", TIME_MS)
+    ttl_max_wait_s: int = STORAGE.setting(
+        604_800,
+        "How long expired points stay for continuous queries that have yet to read them; 0 for not at all.",
+        _between(0, 315_360_000),
+    )
 
     log_level: str = LOGGING.setting(
         "info", "The lowest level that is logged.", _one_of("debug", "info", "warning", "error")

@@ -39,6 +39,7 @@ struct Introduction {
   18: optional i64 time_ms  // the time of day at the node, since 1970 UTC
   19: optional i32 newest_format  // the newest format that the node reads; absent for 2
   20: optional string release
+  30: optional bool is_disk_low  // from format 5 on: less than twice disk_reserve_mb is free
 }
 
 // The first call on each connection between nodes. A mirrored call does not name its addressee, so an answer counts as a

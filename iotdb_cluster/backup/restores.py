@@ -16,9 +16,11 @@ from iotdb_cluster.backup.rows import final_rows, overlapping
 from iotdb_cluster.backup.sources import Calls, state_of
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
+from iotdb_cluster.controllers.query_reports import error_of, is_stopped
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
-from iotdb_cluster.metagroup.continuous_queries import RulesAdded, latest_expiry
+from iotdb_cluster.metagroup.continuous_queries import latest_expiry
+from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.partition.placement import ALL_GROUPS
@@ -157,6 +159,9 @@ class Restorer:
         )
         if queries or ttls:
             self.calls.call("backupStep", RulesAdded(queries, (), tuple(ttls), is_restore=True).encode(), None)
+        for query in queries:
+            if state.continuous_queries.find(query.name) is None and is_stopped(state, query):
+                self.progress.say(f"the continuous query {query.name} is stopped, because {error_of(state, query)}")
 
     def _origin(self, path: str) -> str:
         return str(Origin(self.generation.state.cluster_id.hex(), self.generation.name, path))

@@ -3,6 +3,8 @@
 Only the leader of a group looks at the time. It proposes entries that say up to which time a database has
 expired, so all members drop the same points. Expired points never return, even if the time to live is extended. So the
 leader does not rely on its own clock alone: it asks the other nodes for the time.
+
+A database that continuous queries read expires by `requests/guarded_expiry.py` instead.
 """
 
 from collections.abc import Mapping
@@ -22,8 +24,10 @@ from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.raft.events import Propose
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.waiting import Proposal, ProposalBatch
+from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.entries import Payload
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
@@ -54,6 +58,23 @@ def expiry_in(database: str, expiry: Mapping[str, int]) -> dict[str, int]:
 def expire_plan(database: str, expiry: Mapping[str, int]) -> ExpirePlan:
     times = expiry_in(database, expiry)
     return ExpirePlan(database, min(times.values()), tuple(times.items()) if len({*times.values()}) > 1 else ())
+
+
+def has_ttl(state: MetaState, database: str) -> bool:
+    """True if some devices of the database have a time to live that ends."""
+    return bool(state.ttls) and max(expiry_in(database, expiry_of(state, 0)).values()) != LEAST_TIME
+
+
+def needs_guard(state: MetaState, database: str) -> bool:
+    """True if the meta log decides how far a database expires, or is about to."""
+    queries = state.continuous_queries
+    is_read = queries.guard_of(database) is not None or bool(queries.readers_of(database))
+    return is_read and supports(state.format, Feature.WAITING_EXPIRY)
+
+
+def is_disk_low(context: Context) -> bool:
+    """True if this node has so little free space that expiry must not wait."""
+    return context.disk.free_bytes() < 2 * context.settings.disk_reserve_mb * MIB
 
 
 class ExpiryController:
@@ -97,14 +118,16 @@ class ExpiryController:
 
     def _expire_in(self, member: DataGroupMember, expiry: Mapping[str, int]) -> None:
         slots, store, state = member.slots.states, member.store, self._cluster.state
-        # The points of a database that is being restored do not expire yet.
-        plans = [expire_plan(path, expiry) for path in store.databases() if state.database_of(path) == path]
-        due = [
-            plan
-            for plan in plans
-            if slots.served(plan.path)
-            and (dict(plan.devices) != store.device_expiry_of(plan.path).times or store.expires(plan.path, plan.until))
-        ]
+        due: list[ExpirePlan] = []
+        for path in store.databases():
+            # The points of a database that is being restored do not expire yet.
+            if state.database_of(path) != path or not slots.served(path):
+                continue
+            if needs_guard(state, path) and has_ttl(state, path):
+                continue
+            plan, known = expire_plan(path, expiry), store.device_expiry_of(path)
+            if known.refused or dict(plan.devices) != known.times or store.expires(path, plan.until):
+                due.append(plan)
         if due:
             # The times belong to the generations that the meta log has here, which may be older than the store's.
             meant = {plan.path: of_generations(state.named_generation(plan.path), encode_plan(plan)) for plan in due}

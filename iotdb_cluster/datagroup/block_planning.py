@@ -83,7 +83,9 @@ class BlockPlanner:
             kept, rows = np.flatnonzero(keep), rows.where(keep)
             creations = self._missing(rows)
         changed = self._is_changed or kept is not None
-        plan = BlockPlan(self._database, block_of(rows) if changed else self._block) if len(rows) else None
+        # The other rules have done their work here, and need not be in the log.
+        rules = self._block.rules if self._block.rules.passes_waiting_expiry else V2020_WRITES
+        plan = BlockPlan(self._database, block_of(rows, rules=rules) if changed else self._block) if len(rows) else None
         return PreparedBlock(plan, changed, creations, kept, tuple(self._refusals))
 
     def _is_written(self, rows: DeviceRows) -> Mask:

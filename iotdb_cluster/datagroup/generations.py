@@ -13,6 +13,7 @@ from iotdb_cluster.types.plans import (
     BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
+    CheckReportedPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
     DeletePlan,
@@ -59,7 +60,9 @@ def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
             return slots.databases_met(plan.path)
         case CreateTimeseriesPlan() | ChangePropertiesPlan():
             return (slots.owner(plan.path) or "",)
-        case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan() | ExpirePlan() | TakeChangesPlan():
+        case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan():
+            return (plan.path,)
+        case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
             return (plan.path,)
         case _:
             assert_never(plan)

@@ -17,6 +17,7 @@ from iotdb_cluster.types.plans import (
     BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
+    CheckReportedPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
     DeletePlan,
@@ -86,8 +87,8 @@ class HeldSlots:
                 self.check_database(plan.database, named)
             case SetStorageGroupPlan():
                 self.check_database(plan.path, named)
-            case DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan():
-                # They change all that the group has of a database.
+            case DeleteStorageGroupPlan() | ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
+                # They concern all that the group has of a database.
                 self.check_database(plan.path, named)
                 check_served(self.states, None, self.states.held(plan.path))
             case CreateTimeseriesPlan() | ChangePropertiesPlan():

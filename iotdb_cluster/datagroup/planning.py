@@ -38,6 +38,7 @@ from iotdb_cluster.types.plans import (
     BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
+    CheckReportedPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
     DeletePlan,
@@ -73,7 +74,9 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.SET_TTL: paths.check_database,
     PlanKind.EXPIRE: paths.check_database,
     PlanKind.EXPIRE_DEVICES: paths.check_database,
+    PlanKind.EXPIRE_IN_PART: paths.check_database,
     PlanKind.TAKE_CHANGES: paths.check_database,
+    PlanKind.CHECK_REPORTED: paths.check_database,
     PlanKind.BLOCK: paths.check_database,
     PlanKind.BLOCK_LIST: paths.check_database,
 }
@@ -167,7 +170,7 @@ class Prepared:
 
 
 CLOSE_FILE = bytes((PlanKind.CLOSE_FILE,))
-_DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan, TakeChangesPlan)
+_DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan, TakeChangesPlan, CheckReportedPlan)
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,7 +313,7 @@ class Planner:
             case DeleteStorageGroupPlan():
                 # Checked when it is applied, because an entry that creates the database may not be applied yet.
                 prepared.deletes_database = True
-            case ExpirePlan() | TakeChangesPlan():
+            case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
                 if not self.holds_database(plan.path):
                     raise StorageGroupUnknown(f"{plan.path} is not a database of this data group")
             case SetStorageGroupPlan() | SetTtlPlan():

@@ -100,7 +100,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the continuous query {{ $labels.query }} is {{ $value | humanizeDuration }} behind"
-          description: "SHOW CONTINUOUS QUERIES has its last error. Raw points may expire before their results exist."
+          description: "SHOW CONTINUOUS QUERIES has its last error. Expiry waits for it, but only for ttl_max_wait_s."
       - alert: BackupTooOld
         expr: min by (job) (iotdb_backup_age_seconds) > 26 * 3600
         labels: {severity: warning}

@@ -1,168 +1,275 @@
-"""Continuous queries in the meta log: CONTINUOUS_QUERY entries, and their part of the state."""
+"""The continuous queries in the state of the meta group, and how CONTINUOUS_QUERY entries change them."""
 
-from collections.abc import Mapping
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from hashlib import blake2b
+from itertools import groupby
+from typing import assert_never
 
-from iotdb_cluster.errors import MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
-from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
-from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
+from iotdb_cluster.metagroup.continuous_query import (
+    ContinuousQuery,
+    GuardedExpiry,
+    Loss,
+    PathTimes,
+    Reopened,
+    Upkeep,
+    read_losses,
+)
+from iotdb_cluster.metagroup.continuous_query_steps import (
+    ANY_ROUND,
+    ContinuousQueryAdded,
+    ContinuousQueryAdvanced,
+    ContinuousQueryDropped,
+    ContinuousQueryTakenOver,
+    ExpiryAllowed,
+    LossesCleared,
+    PointsChanged,
+    RulesAdded,
+)
+from iotdb_cluster.payloads.reader import PayloadReader, each, i64, text
+from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.ttl_rules import expired_for
 
-PathTimes = tuple[tuple[str, int], ...]
+LOSSES_MAX = 32
+"""A query with more losses keeps one for each cause, which covers the times of all of them."""
+REOPENED_MAX = 1_024
+"""A query forgets the oldest ones beyond that. Then further points of these times are reported as a loss."""
 
-RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b"\x13"
-"""The first byte of a CONTINUOUS_QUERY entry. It differs from that of a BACKUP entry, since a restore sends both."""
+_SEVERAL = "several databases or series"
+
+Step = (
+    RulesAdded
+    | ContinuousQueryAdded
+    | ContinuousQueryDropped
+    | ContinuousQueryTakenOver
+    | LossesCleared
+    | ContinuousQueryAdvanced
+    | ExpiryAllowed
+)
 
 
-class ContinuousQuery(NamedTuple):
-    """A continuous query. `reads` and `writes` are patterns that match at least its sources and its targets.
+@dataclass(frozen=True, slots=True)
+class ContinuousQueries:
+    """An immutable value. All tuples are sorted."""
 
-    A changed point also affects the windows that begin up to `group_client` earlier. The backlog always has a span
-    without an end: the windows that were never computed.
+    queries: tuple[ContinuousQuery, ...] = ()
+    expired: PathTimes = ()
+    """How far times to live may ever have deleted points, by device or pattern.
+
+    For a database that is not guarded, it lacks what the present time to live has deleted.
     """
+    guarded: tuple[GuardedExpiry, ...] = ()
+    losses: tuple[Loss, ...] = ()
+    """They outlive their query, until somebody clears them."""
 
-    name: str
-    statement: str
-    user: str
-    identity: bytes
-    time_zone: str
-    created: int
-    group_client: int
-    reads: tuple[str, ...]
-    writes: tuple[str, ...]
-    backlog: Backlog = Backlog(taken=(ALL_TIMES,))
-    error: str = ""
+    # -- questions ---------------------------------------------------------------------------------------------------
 
     @property
-    def computed_until(self) -> int:
-        return min(span.first for span in self.backlog.taken if span.last == ALL_TIMES.last and not span.deleted)
+    def digest(self) -> bytes:
+        """It changes when a query is added or dropped."""
+        names = each(self.queries, lambda query: text(query.name) + i64(query.created) + text(query.statement))
+        return blake2b(names, digest_size=16).digest()
 
-    @property
-    def step(self) -> tuple[str, int, int]:
-        """Names the next step of the backlog. An earlier query of the same name has another time of creation."""
-        return self.name, self.created, self.backlog.round
+    def find(self, name: str) -> ContinuousQuery | None:
+        return next((query for query in self.queries if query.name == name), None)
 
-    def watches(self, database: str) -> bool:
-        """Targets count, too: a former leader may still write an outdated result, which must be corrected."""
-        return overlap((*self.reads, *self.writes), [database + BELOW])
+    def named(self, name: str) -> ContinuousQuery:
+        query = self.find(name)
+        if query is None:
+            raise NoSuchRollup(f"CQ {name} doesn't exist: SHOW CONTINUOUS QUERIES lists the names")
+        return query
 
-    def encode(self) -> bytes:
-        head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
-        patterns = i64(self.created) + i64(self.group_client) + each(self.reads, text) + each(self.writes, text)
-        number, taken, waiting = self.backlog
-        return head + patterns + i64(number) + _spans(taken) + _spans(waiting) + text(self.error)
+    def readers_of(self, database: str) -> list[ContinuousQuery]:
+        return [query for query in self.queries if query.reads_from(database)]
 
-    @classmethod
-    def read(cls, reader: PayloadReader) -> "ContinuousQuery":
-        name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
-        time_zone, created, group_client = reader.text(), reader.i64(), reader.i64()
-        reads, writes = reader.each(reader.text, 4), reader.each(reader.text, 4)
-        backlog = Backlog(reader.i64(), _read_spans(reader), _read_spans(reader))
-        return cls(
-            name, statement, user, identity, time_zone, created, group_client, reads, writes, backlog, reader.text()
-        )
+    def feeders_of(self, query: ContinuousQuery) -> list[ContinuousQuery]:
+        """The queries whose results this one may read."""
+        return [other for other in self.queries if other.feeds(query)]
 
+    def upstream_of(self, query: ContinuousQuery) -> list[ContinuousQuery]:
+        """The queries whose results reach this one, also through others."""
+        found, unvisited = dict[str, ContinuousQuery](), [query]
+        while unvisited:
+            new = [other for other in self.feeders_of(unvisited.pop()) if other.name not in found]
+            found.update((other.name, other) for other in new)
+            unvisited += new
+        return list(found.values())
 
-class RulesAdded(NamedTuple):
-    """New queries and expired times. Only a restore brings `ttls`, and then existing names are skipped."""
+    def guard_of(self, database: str) -> GuardedExpiry | None:
+        return next((guard for guard in self.guarded if guard.database == database), None)
 
-    queries: tuple[ContinuousQuery, ...] = ()
-    expired: PathTimes = ()
-    ttls: PathTimes = ()
-    is_restore: bool = False
+    def losses_of(self, name: str) -> list[Loss]:
+        return [loss for loss in self.losses if loss.query == name]
 
-    def encode(self) -> bytes:
-        rules = encode_path_times(self.expired) + encode_path_times(self.ttls)
-        return RULES_ADDED + each(self.queries, ContinuousQuery.encode) + rules + bytes((self.is_restore,))
+    def check_new(self, new: ContinuousQuery) -> None:
+        """Raise an error if a query cannot be added: because of its name, shared targets, or a cycle."""
+        if self.find(new.name) is not None:
+            raise RollupExists(f"CQ {new.name} has already been created: drop it first, or choose another name")
+        for other in self.queries:
+            if overlap(new.writes, other.writes):
+                raise MetadataRefused(
+                    f"{new.name} could write to the same series as {other.name}: choose other targets"
+                )
+        chains, unseen = [[new]], list(self.queries)
+        for chain in chains:  # A breadth-first search through the queries that read the results: the list grows.
+            if chain[-1].feeds(new):
+                names = " -> ".join(query.name for query in (*chain, new))
+                raise MetadataRefused(
+                    f"{new.name} could read its own results (the cycle {names}): choose other targets"
+                )
+            readers = {other.name: other for other in unseen if chain[-1].feeds(other)}
+            unseen = [other for other in unseen if other.name not in readers]
+            chains += [[*chain, other] for other in readers.values()]
 
+    # -- entries -----------------------------------------------------------------------------------------------------
 
-class ContinuousQueryDropped(NamedTuple):
-    name: str
-
-    def encode(self) -> bytes:
-        return _DROPPED + text(self.name)
-
-
-class PointsChanged(NamedTuple):
-    database: str
-    spans: tuple[Span, ...]
-
-    def encode(self) -> bytes:
-        return _POINTS_CHANGED + text(self.database) + _spans(self.spans)
-
-
-class ContinuousQueryAdvanced(NamedTuple):
-    """The first three fields are the `ContinuousQuery.step` that was made."""
-
-    name: str
-    created: int
-    round: int
-    until: int
-    takes: bool
-    error: str
-
-    def encode(self) -> bytes:
-        numbers = i64(self.created) + i64(self.round) + i64(self.until)
-        return _ADVANCED + text(self.name) + numbers + bytes((self.takes,)) + text(self.error)
-
-
-ContinuousQueryStep = RulesAdded | ContinuousQueryDropped | PointsChanged | ContinuousQueryAdvanced
-
-
-def read_continuous_query_step(reader: PayloadReader) -> ContinuousQueryStep:
-    kind = bytes((reader.u8(),))
-    if kind == RULES_ADDED:
-        queries = reader.each(lambda: ContinuousQuery.read(reader), 1)
-        return RulesAdded(queries, read_path_times(reader), read_path_times(reader), reader.boolean())
-    if kind == _DROPPED:
-        return ContinuousQueryDropped(reader.text())
-    if kind == _POINTS_CHANGED:
-        return PointsChanged(reader.text(), _read_spans(reader))
-    if kind == _ADVANCED:
-        return ContinuousQueryAdvanced(
-            reader.text(), reader.i64(), reader.i64(), reader.i64(), reader.boolean(), reader.text()
-        )
-    raise MalformedInput(f"{kind[0]} is not a step of continuous queries")
-
-
-class ContinuousQueries(NamedTuple):
-    """Both are sorted. `expired` has, by device or pattern, how far earlier times to live have deleted points."""
-
-    queries: tuple[ContinuousQuery, ...] = ()
-    expired: PathTimes = ()
-
-    def after(self, step: ContinuousQueryStep) -> "ContinuousQueries":
-        queries, expired = {query.name: query for query in self.queries}, dict(self.expired)
+    def after(self, step: Step) -> "ContinuousQueries":
         match step:
             case RulesAdded():
-                for query in step.queries:
-                    if not (step.is_restore and query.name in queries):
-                        _check_new(query, queries)
-                        queries[query.name] = query
-                expired = latest_expiry(expired, dict(step.expired))
+                return self._after_rules(step)
+            case ContinuousQueryAdded():
+                return self._after_addition(step)
             case ContinuousQueryDropped(name):
-                if queries.pop(name, None) is None:
-                    raise NoSuchRollup(f"CQ {name} doesn't exist: SHOW CONTINUOUS QUERIES lists the names")
-            case PointsChanged(database, spans):
-                for query in (query for query in self.queries if query.watches(database)):
-                    wider = [
-                        span._replace(first=max(ALL_TIMES.first, span.first - query.group_client)) for span in spans
-                    ]
-                    queries[query.name] = query._replace(backlog=query.backlog.with_changes(wider))
-            case ContinuousQueryAdvanced(name, created, number, until, takes, error):
-                known = queries.get(name)
-                if known is not None and known.step == (name, created, number):
-                    queries[name] = known._replace(backlog=known.backlog.after_step(until, takes=takes), error=error)
-        return ContinuousQueries(tuple(sorted(queries.values())), tuple(sorted(expired.items())))
+                dropped = self.named(name)
+                return replace(self, queries=tuple(query for query in self.queries if query is not dropped))
+            case ContinuousQueryTakenOver(name, created, user, identity):
+                query = self.named(name)
+                if query.created != created:
+                    raise ChangeRunning(f"CQ {name} was dropped and created again meanwhile: repeat the statement")
+                return self._with([query._replace(user=user, identity=identity, error="")])
+            case LossesCleared(name):
+                return replace(self, losses=tuple(loss for loss in self.losses if loss.query != name))
+            case ContinuousQueryAdvanced():
+                return self._after_run(step)
+            case ExpiryAllowed():
+                return self._after_expiry(step)
+            case _:
+                assert_never(step)
+
+    def after_changes(self, step: PointsChanged, *, notes_late: bool) -> "ContinuousQueries":
+        changed: list[ContinuousQuery] = []
+        for query in self.queries:
+            if not query.watches(step.database):
+                continue
+            spans = [span._replace(first=max(ALL_TIMES.first, span.first - query.look_back)) for span in step.spans]
+            upkeep = query.upkeep
+            if notes_late and query.reads_from(step.database):
+                # A database reports all times when it begins to record, whether it has points there or not.
+                written = [span for span in spans if not span.deleted and span != ALL_TIMES]
+                upkeep = upkeep._replace(late=upkeep.late.with_changes(written))
+            changed.append(query._replace(backlog=query.backlog.with_changes(spans), upkeep=upkeep))
+        return self._with(changed)
+
+    def _after_rules(self, step: RulesAdded) -> "ContinuousQueries":
+        after = self._with_expired(step.expired)
+        for query in step.queries:
+            if not (step.is_restore and after.find(query.name)):
+                after.check_new(query)
+                after = after._with([query])
+        return after
+
+    def _after_addition(self, step: ContinuousQueryAdded) -> "ContinuousQueries":
+        if step.digest != self.digest:
+            raise ChangeRunning("another continuous query was created or dropped meanwhile: repeat the statement")
+        repeated = [
+            query._replace(backlog=query.backlog.with_changes([ALL_TIMES]))
+            for query in self.queries
+            if query.name in step.repeated
+        ]
+        return self._with([*repeated, step.query._replace(upkeep=Upkeep(taken_at=step.query.created))])
+
+    def _after_run(self, step: ContinuousQueryAdvanced) -> "ContinuousQueries":
+        query = self.find(step.name)
+        if query is None or query.step != (step.name, step.created, step.round):
+            return self
+        backlog, upkeep, notes = query.backlog, query.upkeep, step.notes
+        if notes is not None:
+            backlog = backlog.with_changes(notes.gaps)
+            upkeep = Upkeep(
+                late=upkeep.late.after_step(step.until, takes=step.takes),
+                reopened=_joined_reopened(upkeep.reopened, notes.reopened),
+                taken_at=notes.time if step.takes else upkeep.taken_at,
+            )
+        backlog = backlog.after_step(step.until, takes=step.takes)
+        after = self._with([query._replace(backlog=backlog, error=step.error, upkeep=upkeep)])
+        return after if notes is None else after._with_losses(notes.losses)
+
+    def _after_expiry(self, step: ExpiryAllowed) -> "ContinuousQueries":
+        changed: list[ContinuousQuery] = []
+        for seen in step.seen:
+            query = self.named(seen.name)
+            if query.first_pending < seen.first_pending or seen.round not in (ANY_ROUND, query.backlog.round):
+                raise ChangeRunning(f"CQ {seen.name} has new work: plan the expiry again")
+            left = [one._replace(first=max(one.first, seen.cut + 1)) for one in query.upkeep.reopened]
+            reopened = tuple(one for one in left if one.first <= one.last)
+            changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
+        others = [guard for guard in self.guarded if guard.database != step.expiry.database]
+        guarded = others if step.ends_guard else sorted([*others, step.expiry])
+        after = self._with(changed)._with_expired(step.expiry.allowed)._with_losses(step.losses)
+        return replace(after, guarded=tuple(guarded))
+
+    def _with(self, queries: Iterable[ContinuousQuery]) -> "ContinuousQueries":
+        by_name = {query.name: query for query in (*self.queries, *queries)}
+        return replace(self, queries=tuple(by_name[name] for name in sorted(by_name)))
+
+    def _with_expired(self, times: PathTimes) -> "ContinuousQueries":
+        return replace(self, expired=tuple(sorted(latest_expiry(dict(self.expired), dict(times)).items())))
+
+    def _with_losses(self, new: Sequence[Loss]) -> "ContinuousQueries":
+        if not new:
+            return self
+        by_query = groupby(sorted([*self.losses, *new]), key=lambda loss: loss.query)
+        return replace(self, losses=tuple(loss for _, own in by_query for loss in _joined_losses(list(own))))
+
+    # -- other entries -----------------------------------------------------------------------------------------------
+
+    def with_new_database(self, database: str) -> "ContinuousQueries":
+        """Guard a database from its creation if a query reads it. Otherwise a TTL of a pattern could come first."""
+        if not self.readers_of(database):
+            return self
+        return replace(self, guarded=tuple(sorted([*self.without(database).guarded, GuardedExpiry(database)])))
+
+    def with_new_ttl(self, rule: str) -> "ContinuousQueries":
+        """Withdraw the allowed deletions, and begin the wait anew. Older points may come in, or expire, from now on."""
+        path = rule.removesuffix(BELOW)
+        guarded = [
+            GuardedExpiry(guard.database)
+            if is_prefix(path, guard.database) or is_prefix(guard.database, path)
+            else guard
+            for guard in self.guarded
+        ]
+        return replace(self, guarded=tuple(guarded))
 
     def without(self, database: str) -> "ContinuousQueries":
-        """Forget how far a dropped database had expired, unless a query has results of it."""
+        """Forget a dropped database. How far it had expired stays known if a query may have results of it."""
+        after = replace(self, guarded=tuple(guard for guard in self.guarded if guard.database != database))
         if any(query.watches(database) for query in self.queries):
-            return self
-        return ContinuousQueries(self.queries, tuple(pair for pair in self.expired if not is_prefix(database, pair[0])))
+            return after
+        return replace(after, expired=tuple(pair for pair in self.expired if not is_prefix(database, pair[0])))
+
+    # -- snapshots ---------------------------------------------------------------------------------------------------
+
+    def encode_rules(self) -> bytes:
+        """The section of format 4. Empty if there is nothing to store."""
+        return RulesAdded(self.queries, self.expired).encode() if self.queries or self.expired else b""
+
+    def encode_upkeep(self) -> bytes:
+        """The section of format 5, which follows that of format 4. Empty if there is nothing to store."""
+        upkeeps = [query.upkeep for query in self.queries]
+        if not (self.guarded or self.losses or any(upkeep != Upkeep() for upkeep in upkeeps)):
+            return b""
+        return each(upkeeps, Upkeep.encode) + each(self.guarded, GuardedExpiry.encode) + each(self.losses, Loss.encode)
+
+    def with_upkeep(self, reader: PayloadReader) -> "ContinuousQueries":
+        upkeeps = reader.each(lambda: Upkeep.read(reader), 28)
+        if len(upkeeps) != len(self.queries):
+            raise MalformedInput(f"the upkeep of {len(upkeeps)} continuous queries, but there are {len(self.queries)}")
+        queries = tuple(query._replace(upkeep=upkeep) for query, upkeep in zip(self.queries, upkeeps, strict=True))
+        guarded = reader.each(lambda: GuardedExpiry.read(reader), 20)
+        return ContinuousQueries(queries, self.expired, guarded, read_losses(reader))
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
@@ -170,24 +277,37 @@ def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str,
     return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
 
 
-def _check_new(new: ContinuousQuery, known: Mapping[str, ContinuousQuery]) -> None:
-    if new.name in known:
-        raise RollupExists(f"CQ {new.name} has already been created: drop it first, or choose another name")
-    for other in known.values():
-        if overlap(new.writes, other.writes):
-            raise MetadataRefused(f"{new.name} could write to the same series as {other.name}: choose other targets")
-    chains = [[new]]
-    for chain in chains:  # A breadth-first search through the queries that read the results: the list grows.
-        if overlap(chain[-1].writes, new.reads):
-            names = " -> ".join(query.name for query in (*chain, new))
-            raise MetadataRefused(f"{new.name} could read its own results (the cycle {names}): choose other targets")
-        unseen = [other for other in known.values() if all(other is not each[-1] for each in chains)]
-        chains += [[*chain, other] for other in unseen if overlap(chain[-1].writes, other.reads)]
+def _joined_losses(losses: Sequence[Loss]) -> list[Loss]:
+    """Join the sorted losses of one query where they touch. If too many are left, join all of the same cause."""
+    joined: list[Loss] = []
+    for loss in losses:
+        before = joined[-1] if joined else None
+        if before and (before.cause, before.detail) == (loss.cause, loss.detail) and loss.first <= before.last + 1:
+            joined[-1] = before._replace(last=max(before.last, loss.last))
+        else:
+            joined.append(loss)
+    if len(joined) <= LOSSES_MAX:
+        return joined
+    return [_hull(list(same)) for _, same in groupby(joined, key=lambda loss: loss.cause)]
 
 
-def _spans(spans: tuple[Span, ...]) -> bytes:
-    return each(spans, lambda span: i64(span.first) + i64(span.last) + text(span.deleted))
+def _hull(losses: Sequence[Loss]) -> Loss:
+    details = {loss.detail for loss in losses}
+    return losses[0]._replace(
+        detail=details.pop() if len(details) == 1 else _SEVERAL,
+        first=min(loss.first for loss in losses),
+        last=max(loss.last for loss in losses),
+    )
 
 
-def _read_spans(reader: PayloadReader) -> tuple[Span, ...]:
-    return reader.each(lambda: Span(reader.i64(), reader.i64(), reader.text()), 20)
+def _joined_reopened(known: tuple[Reopened, ...], new: Sequence[Reopened]) -> tuple[Reopened, ...]:
+    """Join those of a device only where they touch, because they must never cover too much."""
+    if not new:
+        return known
+    joined: list[Reopened] = []
+    for one in sorted([*known, *new]):
+        if joined and joined[-1].device == one.device and one.first <= joined[-1].last + 1:
+            joined[-1] = joined[-1]._replace(last=max(joined[-1].last, one.last))
+        else:
+            joined.append(one)
+    return tuple(sorted(sorted(joined, key=lambda one: one.last)[-REOPENED_MAX:]))

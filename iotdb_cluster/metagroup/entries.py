@@ -7,7 +7,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.metagroup.backups import BackupStep, decode_step
 from iotdb_cluster.metagroup.bootstrap import Bootstrap
-from iotdb_cluster.metagroup.continuous_queries import ContinuousQueryStep, read_continuous_query_step
+from iotdb_cluster.metagroup.continuous_query_steps import ContinuousQueryStep, read_continuous_query_step
 from iotdb_cluster.metagroup.generations import Purged
 from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys

@@ -9,7 +9,7 @@ from iotdb_cluster.logstore.identity import Identity
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import Node, NodeId, Start, address_text
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.version import VERSION
@@ -26,12 +26,14 @@ class Introductions:
         identity: Callable[[], Identity],
         state: Callable[[], MetaState],
         clock: Clock,
+        is_disk_low: Callable[[], bool] = lambda: False,
     ) -> None:
         self._me = me
         self._settings = settings
         self._identity = identity
         self._state = state
         self._clock = clock
+        self._is_disk_low = is_disk_low
         self._seed_list = ",".join(":".join(map(str, seed)) for seed in sorted(seeds))
         self._guard = threading.Lock()
         self._last_starts: dict[NodeId, Start] = {}
@@ -88,6 +90,7 @@ class Introductions:
             refusal = f"node {peer.node.identifier} was removed; start with an empty directory and add the node again"
         return replace(
             self.own(),
+            is_disk_low=self._is_disk_low() if supports(state.format, Feature.WAITING_EXPIRY) else None,
             refusal=refusal,
             members=state.nodes,
             removed_at=removed_at,

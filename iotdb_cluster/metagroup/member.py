@@ -12,7 +12,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, OutcomeUnknown, RequestError, Unsupported
 from iotdb_cluster.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.metagroup.bootstrap import nodes_named_by
-from iotdb_cluster.metagroup.continuous_queries import ContinuousQueryStep
+from iotdb_cluster.metagroup.continuous_query_steps import ContinuousQueryStep
 from iotdb_cluster.metagroup.entries import DatabasePlan, decode_change, format_needed
 from iotdb_cluster.metagroup.majorities import checked_change
 from iotdb_cluster.metagroup.state import MetaState

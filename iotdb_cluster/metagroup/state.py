@@ -8,6 +8,7 @@ from bisect import bisect_left
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial, reduce
+from hashlib import blake2b
 from typing import TypeVar
 
 from iotdb_cluster.errors import (
@@ -25,10 +26,14 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.metagroup.accounts import AccountChange, Accounts
 from iotdb_cluster.metagroup.backups import AccountsRestored, BackupMade, Backups, Restore, RestoreBegun, RestoreDone
 from iotdb_cluster.metagroup.bootstrap import Bootstrap, read_precision
-from iotdb_cluster.metagroup.continuous_queries import (
-    ContinuousQueries,
+from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries
+from iotdb_cluster.metagroup.continuous_query_steps import (
+    ContinuousQueryAdded,
     ContinuousQueryAdvanced,
     ContinuousQueryDropped,
+    ContinuousQueryTakenOver,
+    ExpiryAllowed,
+    LossesCleared,
     PointsChanged,
     RulesAdded,
     read_continuous_query_step,
@@ -95,6 +100,7 @@ PRECISION_SECTION = "timestamp precision"
 FORMAT_SECTION = "format"
 BACKUPS_SECTION = "backups"
 CONTINUOUS_QUERIES_SECTION = "continuous queries"
+QUERY_UPKEEP_SECTION = "continuous query upkeep"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
 
@@ -284,7 +290,23 @@ class MetaState:
             case RulesAdded():
                 ttls = tuple(sorted(dict((*change.ttls, *self.ttls)).items()))
                 return replace(self, ttls=ttls, continuous_queries=self.continuous_queries.after(change))
-            case ContinuousQueryDropped() | PointsChanged() | ContinuousQueryAdvanced():
+            case PointsChanged():
+                notes_late = supports(self.format, Feature.QUERY_UPKEEP)
+                after = self.continuous_queries.after_changes(change, notes_late=notes_late)
+                return replace(self, continuous_queries=after)
+            case ContinuousQueryDropped():
+                return replace(self, continuous_queries=self.continuous_queries.after(change))
+            case ContinuousQueryAdvanced():
+                if change.notes is not None:
+                    self.require(Feature.QUERY_UPKEEP)
+                return replace(self, continuous_queries=self.continuous_queries.after(change))
+            case ContinuousQueryAdded() | ContinuousQueryTakenOver() | LossesCleared():
+                self.require(Feature.QUERY_UPKEEP)
+                return replace(self, continuous_queries=self.continuous_queries.after(change))
+            case ExpiryAllowed():
+                self.require(Feature.WAITING_EXPIRY)
+                if change.basis != self.expiry_basis(change.expiry.database):
+                    raise ChangeRunning("a TTL, a database or a continuous query has changed: plan the expiry again")
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case Spread():
                 return self._after_spread(change, roster, index)
@@ -384,7 +406,10 @@ class MetaState:
             case SetTtlPlan(path, ttl_ms):
                 if generations != self.named_generation(path):
                     raise SlotMoving(f"the database of {path} was dropped or created meanwhile: set the TTL again")
-                return self.with_ttl(path, ttl_ms)
+                after = self.with_ttl(path, ttl_ms)
+                if after.ttls == self.ttls:
+                    return after
+                return replace(after, continuous_queries=self.continuous_queries.with_new_ttl(path))
             case _:
                 raise Unsupported(f"the meta group has no use for a plan of type {type(plan).__name__}")
 
@@ -392,7 +417,11 @@ class MetaState:
         """Give a database that this entry creates its generation. One that exists keeps its own."""
         if not supports(self.format, Feature.DATABASE_GENERATIONS) or self.generation_of(database) is not None:
             return self
-        return replace(self, generations=self.generations.after_creation(database, index))
+        return replace(
+            self,
+            generations=self.generations.after_creation(database, index),
+            continuous_queries=self.continuous_queries.with_new_database(database),
+        )
 
     def _after_drop(self, dropped: Dropped) -> "MetaState":
         """The DROP of format 4 names no generation. So it cannot end a database of format 5, however late it comes."""
@@ -437,6 +466,15 @@ class MetaState:
             if (ttl_ms := rules.get(path, rules.get(path + BELOW))) is not None:
                 rules[path] = rules[path + BELOW] = ttl_ms
         return rules
+
+    def expiry_basis(self, database: str) -> bytes:
+        """A digest of the rules that the expiry of a database follows. It changes if one of them does."""
+        parts = (
+            self.continuous_queries.digest,
+            encode_path_times(self.ttls),
+            str(self.generation_of(database)).encode(),
+        )
+        return blake2b(b"".join(map(blob, parts)), digest_size=16).digest()
 
     def require(self, feature: Feature) -> None:
         """Raises `Unsupported` while the format of the cluster lacks this feature."""
@@ -510,8 +548,8 @@ class MetaState:
             BACKUPS_SECTION: self.backups != Backups() and self.backups.encode(),
             ACCOUNTS_SECTION: not self.accounts.is_empty and self.accounts.encode(),
             TTLS_SECTION: bool(self.ttls) and encode_path_times(self.ttls),
-            CONTINUOUS_QUERIES_SECTION: self.continuous_queries != ContinuousQueries()
-            and RulesAdded(*self.continuous_queries).encode(),
+            CONTINUOUS_QUERIES_SECTION: self.continuous_queries.encode_rules(),
+            QUERY_UPKEEP_SECTION: self.continuous_queries.encode_upkeep(),
             PLACEMENT_SECTION: self.placement != Placement() and encode_placement(self.slot_map, self.placement),
             GENERATIONS_SECTION: self.generations != Generations() and self.generations.encode(),
             TAG_KEYS_SECTION: bool(self.tag_keys.entries) and self.tag_keys.encode(),
@@ -559,6 +597,8 @@ class MetaState:
             saved := read_all(read_continuous_query_step, name, data), RulesAdded
         ):
             return replace(self, continuous_queries=ContinuousQueries(saved.queries, saved.expired))
+        if name == QUERY_UPKEEP_SECTION:
+            return replace(self, continuous_queries=read_all(self.continuous_queries.with_upkeep, name, data))
         if name == PLACEMENT_SECTION and self.roster is not None:
             table, placement = read_all(partial(read_placement, table=self.roster.table), name, data)
             return replace(self, roster=replace(self.roster, table=table), placement=placement)

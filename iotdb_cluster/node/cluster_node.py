@@ -13,7 +13,8 @@ import structlog
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.controllers.agreed_time import AgreedClock
 from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
-from iotdb_cluster.controllers.expiry import ExpiryController
+from iotdb_cluster.controllers.expiry import ExpiryController, is_disk_low
+from iotdb_cluster.controllers.expiry_rounds import ExpiryRounds
 from iotdb_cluster.controllers.loop import ControlLoop
 from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import MoveSettings
@@ -51,6 +52,7 @@ from iotdb_cluster.replication.context import Context, Submit
 from iotdb_cluster.replication.group_client import GroupClient, LocalMember
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.replication.waiting import Proposal
+from iotdb_cluster.requests.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.old_drop import CreationIndexes
 from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
 from iotdb_cluster.requests.writes import Writes
@@ -123,7 +125,13 @@ class ClusterNode:
         self.readers = Readers(clock, max_count=settings.read_open_max_count, idle_ms=lambda: settings.reader_idle_ms)
         seeds = [(seed.ip, seed.meta_port, seed.data_port) for seed in settings.seeds]
         self.introductions = Introductions(
-            lambda: self.context.me, settings, seeds, lambda: self._identity.current, lambda: self.cluster.state, clock
+            lambda: self.context.me,
+            settings,
+            seeds,
+            lambda: self._identity.current,
+            lambda: self.cluster.state,
+            clock,
+            lambda: is_disk_low(self.context),
         )
         self._other_clusters = OtherClusters(self.context, self.cluster, self.introductions)
         self._hints: dict[NodeId, Node] = {}
@@ -332,8 +340,10 @@ class ClusterNode:
         controller = ContinuousQueryController(
             self.context, self.cluster, self.groups, self.group_client, self._agreed_clock
         )
+        expiries = GuardedExpiries(self.context, self.cluster, self.group_client)
         await controller.run(
-            lambda continuous_query, windows: ContinuousQueryRun(parts.node, continuous_query).compute(windows),
+            lambda query, windows: ContinuousQueryRun(parts.node, query).compute(windows),
+            ExpiryRounds(self.context, self.cluster, expiries.expire),
             self._end,
         )
 

@@ -6,15 +6,15 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from iotdb_cluster.controllers.continuous_queries import lag_seconds
 from iotdb_cluster.controllers.drop_leftovers import kept_leftovers_in
 from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import CopyProgress
 from iotdb_cluster.controllers.purges import PurgeController
+from iotdb_cluster.controllers.query_reports import query_reports
 from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.metagroup.introductions import Introductions
@@ -33,7 +33,15 @@ from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
-from iotdb_cluster.types.report import DatabaseReport, ForeignCaller, GroupReport, MoveReport, Report, Sample
+from iotdb_cluster.types.report import (
+    DatabaseReport,
+    ForeignCaller,
+    GroupReport,
+    MoveReport,
+    QueryReport,
+    Report,
+    Sample,
+)
 from iotdb_cluster.types.wording import counted
 from iotdb_cluster.version import VERSION
 
@@ -65,6 +73,7 @@ def node_report(
     state, journal = cluster.state, context.runtime.journal
     now_ms = context.clock.now_ms()
     members: list[RaftMember] = ([cluster.member] if cluster.member else []) + list(groups)
+    queries = query_reports(state, agreed_time_ns)
     report = Report(
         node=context.me,
         client_port=context.settings.local_client_port,
@@ -101,8 +110,9 @@ def node_report(
             *context.metrics.samples(),
             *_resources(),
             Sample("log_bytes", {}, journal.total_bytes),
-            *_ages(context, state, agreed_time_ns),
+            *_ages(context, state, queries),
         ),
+        continuous_queries=queries,
     )
     return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
 
@@ -165,10 +175,10 @@ def _damaged_groups(
     return tuple(sorted(in_use | repairing))
 
 
-def _ages(context: Context, state: MetaState, agreed_time_ns: int) -> Iterator[Sample]:
-    for continuous_query in state.continuous_queries.queries:
-        lag = lag_seconds(continuous_query, state.precision, state.precision.from_ns(agreed_time_ns))
-        yield Sample("continuous_query_lag_seconds", {"query": continuous_query.name}, lag)
+def _ages(context: Context, state: MetaState, queries: Sequence[QueryReport]) -> Iterator[Sample]:
+    for query in queries:
+        if not query.is_dropped:
+            yield Sample("continuous_query_lag_seconds", {"query": query.name}, query.lag_s)
     if state.backups.last_made_ms:
         yield Sample("backup_age_seconds", {}, context.clock.wall_ns() // 10**9 - state.backups.last_made_ms // 1_000)
 

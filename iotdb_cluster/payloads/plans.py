@@ -15,6 +15,7 @@ from iotdb_cluster.types.plans import (
     BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
+    CheckReportedPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
     DeletePlan,
@@ -66,10 +67,10 @@ def encode_plan(plan: Plan) -> bytes:
         case SetTtlPlan():
             ttl_ms = _NO_TTL if plan.ttl_ms is None else plan.ttl_ms
             return _kind(PlanKind.SET_TTL) + text(plan.path) + i64(ttl_ms)
-        case ExpirePlan(path, until, devices):
-            if not devices:
-                return _kind(PlanKind.EXPIRE) + text(path) + i64(until)
-            return _kind(PlanKind.EXPIRE_DEVICES) + text(path) + i64(until) + encode_path_times(devices)
+        case ExpirePlan():
+            return _encode_expire(plan)
+        case CheckReportedPlan():
+            return _kind(PlanKind.CHECK_REPORTED) + text(plan.path) + i64(plan.until)
         case TakeChangesPlan():
             return _kind(PlanKind.TAKE_CHANGES) + text(plan.path) + i64(plan.round)
 
@@ -222,6 +223,17 @@ def _read_set_ttl(reader: PayloadReader) -> SetTtlPlan:
     return SetTtlPlan(path, None if ttl_ms == _NO_TTL else ttl_ms)
 
 
+def _encode_expire(plan: ExpirePlan) -> bytes:
+    """Use the oldest kind that can hold the plan."""
+    head = text(plan.path) + i64(plan.until)
+    if plan.number:
+        refusal = i64(plan.number) + encode_path_times(plan.refused)
+        return _kind(PlanKind.EXPIRE_IN_PART) + head + encode_path_times(plan.devices) + refusal
+    if plan.devices:
+        return _kind(PlanKind.EXPIRE_DEVICES) + head + encode_path_times(plan.devices)
+    return _kind(PlanKind.EXPIRE) + head
+
+
 def encode_path_times(pairs: Sequence[tuple[str, int]]) -> bytes:
     """`i32 n | (str path, i64 time)[n]`."""
     return each(pairs, lambda pair: text(pair[0]) + i64(pair[1]))
@@ -242,6 +254,10 @@ _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.SET_TTL: _read_set_ttl,
     PlanKind.EXPIRE: lambda reader: ExpirePlan(reader.text(), reader.i64()),
     PlanKind.EXPIRE_DEVICES: lambda reader: ExpirePlan(reader.text(), reader.i64(), read_path_times(reader)),
+    PlanKind.EXPIRE_IN_PART: lambda reader: ExpirePlan(
+        reader.text(), reader.i64(), read_path_times(reader), reader.i64(), read_path_times(reader)
+    ),
+    PlanKind.CHECK_REPORTED: lambda reader: CheckReportedPlan(reader.text(), reader.i64()),
     PlanKind.TAKE_CHANGES: lambda reader: TakeChangesPlan(reader.text(), reader.i64()),
     PlanKind.BLOCK: read_block,
     PlanKind.BLOCK_LIST: read_block_list,

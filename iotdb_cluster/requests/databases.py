@@ -1,14 +1,14 @@
 """Creates, spreads and drops databases, and sets their times to live and tag keys."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.controllers.expiry import expire_plan, expiry_of
+from iotdb_cluster.controllers.expiry import expire_plan, expiry_in, expiry_of, needs_guard
 from iotdb_cluster.errors import MetadataRefused, NoLeader, OutcomeUnknown, StorageGroupUnknown
 from iotdb_cluster.metagroup.backups import RestoreBegun, encode_step
-from iotdb_cluster.metagroup.continuous_queries import RulesAdded
+from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded
 from iotdb_cluster.metagroup.generations import Dropped
 from iotdb_cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.metagroup.placement import SPREAD_MAX_COUNT, Spread, placement_payload
@@ -22,6 +22,7 @@ from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.requests import old_drop
+from iotdb_cluster.requests.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
@@ -29,7 +30,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.patterns import BELOW
-from iotdb_cluster.types.plans import CreateSeriesPlan, SetStorageGroupPlan, SetTtlPlan
+from iotdb_cluster.types.plans import LEAST_TIME, CreateSeriesPlan, SetStorageGroupPlan, SetTtlPlan
 
 
 class Databases:
@@ -43,6 +44,7 @@ class Databases:
         self._group_client = group_client
         self._spreads = spreads
         self._to_regions = partial(to_regions, cluster, group_client)
+        self._guarded = GuardedExpiries(context, cluster, group_client)
 
     async def _to_meta_group(self, plans: Sequence[bytes], deadline: Deadline) -> None:
         for outcome in await self._group_client.leader(META_GROUP, plans, deadline) if plans else ():
@@ -151,7 +153,10 @@ class Databases:
     # -- times to live -----------------------------------------------------------------------------------------------
 
     async def set_ttl(self, path: str, ttl_ms: int | None, deadline: Deadline) -> None:
-        """Set or remove the time to live of a database, device or pattern. Older points are gone afterwards."""
+        """Set or remove the time to live of a database, device or pattern.
+
+        Older points are gone afterwards, unless continuous queries have yet to read them.
+        """
         await self._cluster.catch_up(deadline)
         before, above = self._cluster.ready_state(), path.removesuffix(BELOW)
         if above in before.databases:
@@ -163,8 +168,13 @@ class Databases:
             raise MetadataRefused(f"{path} has no TTL of its own: SHOW ALL TTL lists the rules, and INF overrides one")
         time_ns = await agreed_time_ns(self._context, self._cluster) if after.ttls else 0
         await self._record_expiry(deadline)
+        guarded = await self._guard_databases(path, deadline)
         await self._group_client.one(META_GROUP, _ttl_plan(before, SetTtlPlan(path, ttl_ms)), deadline)
-        for database in filter(None, (after.database_of(above), *after.databases_below(above))):
+        patience = self._guarded.patience(deadline)
+        for database in databases_of_rule(after, path):
+            if database in guarded:
+                await self._guarded.expire(database, self._context.write_deadline(), patience)
+                continue
             region_plan = partial(RegionPlan, database, after.generation_of(database))
             expire = [region_plan(encode_plan(expire_plan(database, expiry_of(after, time_ns))))]
             if any(await self._to_regions(expire, deadline, StorageGroupUnknown)) and ttl_ms is not None:
@@ -177,13 +187,24 @@ class Databases:
     async def log_ttl(self, plan: SetTtlPlan, deadline: Deadline) -> None:
         """Like `set_ttl`, for a plan that a peer has made. The points expire with the next regular check."""
         await self._cluster.catch_up(deadline)
+        await self._guard_databases(plan.path, deadline)
         await self._group_client.one(META_GROUP, _ttl_plan(self._cluster.ready_state(), plan), deadline)
+
+    async def _guard_databases(self, rule: str, deadline: Deadline) -> list[str]:
+        """Before a time to live changes, guard those of its databases that continuous queries read. Returns them."""
+        state = self._cluster.ready_state()
+        guarded = [database for database in databases_of_rule(state, rule) if needs_guard(state, database)]
+        for database in guarded:
+            await self._guarded.guard(database, deadline)
+        return guarded
 
     async def _record_expiry(self, deadline: Deadline) -> None:
         """Before a time to live ends. Continuous queries must not compute windows from what it has left of them."""
         state = self._cluster.ready_state()
         if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):
             expired = expiry_of(state, await agreed_time_ns(self._context, self._cluster))
+            if supports(state.format, Feature.WAITING_EXPIRY):
+                expired = _of_unguarded_databases(state, expired)
             await self._group_client.one(
                 META_GROUP, continuous_query_plan(RulesAdded(expired=tuple(expired.items()))), deadline
             )
@@ -210,6 +231,23 @@ class Databases:
                 new.setdefault((path, len(keys)), _tag_keys_plan((path, keys)))
         await self._to_meta_group(list(new.values()), deadline)
         await self._cluster.catch_up(deadline)
+
+
+def databases_of_rule(state: MetaState, rule: str) -> list[str]:
+    """The databases with devices that the time to live of a device, database or pattern may concern."""
+    above = rule.removesuffix(BELOW)
+    return list(filter(None, (state.database_of(above), *state.databases_below(above))))
+
+
+def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dict[str, int]:
+    """The expired times of the databases that follow their time to live alone. The others have their own record."""
+    guarded = {guard.database for guard in state.continuous_queries.guarded}
+    found: dict[str, int] = {}
+    for database in state.databases:
+        times = {} if database in guarded else expiry_in(database, expired)
+        if any(time != LEAST_TIME for time in times.values()):
+            found |= times
+    return found
 
 
 def _generations_to_drop(state: MetaState, databases: Sequence[str]) -> list[Dropped]:

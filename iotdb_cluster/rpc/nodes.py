@@ -8,7 +8,7 @@ from iotdb_cluster.wire import structs
 
 _ALIKE = (
     "cluster_id", "seed_list", "blind", "replica_num", "slot_count", "hash_seed", "cluster_name", "release",
-    "client_port", "time_ms", "refusal", "removed_at",
+    "client_port", "time_ms", "is_disk_low", "refusal", "removed_at",
 )  # fmt: skip
 """The fields that an introduction and its struct have in the same form."""
 

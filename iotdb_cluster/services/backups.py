@@ -30,7 +30,7 @@ from iotdb_cluster.metagroup.backups import (
     decode_step,
     encode_step,
 )
-from iotdb_cluster.metagroup.continuous_queries import RULES_ADDED, RulesAdded, read_continuous_query_step
+from iotdb_cluster.metagroup.continuous_query_steps import RULES_ADDED, RulesAdded, read_continuous_query_step
 from iotdb_cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.generations import of_generations
@@ -42,6 +42,7 @@ from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
+from iotdb_cluster.requests.statements.continuous_queries import add_query
 from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
@@ -161,7 +162,12 @@ class BackupService:
         if isinstance(step, RulesAdded):
             if step.queries or step.ttls or supports(state.format, Feature.CONTINUOUS_QUERIES):
                 state.require(Feature.CONTINUOUS_QUERIES if step.queries else Feature.DEVICE_TTLS)
-                await self._node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
+                for query in step.queries:
+                    if state.continuous_queries.find(query.name) is None:
+                        await add_query(self._node, query, deadline)
+                await self._node.group_client.one(
+                    META_GROUP, continuous_query_plan(step._replace(queries=())), deadline
+                )
             return
         if isinstance(step, BackupMade):
             # The age is measured by the clocks of the nodes.

@@ -36,12 +36,18 @@ class Schedule:
 
     def due(self, now: int) -> int:
         """How many windows are due."""
-
-        def run(number: int) -> int:
-            return add_duration(self.boundary, self.every, number, self.zone, self.precision)
-
-        limit = run(bisect_right(self._up_to(now, self.every), now, key=run) - 1) - self.delay
+        limit = self._run_at(self._runs_until(now) - 1) - self.delay
         return bisect_right(self._up_to(limit, self.step), limit, key=self.end_of)
+
+    def due_at(self, window: int) -> int:
+        """The time at which a window becomes due."""
+        return self._run_at(self._runs_until(self.end_of(window) + self.delay - 1))
+
+    def _run_at(self, number: int) -> int:
+        return add_duration(self.boundary, self.every, number, self.zone, self.precision)
+
+    def _runs_until(self, time: int) -> int:
+        return bisect_right(self._up_to(time, self.every), time, key=self._run_at)
 
     def _up_to(self, time: int, length: CalendarDuration) -> range:
         least = (28 * length.months + length.days) * self.precision.per_day + length.fixed
@@ -62,3 +68,22 @@ class CreateContinuousQuery(Statement):
 @dataclass(frozen=True, slots=True)
 class DropContinuousQuery(Statement):
     name: str
+
+
+@dataclass(frozen=True, slots=True)
+class TakeOverContinuousQuery(Statement):
+    """ALTER CONTINUOUS QUERY ... OWNER TO CURRENT_USER."""
+
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class ClearContinuousQueryLosses(Statement):
+    """ALTER CONTINUOUS QUERY ... CLEAR LOSSES."""
+
+    name: str
+
+
+ContinuousQueryChange = (
+    CreateContinuousQuery | DropContinuousQuery | TakeOverContinuousQuery | ClearContinuousQueryLosses
+)

@@ -53,6 +53,8 @@ class Rules:
     """Writes a stored path for the name of a column, with the quotes that the dialect needs."""
     rounds_integers: bool = False
     """`sum`, `avg` and writes may round an integer beyond 2^53. Otherwise they are refused."""
+    rounds_means: bool = False
+    """`avg` may round, even without `rounds_integers`."""
     is_strict: bool = False
     """Clauses and wildcards that came after 2020 get the refusals of 2020."""
     warns_of_differences: bool = False

@@ -27,6 +27,10 @@ class ChangedRanges:
         """False until the first round. So a database that no query reads or writes pays nothing."""
         return self.backlog.round != 0
 
+    def has_reported(self, until: int) -> bool:
+        """True if the meta group knows all changes at times up to `until`."""
+        return self.is_recording and all(span.first > until for span in (*self.backlog.taken, *self.backlog.waiting))
+
     def after_take(self, number: int) -> "ChangedRanges":
         """Forget the taken changes, and take the waiting ones. Before the first round, anything may have changed."""
         if number != self.backlog.round:

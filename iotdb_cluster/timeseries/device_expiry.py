@@ -1,7 +1,7 @@
-"""How far the devices of a database have expired, if they differ in their time to live."""
+"""How far the devices of a database have expired, if that is not one time for all of them."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.types.paths import is_prefix, series_path
 from iotdb_cluster.types.patterns import BELOW
@@ -10,20 +10,27 @@ from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 
 @dataclass(frozen=True, slots=True)
 class DeviceExpiry:
-    """The last expired time by device or pattern. Needs `Feature.DEVICE_TTLS`.
-
-    It is empty if all devices have the expired time of the database. The manifest stores it.
-    """
+    """Expired times by device or pattern. The manifest stores them."""
 
     times: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """Points up to these times are deleted. Empty if all devices have the time of the database."""
+    refused: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """Clients cannot write points up to these times, although their deletion may wait for continuous queries."""
+    number: int = 0
+    """The highest number of an `ExpirePlan` so far. `refused` and `number` need `Feature.WAITING_EXPIRY`."""
 
     def until(self, device: str, database_until: int) -> int:
-        """The last expired time of a device, given that of its database."""
+        """The last time at which clients cannot write to a device, given the expired time of its database."""
+        deleted = self.deleted_until(device, database_until)
+        return max(deleted, expired_for(device, self.refused)) if self.refused else deleted
+
+    def deleted_until(self, device: str, database_until: int) -> int:
         return expired_for(device, self.times) if self.times else database_until
 
     def with_moved(self, moved: "DeviceExpiry") -> "DeviceExpiry":
         """If buckets with other times have moved here, only the time of the database counts until the next expiry."""
-        return self if self == moved else DeviceExpiry()
+        newer = moved if moved.number > self.number else self
+        return replace(newer, times=self.times if self.times == moved.times else {})
 
     def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> list[tuple[str, str]]:
         """The patterns of deletions for a rule, each with its device. `devices` are those at and below its path."""

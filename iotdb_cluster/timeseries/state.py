@@ -11,6 +11,7 @@ import numpy as np
 from iotdb_cluster.columns.blocks import KEY_OF_HEAD, DeviceRows, joined, rows_of
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.errors import (
+    ChangeRunning,
     MetadataRefused,
     OutOfTtl,
     PathExists,
@@ -52,6 +53,7 @@ from iotdb_cluster.types.plans import (
     BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
+    CheckReportedPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
     DeletePlan,
@@ -66,7 +68,6 @@ from iotdb_cluster.types.plans import (
     TakeChangesPlan,
 )
 from iotdb_cluster.types.schema import Measurement
-from iotdb_cluster.types.ttl_rules import expired_for
 
 
 class StoreState:
@@ -158,6 +159,9 @@ class StoreState:
             case TakeChangesPlan():
                 owner = self._group(plan.path)
                 owner.changes = owner.changes.after_take(plan.round)
+            case CheckReportedPlan():
+                if not self._group(plan.path).changes.has_reported(plan.until):
+                    raise ChangeRunning(f"{plan.path} has changes that continuous queries do not know yet")
             case SetTtlPlan():
                 raise Unsupported("only the meta group can set a time to live")
             case _:
@@ -358,7 +362,7 @@ class StoreState:
         """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
         rows, layout = self._typed_rows(plan.block)
         database = self._group(plan.database)
-        refusals = _expired_rows(database, rows)
+        refusals = _expired_rows(database, rows, passes_waiting=plan.block.rules.passes_waiting_expiry)
         if layout.missing:
             refusals = [*rows_without_series(self.schema, plan.block, layout), *refusals]
         if refusals:
@@ -414,12 +418,15 @@ class StoreState:
     def _expire(self, plan: ExpirePlan) -> None:
         """Delete all points up to a time. Refuse new points of that age until another plan changes the time."""
         group = self._group(plan.path)
+        if 0 < plan.number < group.device_expiry.number:
+            return  # It comes late. A continuous query may have written older points since.
         until = NOTHING_DELETED if plan.until == LEAST_TIME else plan.until
         if until > group.expired:
             self._delete(DeletePlan(until, plan.path))
             # Files that had expired before were counted then.
             self.removable_bytes -= group.file_bytes_within(LEAST_TIME, group.expired)
-        group.expired, group.device_expiry = until, DeviceExpiry(dict(plan.devices))
+        number = plan.number or group.device_expiry.number
+        group.expired, group.device_expiry = until, DeviceExpiry(dict(plan.devices), dict(plan.refused), number)
         for rule, time in plan.devices:
             if time > plan.until:
                 devices = self.schema.matching(Pattern.parse(rule.removesuffix(BELOW)))
@@ -488,14 +495,14 @@ class StoreState:
         self.schema.add_series(group, device, new)
 
 
-def _expired_rows(database: Database, rows: DeviceRows) -> list[Refusal]:
-    rules = database.device_expiry.times
-    if not rules and database.expired == NOTHING_DELETED:
+def _expired_rows(database: Database, rows: DeviceRows, *, passes_waiting: bool = False) -> list[Refusal]:
+    expiry = database.device_expiry
+    latest = max([database.expired, *expiry.times.values(), *expiry.refused.values()])
+    if latest == NOTHING_DELETED or not len(rows) or int(rows.times.min()) > latest:
         return []
-    until = (
-        np.repeat([expired_for(device, rules) for device in rows.devices], rows.counts) if rules else database.expired
-    )
-    expired = np.flatnonzero(rows.times <= until)
+    until_of = expiry.deleted_until if passes_waiting else expiry.until
+    limits = [max(LEAST_TIME, until_of(device, database.expired)) for device in rows.devices]
+    expired = np.flatnonzero(rows.times <= np.repeat(limits, rows.counts))
     return [(_out_of_ttl(database), expired)] if len(expired) else []
 
 

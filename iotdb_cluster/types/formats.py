@@ -61,6 +61,8 @@ class Feature(Enum):
     HASH_PARAMETERS = FORMAT_5, "password hashes with their parameters"
     BACKUP_PRIVILEGE = FORMAT_5, "grants of BACKUP"
     BLOCK_LISTS = FORMAT_5, "entries with several blocks"
+    WAITING_EXPIRY = FORMAT_5, "expiries that wait for continuous queries"
+    QUERY_UPKEEP = FORMAT_5, "recorded losses and new owners of continuous queries"
 
     DEVICE_SCANS = FORMAT_5, "scans and listings of many devices"
 

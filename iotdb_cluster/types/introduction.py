@@ -31,6 +31,8 @@ class Introduction:
     """The port of the node for clients."""
     time_ms: int | None = None
     """The time of day, in milliseconds since 1970 UTC. None from nodes of earlier versions."""
+    is_disk_low: bool | None = None
+    """Less than twice `disk_reserve_mb` is free, so expiry must not wait. None before `Feature.WAITING_EXPIRY`."""
     refusal: str | None = None
     """Why the caller is refused."""
     members: tuple[Node, ...] = ()

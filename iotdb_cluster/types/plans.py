@@ -57,6 +57,10 @@ class PlanKind(IntEnum):
     """Format 5. `3 bytes | i32 n | i64[n] generations | plan`: a plan for these generations of its databases."""
     BLOCK_LIST = 85
     """Data group, format 5. Several blocks, which are written whole or not at all."""
+    EXPIRE_IN_PART = 90
+    """Data group, format 5. Like EXPIRE_DEVICES, then `i64 number` and the refused times in the same form."""
+    CHECK_REPORTED = 91
+    """Data group, format 5. `str path | i64 time`: fails if changes up to this time are not reported yet."""
 
 
 @value
@@ -195,11 +199,24 @@ class ExpirePlan:
 
     New points of that age are refused, until another entry changes `until`. The replicas use no clock of their own, so
     they all expire the same points. `devices` has the times of devices and patterns if they differ; none is earlier.
+
+    A plan with a `number` is for a database whose expiry waits for continuous queries. Clients may not write points up
+    to the `refused` times, but the existing ones stay. The plan has no effect after one with a higher number.
     """
 
     path: str
     until: int
     devices: tuple[tuple[str, int], ...] = ()
+    number: int = 0
+    refused: tuple[tuple[str, int], ...] = ()
+
+
+@value
+class CheckReportedPlan:
+    """Data group's log: changes nothing, and fails unless the meta group knows all changes up to `until`."""
+
+    path: str
+    until: int
 
 
 @value
@@ -225,4 +242,5 @@ Plan = (
     | SetTtlPlan
     | ExpirePlan
     | TakeChangesPlan
+    | CheckReportedPlan
 )

@@ -79,6 +79,30 @@ class DatabaseReport:
 
 
 @dataclass(frozen=True, slots=True)
+class QueryReport:
+    """A continuous query, or a dropped one whose losses are not cleared."""
+
+    name: str
+    is_dropped: bool = False
+    is_failing: bool = False
+    """Its last run has failed or left out series, or its creator was dropped."""
+    lag_s: float = 0
+    """The time since the end of its first pending window that is due."""
+    busy_s: float = 0
+    """How long it has had due work without catching up."""
+    expiry_wait_s: int | None = None
+    """How long expired points have waited for it; None if none do."""
+    losses: int = 0
+    error: str = ""
+    expiring: tuple[str, ...] = ()
+    """The databases of the points that wait."""
+    first_loss: str = ""
+
+    def without_paths(self) -> "QueryReport":
+        return dataclasses.replace(self, error="", expiring=(), first_loss="")
+
+
+@dataclass(frozen=True, slots=True)
 class ForeignCaller:
     """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
 
@@ -192,6 +216,7 @@ class Report:
     """The nodes of another cluster that take this address for their member."""
     foreign_members: dict[NodeId, str] = field(default_factory=dict)
     """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
+    continuous_queries: tuple[QueryReport, ...] = ()
 
     @property
     def meta(self) -> GroupReport | None:
@@ -228,10 +253,12 @@ class Report:
         return self.bytes_on(node) / max(1, sum(self.group_bytes.values()))
 
     def seen(self, sees: Callable[[str], bool]) -> "Report":
-        """The report without the databases that a user may not see."""
+        """The report without the databases that a user may not see, and without the paths of continuous queries."""
         names = ("storage_groups", "databases", "buckets")
         kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
-        return dataclasses.replace(self, **kept)
+        # A message may name any series, also of a database that the user sees only in part.
+        queries = tuple(query.without_paths() for query in self.continuous_queries)
+        return dataclasses.replace(self, **kept, continuous_queries=queries)
 
     def to_json(self) -> str:
         # `dataclasses.asdict` would copy every number first.

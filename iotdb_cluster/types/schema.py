@@ -98,6 +98,9 @@ TAG = "tag:"
 ATTRIBUTE = "attribute:"
 """Properties of a series that current clients set. The last two are prefixes of keys."""
 
+SOURCE = "source"
+"""The property of a continuous query's target that names its source, if other sources could get the same target."""
+
 
 Properties = tuple[tuple[str, str], ...]
 """The properties of a series, sorted by key."""

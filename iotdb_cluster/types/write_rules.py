@@ -25,7 +25,7 @@ _INT64_CHARACTERS = 20
 
 @dataclass(frozen=True, slots=True, eq=False)
 class WriteRules:
-    """There are three values, at the end of this module. A block names its rules by one byte."""
+    """There are four values, at the end of this module. A block names its rules by one byte."""
 
     refuses_values_alone: bool
     """A value of a wrong type is refused alone, and the rest of its row is written."""
@@ -41,6 +41,8 @@ class WriteRules:
     compression: Compression
     rounds_texts: bool = True
     """A text that is an integer beyond 2^53 may be rounded for a FLOAT or DOUBLE series."""
+    passes_waiting_expiry: bool = False
+    """An expired row is written while its deletion waits for continuous queries. Only these queries may do that."""
 
     def new_series(self, name: str, data_type: DataType, props: Properties = ()) -> Measurement:
         """The series that an insert creates."""
@@ -99,6 +101,8 @@ CURRENT_WRITES = WriteRules(
     integer_encoding=Encoding.TS_2DIFF,
     compression=Compression.LZ4,
 )
+RESULT_WRITES = replace(CURRENT_WRITES, passes_waiting_expiry=True)
+"""From format 5 on, for the results of a continuous query that another one has yet to read."""
 
 
 def _need_int64(values: Sequence[object]) -> bool:

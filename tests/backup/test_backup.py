@@ -13,6 +13,7 @@ import pytest
 from iotdb_cluster.backup import restores
 from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, state_of
 from iotdb_cluster.client.logins import Account
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.logstore import disk
 from tests.backup.conftest import Server, command, fill_plant
@@ -223,6 +224,20 @@ def test_a_time_to_live_does_not_silently_delete_restored_points(server, other, 
         other.run("restore", dest, "--with-ttl", "--as", "root.b")
     assert [("root.b", "3600000")] == other.sql("SHOW ALL TTL")
     assert [(1,)] == other.sql("SELECT count(s) FROM root.a.d")
+
+
+def test_restore_names_a_query_whose_creator_is_another_user_now(server, other, dest):
+    for cluster in (server, other):
+        cluster.sql("CREATE USER maker 'secret12345'", "GRANT USE_CQ, WRITE_DATA ON root.** TO USER maker")
+    server.sql("INSERT INTO root.raw.d(time, s) VALUES (0, 8)")
+    with Session(server.address, "maker", "secret12345", dialect="current") as maker:
+        maker.execute("CREATE CQ c BEGIN SELECT sum(s) INTO root.sums.d(s) FROM root.raw.d GROUP BY(1h) END")
+    wait_for(lambda: server.sql("SELECT s FROM root.sums.d"), "the result")
+    server.run("backup", dest)
+    said = command("restore", dest, "--node", other.address).err
+    assert "query c is stopped, because its creator maker is not the present user of that name" in said
+    for cluster in (server, other):
+        cluster.sql("DROP CQ c", "DROP USER maker")
 
 
 def test_continuous_queries_and_all_times_to_live_are_restored(server, other, dest):

@@ -10,7 +10,15 @@ from iotdb_cluster.client.admin.health.checks import CHECKS, find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.report import CERTIFICATE_DAYS, DatabaseReport, ForeignCaller, MoveReport, Report, Sample
+from iotdb_cluster.types.report import (
+    CERTIFICATE_DAYS,
+    DatabaseReport,
+    ForeignCaller,
+    MoveReport,
+    QueryReport,
+    Report,
+    Sample,
+)
 from tests.client.reports import HEADERS, NODES, at, blind, group, healthy, report
 from tests.project.pages import PROJECT
 
@@ -370,3 +378,28 @@ def test_the_report_of_an_older_node_shows_no_problem_for_the_fields_that_it_lac
         del each["regressed"], each["diverged"], each["may_lag_by_move"]
     del raw["moves"][0]["idle_ms"], raw["moves"][0]["lacks_room"]
     assert () == over_time(lambda _: [Report.from_json(json.dumps(raw)), healthy(1), healthy(2)], 9)
+
+
+# -- continuous queries
+
+
+@pytest.mark.parametrize(
+    ("facts", "kind", "words"),
+    [
+        ({"is_failing": True, "error": "left out: root.a.d.s", "busy_s": 900}, "query_failing", ["root.a.d.s"]),
+        ({"busy_s": 900}, "query_lagging", ["15 min", "ComputedUntil"]),
+        ({"expiry_wait_s": 0, "expiring": ("root.a",)}, "expiry_waiting", ["root.a", "ttl_max_wait_s"]),
+        ({"losses": 2, "first_loss": "root.a.d.s"}, "query_results_lost", ["2 periods", "ALTER CQ q CLEAR LOSSES"]),
+    ],
+)
+def test_a_continuous_query_is_a_warning_that_names_no_path_without_a_login(facts, kind, words):
+    reports = [healthy(node, continuous_queries=(QueryReport("q", **facts),)) for node in (1, 2, 3)]
+    assert_only(problems(*reports), kind, "query q", *words)
+    hidden = problems(*(each.seen(lambda path: False) for each in reports))
+    assert_only(hidden, kind, "query q")
+    assert "root.a" not in hidden[0].message
+
+
+def test_one_old_point_that_is_about_to_be_computed_is_no_problem():
+    query = QueryReport("q", lag_s=10**7, busy_s=1)
+    assert () == problems(*(healthy(node, continuous_queries=(query,)) for node in (1, 2, 3)))

@@ -1,17 +1,30 @@
 """A backlog never forgets a change, and continuous queries are whole in a snapshot."""
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.metagroup.continuous_queries import (
-    ContinuousQueries,
-    ContinuousQuery,
+from iotdb_cluster.errors import ChangeRunning
+from iotdb_cluster.metagroup import continuous_query
+from iotdb_cluster.metagroup.continuous_queries import LOSSES_MAX, ContinuousQueries
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Loss, LossCause, Reopened
+from iotdb_cluster.metagroup.continuous_query_steps import (
+    ANY_ROUND,
+    ContinuousQueryAdded,
     ContinuousQueryAdvanced,
+    ContinuousQueryDropped,
+    ContinuousQueryTakenOver,
+    ExpiryAllowed,
+    LossesCleared,
     PointsChanged,
     RulesAdded,
+    RunNotes,
+    SeenQuery,
+    read_continuous_query_step,
 )
 from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.payloads.reader import read_all
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, Span
 from iotdb_cluster.types.patterns import Pattern, overlap
@@ -53,14 +66,20 @@ def test_one_late_row_does_not_mark_the_time_since():
 
 def test_a_repeated_or_late_step_has_no_effect():
     step = ContinuousQueryAdvanced(*QUERY.step, 100, True, "")
-    continuous_queries = ContinuousQueries((QUERY,)).after(step).after(PointsChanged("root.a", (Span(50, 60),)))
+    continuous_queries = (
+        ContinuousQueries((QUERY,))
+        .after(step)
+        .after_changes(PointsChanged("root.a", (Span(50, 60),)), notes_late=False)
+    )
     assert Backlog(1, (Span(100, ALL_TIMES.last),), (Span(40, 60),)) == continuous_queries.queries[0].backlog
     assert (
         continuous_queries
         == continuous_queries.after(step)
         == continuous_queries.after(step._replace(round=1, created=4))
     )
-    assert continuous_queries == continuous_queries.after(PointsChanged("root.other", (Span(1, 2),)))
+    assert continuous_queries == continuous_queries.after_changes(
+        PointsChanged("root.other", (Span(1, 2),)), notes_late=True
+    )
     changes = ChangedRanges().after_take(0).after_change(Span(1, 2))
     assert changes == changes.after_take(0)
 
@@ -71,6 +90,59 @@ def test_a_snapshot_has_everything():
         continuous_queries=ContinuousQueries().after(RulesAdded((query,), (("root.a.**", 7),))), ttls=(("root.**", 5),)
     )
     assert state == MetaState.from_snapshot(state.to_snapshot())
+
+
+LOSS = Loss("c", LossCause.LEFT_OUT, "root.a.d.s", 1, 2)
+NOTES = RunNotes(9, (LOSS,), (Reopened("root.b.d", 3, 8),), (Span(4, 5),))
+EXPIRY = ExpiryAllowed(
+    GuardedExpiry("root.a", (("root.a.**", 5),), ("c",), 7), b"basis", (SeenQuery("c", 4, ANY_ROUND, 5),), (LOSS,)
+)
+
+
+def with_notes(notes):
+    return ContinuousQueries((QUERY,)).after(ContinuousQueryAdvanced(*QUERY.step, 100, True, "", notes))
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        ContinuousQueryAdded(QUERY, b"digest", ("b",)),
+        ContinuousQueryAdvanced("c", 1, 2, 3, True, "why", NOTES),
+        ContinuousQueryTakenOver("c", 5, "bert", b"other"),
+        LossesCleared("c"),
+        EXPIRY,
+    ],
+    ids=lambda step: type(step).__name__,
+)
+def test_a_step_of_format_5_is_read_as_it_was_written(step):
+    assert step == read_all(read_continuous_query_step, "step", step.encode())
+
+
+def test_a_snapshot_has_the_upkeep_and_an_expiry_shortens_the_reopened_times():
+    state = MetaState(continuous_queries=with_notes(NOTES).after(EXPIRY))
+    assert (Reopened("root.b.d", 6, 8),) == state.continuous_queries.queries[0].upkeep.reopened
+    assert state == MetaState.from_snapshot(state.to_snapshot())
+
+
+@pytest.mark.parametrize("seen", [SeenQuery("c", 5, ANY_ROUND, 4), SeenQuery("c", 4, 0, 3)])
+def test_an_expiry_that_was_planned_before_new_work_has_no_effect(seen):
+    with pytest.raises(ChangeRunning):
+        with_notes(NOTES).after(EXPIRY._replace(seen=(seen,)))
+
+
+def test_many_losses_stay_covered_and_outlive_their_query_until_they_are_cleared():
+    losses = tuple(LOSS._replace(first=10 * at, last=10 * at + 1) for at in range(LOSSES_MAX + 1))
+    dropped = with_notes(RunNotes(losses=losses)).after(ContinuousQueryDropped("c"))
+    assert (LOSS._replace(first=0, last=losses[-1].last),) == dropped.losses
+    assert () == dropped.after(LossesCleared("c")).losses
+
+
+def test_applying_a_checked_query_compares_no_patterns(monkeypatch):
+    known, other = ContinuousQueries((QUERY,)), QUERY._replace(name="d")
+    monkeypatch.delattr(continuous_query, "overlap")
+    assert ["c", "d"] == [query.name for query in known.after(ContinuousQueryAdded(other, known.digest)).queries]
+    with pytest.raises(ChangeRunning):
+        known.after(ContinuousQueryAdded(other, ContinuousQueries().digest))
 
 
 PATTERNS = st.lists(st.sampled_from(["a", "b", "ab", "a*", "*b", "*", "**"]), min_size=1, max_size=3)

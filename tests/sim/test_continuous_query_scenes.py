@@ -1,6 +1,7 @@
 """Continuous queries keep their results right while nodes crash, leaders change and slots move."""
 
 from contextlib import contextmanager
+from dataclasses import replace
 from random import Random
 from unittest.mock import AsyncMock, patch
 
@@ -8,7 +9,8 @@ import pytest
 
 from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
 from iotdb_cluster.errors import Unsupported
-from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries, ContinuousQuery, PointsChanged
+from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
@@ -22,6 +24,7 @@ from tests.sim.cluster.moving_scene import MovingScene
 pytestmark = pytest.mark.slow
 
 WINDOW_MS = 10_000
+LAST_ERROR = 4
 CREATE = (
     "CREATE CQ sums BEGIN SELECT sum(s) INTO root.sums.${2}.${3}(s) FROM root.raw.*.d GROUP BY(10s) ALIGN BY DEVICE END"
 )
@@ -73,7 +76,7 @@ class Plant(MovingScene):
             if not held and any(piece.points for piece in pieces):
                 held.append(into)
                 await go_on
-            await write(into, pieces, columns)
+            return await write(into, pieces, columns)
 
         with patch.object(SelectInto, "write", held_write):
             self.sql(f"INSERT INTO {DATABASES[0]}.d(time, s) VALUES ({self.start}, 10)")
@@ -180,14 +183,13 @@ def lose_reports_during_a_run(patch):
 
 
 def ignore_deletes(patch):
-    after = ContinuousQueries.after
+    after_changes = ContinuousQueries.after_changes
 
-    def without_deletes(continuous_queries, step):
-        if isinstance(step, PointsChanged):
-            step = step._replace(spans=tuple(span for span in step.spans if not span.deleted))
-        return after(continuous_queries, step)
+    def without_deletes(queries, step, *, notes_late):
+        step = step._replace(spans=tuple(span for span in step.spans if not span.deleted))
+        return after_changes(queries, step, notes_late=notes_late)
 
-    patch.setattr(ContinuousQueries, "after", without_deletes)
+    patch.setattr(ContinuousQueries, "after_changes", without_deletes)
 
 
 def watch_only_sources(patch):
@@ -203,7 +205,7 @@ def forget_earlier_expiry(patch):
     patch.setattr(
         ContinuousQueries,
         "after",
-        lambda continuous_queries, step: after(continuous_queries, step)._replace(expired=()),
+        lambda continuous_queries, step: replace(after(continuous_queries, step), expired=()),
     )
 
 
@@ -240,10 +242,12 @@ def test_an_error_shows_and_the_work_is_caught_up_afterwards():
     with patch.object(ContinuousQueryRun, "compute", AsyncMock(side_effect=ValueError("a bug"))):
         plant.change_all()
         plant.run_ms(60_000)
-        assert b"ValueError('a bug')" == plant.sql("SHOW CQS").columns[-1].values[0]
-        assert 45 < lag(plant) < 70
+        assert b"ValueError('a bug')" == plant.sql("SHOW CQS").columns[LAST_ERROR].values[0]
+        (report,) = plant.nodes[1].node.report().continuous_queries
+        assert 45 < report.busy_s < 70
+        assert lag(plant) > 20 * WINDOW_MS / 1_000, "the lag covers the late changes"
     plant.check()
-    assert [False] == plant.sql("SHOW CQS").columns[-1].valid.tolist()
+    assert [False] == plant.sql("SHOW CQS").columns[LAST_ERROR].valid.tolist()
     assert lag(plant) < 5
 
 

@@ -90,3 +90,15 @@ def test_a_database_that_is_made_again_has_nothing_expired(bench: Any) -> None:
     bench.write(ExpirePlan("root.sg", 4), DeleteStorageGroupPlan("root.sg"), SetStorageGroupPlan("root.sg"))
     bench.write(create("root.sg.d.s", I), rows(1))
     assert [(1, 1)] == read_all(bench.store, "root.sg.d.s")
+
+
+def test_points_that_wait_are_read_but_not_written_and_a_late_plan_has_no_effect(bench: Any) -> None:
+    bench.device("root.sg.d", s=I)
+    refused = (("root.sg", 8), ("root.sg.**", 8))
+    bench.write(rows(1, 5, 9), ExpirePlan("root.sg", 2, number=7, refused=refused))
+    bench.flush()
+    bench.reopen()
+    bench.write(ExpirePlan("root.sg", 8, number=6, refused=refused))
+    assert [(5, 5), (9, 9)] == read_all(bench.store, "root.sg.d.s")
+    with pytest.raises(OutOfTtl):
+        bench.store.apply(EntryId(1, 99), InsertPlan(6, "root.sg.d", ("s",), ("6",)))

@@ -122,6 +122,15 @@ def from_format_5(session, turn):
     # The second request is one block for several databases, because their series exist by then.
     for time in (100 * turn, 100 * turn + 1):
         session.insert_rows([(device, time, ["v"], [[1, "text", 0.5][turn % 3]]) for device in devices])
+    if turn == 1:
+        # A guarded database. No window is due before 2100, so nothing waits, whenever the fixture is opened.
+        session.execute(
+            f"CREATE CQ guard RESAMPLE BOUNDARY {YEAR_2100} "
+            "BEGIN SELECT sum(v) INTO root.db6.guard(v) FROM root.guarded.d GROUP BY(1h) END"
+        )
+        session.insert_row("root.guarded.d", YEAR_2100, ["v"], [1])
+        session.execute("SET TTL TO root.guarded 86400000")
+        session.execute("ALTER CQ guard OWNER TO CURRENT_USER")
     # The first release lacks this class, and imports this file, too.
     from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 

@@ -13,6 +13,7 @@ from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Gro
 from iotdb_cluster.types.identity import EntryId, Node, NodeId
 from iotdb_cluster.types.plans import (
     ChangePropertiesPlan,
+    CheckReportedPlan,
     CreateSeriesPlan,
     CreateTimeseriesPlan,
     DeletePlan,
@@ -112,6 +113,8 @@ measurements = st.builds(
     st.sampled_from(Compression),
     properties,
 )
+path_times = st.lists(st.tuples(texts, i64s), max_size=2).map(tuple)
+
 plans = st.one_of(
     st.builds(InsertPlan, i64s, nullable, names, names),
     tablets(),
@@ -131,6 +134,8 @@ plans = st.one_of(
     st.builds(DeleteStorageGroupPlan, texts),
     st.builds(SetTtlPlan, texts, st.one_of(st.none(), st.integers(0, 2**63 - 1))),
     st.builds(ExpirePlan, texts, i64s),
+    st.builds(ExpirePlan, texts, i64s, path_times, st.integers(1, 2**63 - 1), path_times),
+    st.builds(CheckReportedPlan, texts, i64s),
 )
 
 entries = st.builds(Entry, i64s, i64s, st.sampled_from([int(kind) for kind in EntryKind]), blobs)

@@ -85,7 +85,8 @@ def prefers_nan(name: str, data_type: DataType) -> bool:
 def must_be_exact(function: Function, data_type: DataType, rules: Rules) -> bool:
     """True if `check_exact` must check the result of a function."""
     is_whole = data_type in (DataType.INT32, DataType.INT64)
-    return is_whole and function in (Function.SUM, Function.AVG) and not rules.rounds_integers
+    may_not_round = function is Function.SUM or (function is Function.AVG and not rules.rounds_means)
+    return is_whole and may_not_round and not rules.rounds_integers
 
 
 def functions_for(function: Function, data_type: DataType, *, is_exact: bool) -> frozenset[Function]:

@@ -64,6 +64,11 @@ class QueryPlanner:
         self._catalog = CatalogReader(node, context)
         self._sources = Sources(node, context, self._catalog.members)
 
+    @property
+    def catalog(self) -> CatalogReader:
+        """For a caller that binds by itself. `answer` reads from the members that this reader has caught up."""
+        return self._catalog
+
     async def bound(self, query: Query, may_read: MayRead = None, require: Require = lambda paths: None) -> BoundQuery:
         """Find the series of the query and bind it to them. Without `may_read`, all series count.
 

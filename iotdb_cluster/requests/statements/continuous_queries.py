@@ -1,78 +1,229 @@
-"""Executes CREATE, DROP and SHOW of continuous queries."""
+"""Executes CREATE, ALTER and DROP of continuous queries, and warns of other statements that affect them."""
 
+from collections.abc import Iterable
+from typing import assert_never
+
+from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.errors import PathNotFound
-from iotdb_cluster.metagroup.continuous_queries import ContinuousQuery, ContinuousQueryDropped, RulesAdded
+from iotdb_cluster.controllers.expiry import has_ttl
+from iotdb_cluster.errors import ChangeRunning, MetadataRefused, PathNotFound
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.metagroup.continuous_query_steps import (
+    ContinuousQueryAdded,
+    ContinuousQueryDropped,
+    ContinuousQueryStep,
+    ContinuousQueryTakenOver,
+    LossesCleared,
+    RulesAdded,
+)
 from iotdb_cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.functions.evaluation import needs_all_rows
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.query.plan.scope_binder import has_aggregate, patterns_below
-from iotdb_cluster.requests.permissions import Permissions
+from iotdb_cluster.query.plan.binder import Binder, StatementCache
+from iotdb_cluster.query.plan.scope_binder import has_aggregate
+from iotdb_cluster.requests.databases import databases_of_rule
+from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, MAINTAIN, READ_TIMESERIES, Permissions
 from iotdb_cluster.requests.sessions import Session
+from iotdb_cluster.requests.statements.continuous_query_parts import RULES, check_items, patterns_of
 from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
+from iotdb_cluster.requests.statements.continuous_query_targets import SharedTarget
 from iotdb_cluster.requests.statements.into_targets import target_patterns
-from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQuery
+from iotdb_cluster.sql.continuous import (
+    ClearContinuousQueryLosses,
+    ContinuousQueryChange,
+    CreateContinuousQuery,
+    DropContinuousQuery,
+    TakeOverContinuousQuery,
+)
 from iotdb_cluster.sql.expressions import paths_in
+from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.backlog import ALL_TIMES
-from iotdb_cluster.types.datetimes import to_datetime
-from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.time_zones import zone_of
+from iotdb_cluster.types.paths import ROOT, split_series
+from iotdb_cluster.types.patterns import BELOW, overlap
+from iotdb_cluster.types.plans import LEAST_TIME
 
 USE_CQ = "USE_CQ"
 
+PATTERNS_MAX = 4_096
+DEVICE_PATTERNS_MAX = 256
+"""Each node compares the patterns of all queries with every database that changes. So their number is limited."""
 
-async def change_continuous_queries(
-    statement: CreateContinuousQuery | DropContinuousQuery, node: NodeParts, session: Session
-) -> None:
-    deadline = node.context.write_deadline()
-    await node.cluster.catch_up(deadline)
-    Permissions(node, session).require(USE_CQ, [ROOT])
-    state = node.cluster.ready_state()
-    state.require(Feature.CONTINUOUS_QUERIES)
-    step: RulesAdded | ContinuousQueryDropped = ContinuousQueryDropped(statement.name)
-    if isinstance(statement, CreateContinuousQuery):
+_ATTEMPTS = 5
+"""A new query is checked so often if others are created or dropped at the same time."""
+
+
+class ContinuousQueryChanges:
+    """Executes one statement."""
+
+    def __init__(self, node: NodeParts, session: Session) -> None:
+        self._node = node
+        self._session = session
+        self._permissions = Permissions(node, session)
+
+    async def carry_out(self, statement: ContinuousQueryChange) -> str:
+        """Returns a warning, or an empty string."""
+        await self._node.cluster.catch_up(self._node.context.write_deadline())
+        self._permissions.require(USE_CQ, [ROOT])
+        state = self._node.cluster.ready_state()
+        state.require(Feature.CONTINUOUS_QUERIES)
+        match statement:
+            case CreateContinuousQuery():
+                return await self._create(statement)
+            case DropContinuousQuery(name):
+                # Raised here, a refusal has the code that clients of IoTDB know.
+                state.continuous_queries.named(name)
+                await self._enter(ContinuousQueryDropped(name))
+                return _warning_of_drop(state, name, self._node.context.settings.ttl_check_interval_ms)
+            case TakeOverContinuousQuery(name):
+                state.require(Feature.QUERY_UPKEEP)
+                query, login = state.continuous_queries.named(name), self._session.login
+                self._permissions.require(READ_TIMESERIES, query.reads)
+                self._permissions.require(INSERT_TIMESERIES, query.writes)
+                await self._enter(ContinuousQueryTakenOver(name, query.created, login.user, login.identity))
+            case ClearContinuousQueryLosses(name):
+                state.require(Feature.QUERY_UPKEEP)
+                self._permissions.require(MAINTAIN, [ROOT])
+                if not state.continuous_queries.losses_of(name):
+                    state.continuous_queries.named(name)
+                await self._enter(LossesCleared(name))
+            case _:
+                assert_never(statement)
+        return ""
+
+    async def _create(self, statement: CreateContinuousQuery) -> str:
+        node = self._node
+        _check_body(statement)
         created = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
-        step = RulesAdded((_new(statement, created, session, node),))
-        bound, _ = await ContinuousQueryRun(node, step.queries[0]).bound(range(1))
-        if session.rules.needs_match and not bound.scopes:
+        query = self._new(statement, created)
+        check_size(query)
+        targets = await ContinuousQueryRun(node, query).targets()
+        has_targets = any(part.copies for part in await targets.bind(range(1)))
+        for error in targets.left_out.values():
+            if isinstance(error, SharedTarget):
+                raise error
+        if targets.left_out and not has_targets:
+            raise ExpressionRefused(f"CQ: No series can be computed; {targets.describe_left_out()}")
+        if self._session.rules.needs_match and not has_targets:
             raise PathNotFound(
                 "the query finds no series. It is in the current dialect, where ** matches all below a path"
             )
-    state.continuous_queries.after(step)  # Raised here, a refusal has the code that clients of IoTDB know.
-    await node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
+        await add_query(node, query, node.context.write_deadline())
+        return targets.describe_left_out()
+
+    def _new(self, statement: CreateContinuousQuery, created: int) -> ContinuousQuery:
+        """`created` is the time of `now()` in each run of the query, and FILL begins there at the latest."""
+        unit, session = statement.schedule.unit, self._session
+        look_back = 0
+        if unit != statement.schedule.step:
+            # A day may have 25 hours, so one more is added.
+            days = 31 * unit.months + unit.days + bool(unit.months or unit.days)
+            look_back = min(days * self._node.precision.per_day + unit.fixed, ALL_TIMES.last)
+        return ContinuousQuery(
+            name=statement.name,
+            statement=statement.text,
+            user=session.user,
+            identity=session.login.identity,
+            time_zone=session.time_zone,
+            created=created,
+            look_back=look_back,
+            reads=tuple(patterns_of(statement.query)),
+            writes=target_patterns(statement.query),
+        )
+
+    async def _enter(self, step: ContinuousQueryStep) -> None:
+        deadline = self._node.context.write_deadline()
+        await self._node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
+        await self._node.cluster.catch_up(deadline)
 
 
-def _new(statement: CreateContinuousQuery, created: int, session: Session, node: NodeParts) -> ContinuousQuery:
-    """`created` is the time of `now()` in each run of the query, and FILL begins there at the latest."""
-    query, unit = statement.query, statement.schedule.unit
+async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline) -> None:
+    """Check a query against the others here, and enter it. So the replicas only compare a digest."""
+    for attempts_left in reversed(range(_ATTEMPTS)):
+        await node.cluster.catch_up(deadline)
+        state = node.cluster.ready_state()
+        state.continuous_queries.check_new(query)
+        step: ContinuousQueryStep = RulesAdded((query,))
+        if supports(state.format, Feature.QUERY_UPKEEP):
+            step = ContinuousQueryAdded(query, state.continuous_queries.digest, _with_expired_results(state, query))
+        try:
+            return await node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
+        except ChangeRunning:
+            if not attempts_left:
+                raise
+
+
+def check_size(query: ContinuousQuery) -> None:
+    for patterns, what in ((query.reads, "reads"), (query.writes, "writes")):
+        _check_count(len(patterns), PATTERNS_MAX, f"{what} {len(patterns)} paths")
+        devices = {split_series(pattern)[0] for pattern in patterns}
+        _check_count(len(devices), DEVICE_PATTERNS_MAX, f"{what} below {len(devices)} paths")
+
+
+def warning_of_dropped_user(before: MetaState, user: str) -> str:
+    """For DROP USER, given the state before it."""
+    queries = before.continuous_queries.queries
+    names = [query.name for query in queries if query.user == user and before.accounts.has_user(user, query.identity)]
+    if not names:
+        return ""
+    return (
+        f"continuous queries of {user} have stopped: {', '.join(names)}. Take each one over with "
+        f"ALTER CQ {names[0]} OWNER TO CURRENT_USER, or drop it"
+    )
+
+
+def warning_of_waiting_expiry(after: MetaState, rule: str) -> str:
+    """For SET TTL, given the state after it."""
+    guards = filter(None, map(after.continuous_queries.guard_of, databases_of_rule(after, rule)))
+    names = sorted({name for guard in guards for name in guard.waits_for})
+    if not names:
+        return ""
+    return (
+        f"expired points stay until these continuous queries have read them: {', '.join(names)}. "
+        "SHOW CONTINUOUS QUERIES has their progress"
+    )
+
+
+def _warning_of_drop(before: MetaState, name: str, interval_ms: int) -> str:
+    waiting = [guard.database for guard in before.continuous_queries.guarded if name in guard.waits_for]
+    if not waiting:
+        return ""
+    return (
+        f"expired points of {_paths_text(waiting)} have waited for {name}. They are deleted in "
+        f"{interval_ms / 1_000:g} s, unless you create another query that reads them, or run UNSET TTL"
+    )
+
+
+def _paths_text(paths: Iterable[str]) -> str:
+    return ", ".join(map(current_path_text, paths))
+
+
+def _check_body(statement: CreateContinuousQuery) -> None:
+    query = statement.query
     selected = [item.expression for item in query.items]
     if needs_all_rows(*selected, query.where, query.having):
         raise ExpressionRefused("CQ: Functions such as diff depend on other windows. Apply them to the results.")
     if query.grouping is None and any(map(has_aggregate, selected)):
         raise ExpressionRefused("CQ: Aggregates need windows, such as GROUP BY(1h).")
-    paths = paths_in(*selected, query.where, query.having)
-    reads = tuple(pattern for path in paths for pattern in patterns_below(path, query.prefixes))
-    longest = (31 * unit.months + unit.days + bool(unit.months or unit.days)) * node.precision.per_day + unit.fixed
-    group_client = 0 if unit == statement.schedule.step else min(longest, ALL_TIMES.last)
-    creator = session.user, session.login.identity, session.time_zone
-    return ContinuousQuery(
-        statement.name, statement.text, *creator, created, group_client, reads, target_patterns(query)
-    )
+    # The patterns are counted before they are made, because each path is combined with each one after FROM.
+    count = len(paths_in(*selected, query.where, query.having)) * len(query.prefixes)
+    _check_count(count, PATTERNS_MAX, f"reads {count} paths")
+    Binder(query, RULES, StatementCache())  # It refuses what is invalid whatever the series are.
+    check_items(query)
 
 
-def show_continuous_queries(state: MetaState, node: NodeParts, session: Session) -> Answer:
-    Permissions(node, session).require(USE_CQ, [ROOT])
-    rows: list[tuple[Cell, ...]] = []
-    for each in state.continuous_queries.queries:
-        until = None
-        if each.computed_until != ALL_TIMES.first:
-            until = to_datetime(each.computed_until, zone_of(session.time_zone), node.precision)[0].isoformat()
-        rows.append((each.name, each.statement, "ACTIVE", until, each.error or None))
-    names = "CQId", "Query", "State", "ComputedUntil", "LastError"
-    return table_answer([(name, DataType.TEXT) for name in names], rows)
+def _check_count(count: int, limit: int, what: str) -> None:
+    if count > limit:
+        raise MetadataRefused(f"CQ: The query {what}, and the limit is {limit}. Use wildcards, or several queries.")
+
+
+def _with_expired_results(state: MetaState, new: ContinuousQuery) -> tuple[str, ...]:
+    """The queries before a new one that may have results which have expired, but can be computed again."""
+    queries = state.continuous_queries
+    expiring = [database for database in state.databases if has_ttl(state, database)]
+    expiring += [rule.removesuffix(BELOW) for rule, time in queries.expired if time != LEAST_TIME]
+    patterns = [path + BELOW for path in dict.fromkeys(expiring)]
+    return tuple(sorted(query.name for query in queries.upstream_of(new) if overlap(query.writes, patterns)))

@@ -19,7 +19,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
-from iotdb_cluster.requests.statements.continuous_queries import show_continuous_queries
+from iotdb_cluster.requests.statements.continuous_query_show import show_continuous_queries, show_losses
 from iotdb_cluster.requests.statements.dialect_warnings import DialectComparison, dialect_warnings
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.select_into import SelectInto
@@ -157,8 +157,9 @@ class Statements:
             return await listing.answer()
         assert isinstance(statement, sql.ShowInfo), "there is no other kind of query"
         if statement.what == "continuous queries":
-            await self._node.cluster.catch_up(context.deadline)
-            return show_continuous_queries(self._node.cluster.ready_state(), self._node, session)
+            return await show_continuous_queries(self._node, session, context.deadline)
+        if statement.what == "continuous query losses":
+            return await show_losses(self._node, session, context.deadline)
         if statement.what == "queries":
             return await self._running.answer(session)
         return await show_server(statement.what, self._node, session.rules.columns_of, session.user)

@@ -5,11 +5,13 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple, NoReturn
 
 from iotdb_cluster.query.functions.options import ExpressionRefused
+from iotdb_cluster.query.plan.scope_binder import patterns_below
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.sql.expressions import Call, Expression, paths_in, text_of
 from iotdb_cluster.sql.tree import REST, IntoDevice, Query
 from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, node_of, nodes_of, series_path, split_series
-from iotdb_cluster.types.patterns import ANY_NODES
+from iotdb_cluster.types.patterns import ANY_NODES, is_wildcard
+from iotdb_cluster.types.schema import Properties
 
 _LEVEL = re.compile(r"\$\{([0-9]{1,4})\}")
 """`${2}`: the node of the source at level 2; root is level 0."""
@@ -29,7 +31,11 @@ class Copy(NamedTuple):
     aligned: bool = False
     reads: tuple[str, ...] = ()
     """The series on which the column depends."""
+    selected: tuple[str, ...] = ()
+    """Those of them whose values it shows, without the series of conditions."""
     is_count: bool = False
+    props: Properties = ()
+    """Further properties of a new target."""
 
     @property
     def path(self) -> str:
@@ -38,28 +44,54 @@ class Copy(NamedTuple):
 
 
 def copies_of(bound: BoundQuery) -> list[Copy]:
-    """The target of each column, in the order of the answer."""
+    """The target of each column, in the order of the answer. No two are the same."""
+    found = columns_of(bound)
+    if len({(copy.device, copy.measurement) for copy in found}) < len(found):
+        _refuse("target paths in into clause should be different.")
+    return found
+
+
+def columns_of(bound: BoundQuery) -> list[Copy]:
+    """Like `copies_of`, but several columns may have the same target."""
     if not bound.scopes:
         return []
     into = bound.query.into
     places = {column.label: place for place, column in enumerate(bound.distinct)}
     aliases = {item.alias: text_of(item.expression) for item in bound.query.items if item.alias is not None}
-    if bound.query.by_device:
-        if len(into) not in (1, len(bound.scopes)) or (len(into) == 1 < len(bound.scopes) and not _varies(into[0])):
-            _refuse("the number of source devices and the number of intoItems should be the same.")
-        each = into if len(into) == len(bound.scopes) else into * len(bound.scopes)
-        columns = [(column.label, places[column.label]) for column in bound.columns[1:]]
-        found = [
-            copy
-            for scope, target in zip(bound.scopes, each, strict=True)
-            for copy in _of(scope, [target], columns, aliases)
-        ]
-    else:
-        columns = [(column.label, places[column.label]) for column in bound.columns]
-        found = _of(bound.scopes[0], into, columns, aliases)
-    if len({(copy.device, copy.measurement) for copy in found}) < len(found):
-        _refuse("target paths in into clause should be different.")
-    return found
+    columns = [(column.label, places[column.label]) for column in bound.columns]
+    if not bound.query.by_device:
+        return _of(bound.scopes[0], into, columns, aliases)
+    if len(into) == 1 and _varies(into[0]):
+        into *= len(bound.scopes)
+    if len(into) != len(bound.scopes):
+        _refuse("the number of source devices and the number of intoItems should be the same.")
+    without_device = columns[1:]
+    return [
+        copy
+        for scope, target in zip(bound.scopes, into, strict=True)
+        for copy in _of(scope, [target], without_device, aliases)
+    ]
+
+
+def has_one_template(query: Query) -> bool:
+    """True if one name with placeholders stands for the targets of all columns."""
+    names = [name for into in query.into for name in into.measurements]
+    return len(names) == 1 and _is_template(names[0])
+
+
+def is_one_to_one(query: Query) -> bool:
+    """True if the targets of a query with one INTO item keep all names in which its source devices may differ."""
+    (into,) = query.into
+    if into.nodes[-1] != REST or any(map(_LEVEL.search, (*into.nodes, *into.measurements))):
+        return False
+    patterns = [
+        each
+        for item in query.items
+        for path in paths_in(item.expression)
+        for each in patterns_below(path, query.prefixes)
+    ]
+    replaced = {nodes_of(pattern)[: len(into.nodes) - 1] for pattern in patterns}
+    return len(replaced) == 1 and not any(map(is_wildcard, replaced.pop()))
 
 
 def target_patterns(query: Query) -> tuple[str, ...]:
@@ -86,6 +118,7 @@ def _of(
     if len(targets) != len(columns):
         _refuse("the number of source columns and the number of target paths should be the same.")
     copies: list[Copy] = []
+    tested = paths_in(scope.where, scope.having)
     for (label, place), (target, name) in zip(columns, targets, strict=True):
         output = scope.outputs[place - len(scope.labels)]
         if output is None:
@@ -95,10 +128,11 @@ def _of(
             measurement = node_of(label)
         row_label = scope.labels[0] if scope.labels else None
         column = aliases.get(label, label) if scope.labels else label
-        reads = tuple(paths_in(output, scope.where, scope.having) or [series.path for series in scope.series])
+        selected = tuple(paths_in(output) or [series.path for series in scope.series])
+        reads = tuple(dict.fromkeys([*selected, *tested]))
         is_count = isinstance(output, Call) and output.name in ("count", "count_time")
         source = (*scope.labels, column)
-        copies.append(Copy(source, row_label, place, device, measurement, target.aligned, reads, is_count))
+        copies.append(Copy(source, row_label, place, device, measurement, target.aligned, reads, selected, is_count))
     return copies
 
 

@@ -1,14 +1,14 @@
 """SELECT INTO: writes the rows of a query to other series, page by page."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.values import WIDER, Times
-from iotdb_cluster.errors import Busy, NoLeader, NotReady, OutcomeUnknown
+from iotdb_cluster.columns.values import TIME, WIDER, Times
+from iotdb_cluster.errors import Busy, NoLeader, NotReady, OutcomeUnknown, RequestError
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.options import ExpressionRefused
@@ -17,16 +17,18 @@ from iotdb_cluster.query.plan.planner import QueryPlanner
 from iotdb_cluster.query.plan.scopes import BoundQuery
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.query.selection import OutputColumn
+from iotdb_cluster.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.requests.statements.into_targets import Copy, copies_of
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import check_series
 from iotdb_cluster.types.schema import DataType, Properties, properties_of
-from iotdb_cluster.types.write_rules import CURRENT_WRITES
+from iotdb_cluster.types.wording import plural
+from iotdb_cluster.types.write_rules import CURRENT_WRITES, WriteRules
 
 PAGE_ROWS = 10_000
 PAGE_BYTES = 8 * MIB
@@ -44,33 +46,48 @@ class Piece(NamedTuple):
         return len(self.times) if self.column.valid is None else int(self.column.valid.sum())
 
 
+class RefusedPieces(NamedTuple):
+    """The pieces of one device, of which some rows were not written. `error` is that of the first such row."""
+
+    pieces: Sequence[Piece]
+    error: RequestError
+    points: int
+    """The number of values in these rows."""
+
+
 class SelectInto:
     """Carries out one SELECT INTO. What was written before a failure stays."""
 
-    def __init__(self, node: NodeParts, writes: Writes, context: QueryContext) -> None:
+    def __init__(
+        self, node: NodeParts, writes: Writes, context: QueryContext, rules: WriteRules = CURRENT_WRITES
+    ) -> None:
         self._node = node
         self._writes = writes
         self._context = context
+        self._rules = rules
 
     async def answer(self, planner: QueryPlanner, bound: BoundQuery, permissions: Permissions) -> Answer:
         """Write everything; the answer has a row for each target. It is empty if the query finds nothing."""
-        copies = await self.checked_copies(bound, permissions)
+        copies = await self._checked_copies(bound, permissions)
         written = dict.fromkeys(copies, 0)
         found = planner.answer(bound)
-        has_begun = False
+        has_begun, refused_points = False, 0
         try:
             while copies and len(rows := await found.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
                 if not found.has_time:
                     rows = Rows(np.zeros_like(rows.times), rows.columns)
                 has_begun = True
-                await self.write(pieces := pieces_of(rows, copies), bound.distinct)
+                pieces = pieces_of(rows, copies)
+                refused = await self.write(pieces, bound.distinct)
                 for piece in pieces:
                     written[piece.copy] += piece.points
-        except (NoLeader, NotReady, Busy) as error:
+                if refused:
+                    refused_points = sum(each.points for each in refused)
+                    raise refused[0].error
+        except RequestError as error:
             if not has_begun:
                 raise
-            # Clients repeat a call after these errors, because they mean that it had no effect.
-            raise OutcomeUnknown(f"a part may have been written: {error.message}") from error
+            raise _with_progress(error, sum(written.values()) - refused_points) from None
         finally:
             found.close()
         written = written if any(written.values()) else {}
@@ -80,7 +97,7 @@ class SelectInto:
         ]
         return table_answer([*((label, DataType.TEXT) for label in labels), ("Written", DataType.INT32)], lines)
 
-    async def checked_copies(self, bound: BoundQuery, permissions: Permissions) -> list[Copy]:
+    async def _checked_copies(self, bound: BoundQuery, permissions: Permissions) -> list[Copy]:
         """The targets. Raises before anything is written if one is not permitted, or has another type."""
         copies = copies_of(bound)
         for copy in copies:
@@ -88,25 +105,39 @@ class SelectInto:
         permissions.require(INSERT_TIMESERIES, (copy.path for copy in copies))
         targets = await CatalogReader(self._node, self._context).named([copy.path for copy in copies])
         for copy in copies:
-            source = bound.distinct[copy.place]
             for known in targets[copy.path]:
-                if known.data_type not in (source.data_type, *WIDER.get(source.data_type, ())):
-                    raise ExpressionRefused(
-                        f"The data type of target path ({current_path_text(copy.path)}[{known.data_type.name}]) is not "
-                        f"compatible with the data type of source column ({copy.source[-1]}[{source.data_type.name}])."
-                    )
+                if refusal := type_refusal(copy, bound.distinct[copy.place], known):
+                    raise refusal
         return copies
 
-    async def write(self, pieces: Sequence[Piece], columns: Sequence[OutputColumn]) -> None:
-        blocks: dict[tuple[str, str | None], list[Piece]] = {}
+    async def write(self, pieces: Sequence[Piece], columns: Sequence[OutputColumn]) -> list[RefusedPieces]:
+        """Write the values of one page. Returns what was refused."""
+        by_device: dict[tuple[str, str | None], list[Piece]] = {}
         for piece in pieces:
             if piece.points:
-                blocks.setdefault((piece.copy.device, piece.copy.row_label), []).append(piece)
-        placed = [_block(device, members, columns) for (device, _), members in blocks.items()]
-        rows = RowBlocks(max((len(each.rows) for each in placed), default=0), placed, [])
-        for refusal in (await self._writes.insert_rows(rows, self._node.context.write_deadline())).values():
-            raise refusal
+                by_device.setdefault((piece.copy.device, piece.copy.row_label), []).append(piece)
+        placed: list[PlacedBlock] = []
+        count = 0
+        for members in by_device.values():
+            block = _block(members, columns, self._rules)
+            placed.append(PlacedBlock(block, np.arange(count, count + block.rows, dtype=np.int64)))
+            count += block.rows
+        errors = await self._writes.insert_rows(RowBlocks(count, placed, []), self._node.context.write_deadline())
         self._context.begin_call()
+        if not errors:
+            return []
+        refused = (_refused(members, block, errors) for members, block in zip(by_device.values(), placed, strict=True))
+        return [each for each in refused if each is not None]
+
+
+def type_refusal(copy: Copy, column: OutputColumn, target: KnownSeries) -> ExpressionRefused | None:
+    """The error if an existing target does not take the values of its column."""
+    if target.data_type in (column.data_type, *WIDER.get(column.data_type, ())):
+        return None
+    return ExpressionRefused(
+        f"The data type of target path ({current_path_text(copy.path)}[{target.data_type.name}]) is not "
+        f"compatible with the data type of source column ({copy.source[-1]}[{column.data_type.name}])."
+    )
 
 
 def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[Piece]:
@@ -120,13 +151,34 @@ def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[Piece]:
     return [Piece(copy, part.times, part.columns[copy.place]) for copy in copies if (part := parts.get(copy.row_label))]
 
 
-def _block(device: str, pieces: Sequence[Piece], columns: Sequence[OutputColumn]) -> PlacedBlock:
+def _block(pieces: Sequence[Piece], columns: Sequence[OutputColumn], rules: WriteRules) -> Block:
+    """The rows of one device that have a value."""
     keyed = {(each.copy.measurement, columns[each.copy.place].data_type): each for each in pieces}
     times, values = pieces[0].times, {key: each.column for key, each in keyed.items()}
-    made = DeviceRows((device,), np.array([len(times)], ENDS), times, values).with_values()
+    rows = DeviceRows((pieces[0].copy.device,), np.array([len(times)], ENDS), times, values).with_values()
     props = {key: _props(each.copy, columns[each.copy.place]) for key, each in keyed.items()}
-    return PlacedBlock(block_of(made, props, CURRENT_WRITES), np.arange(len(made), dtype=np.int64))
+    return block_of(rows, props, rules)
 
 
 def _props(copy: Copy, column: OutputColumn) -> Properties:
-    return properties_of(column.logical_type or column.data_type, aligned=copy.aligned)
+    return tuple(sorted((*properties_of(column.logical_type or column.data_type, aligned=copy.aligned), *copy.props)))
+
+
+def _refused(pieces: Sequence[Piece], placed: PlacedBlock, errors: Mapping[int, RequestError]) -> RefusedPieces | None:
+    is_refused = np.array([row in errors for row in placed.rows.tolist()])
+    if not is_refused.any():
+        return None
+    times = np.frombuffer(placed.block.times, TIME)[is_refused]
+    points = sum(int(np.isin(piece.column.present(piece.times).times, times).sum()) for piece in pieces)
+    return RefusedPieces(pieces, errors[int(placed.rows[is_refused][0])], points)
+
+
+def _with_progress(error: RequestError, points: int) -> RequestError:
+    """The error of a statement that has begun to write, with the number of points that it has certainly written."""
+    written = f"{points:,} {plural(points, 'point')}"
+    # Clients repeat a request after the first three errors, because these mean that it had no effect.
+    if isinstance(error, NoLeader | NotReady | Busy | OutcomeUnknown):
+        return OutcomeUnknown(f"a part may have been written, at least {written}: {error.message}")
+    outcome = f"SELECT INTO has stopped after it wrote {written}, which stay" if points else "Nothing was written"
+    error.message = f"{error.message.rstrip('.')}. {outcome}"
+    return error

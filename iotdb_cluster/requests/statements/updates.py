@@ -35,7 +35,11 @@ from iotdb_cluster.requests.ingest.typed_rows import blocks_of_typed_rows
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
-from iotdb_cluster.requests.statements.continuous_queries import change_continuous_queries
+from iotdb_cluster.requests.statements.continuous_queries import (
+    ContinuousQueryChanges,
+    warning_of_dropped_user,
+    warning_of_waiting_expiry,
+)
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.requests.statements.tags import altered
@@ -43,7 +47,7 @@ from iotdb_cluster.requests.statements.ttl_warnings import coverage_warning, uni
 from iotdb_cluster.requests.writes import Writes, row_plan
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.sql.continuous import CreateContinuousQuery, DropContinuousQuery
+from iotdb_cluster.sql.continuous import ContinuousQueryChange
 from iotdb_cluster.timeseries.schema.listing import Kind, Listing
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
@@ -73,8 +77,7 @@ _AUDITED = (
     | sql.DropDatabases
     | sql.SetTtl
     | sql.UnsetTtl
-    | CreateContinuousQuery
-    | DropContinuousQuery
+    | ContinuousQueryChange
 )
 _LONGEST_DATABASE = 64
 """The longest path that Apache IoTDB 2 gives to a database."""
@@ -161,8 +164,12 @@ class UpdateExecutor:
             case sql.StatementSequence(statements):
                 for each in statements:
                     await self.carry_out(each)
-            case CreateContinuousQuery() | DropContinuousQuery():
-                await change_continuous_queries(statement, self._node, self._session)
+            case _ if isinstance(statement, ContinuousQueryChange):
+                self._warn(await ContinuousQueryChanges(self._node, self._session).carry_out(statement))
+            case account_sql.DropUser(user):
+                warning = warning_of_dropped_user(self._node.cluster.ready_state(), user)
+                await AccountStatements(self._node).carry_out(statement, self._deadline)
+                self._warn(warning)
             case sql.Flush(databases):
                 await self._flush(databases)
             case sql.KillQueries(query_id):
@@ -342,8 +349,9 @@ class UpdateExecutor:
             )
 
     def _warn(self, text: str) -> None:
-        self.warnings.append(text)
-        log.warning(text, user=self._session.user)
+        if text:
+            self.warnings.append(text)
+            log.warning(text, user=self._session.user)
 
     def _warn_of_attributes(self, unknown: Sequence[str]) -> None:
         for name in unknown:
@@ -396,6 +404,7 @@ class UpdateExecutor:
             if devices and path not in devices:
                 raise MetadataRefused(f"{path} is not a device. A TTL needs one, or a pattern such as {path}{BELOW}")
         await self._writes.databases.set_ttl(path, ttl_ms, self._deadline)
+        self._warn(warning_of_waiting_expiry(self._node.cluster.ready_state(), path))
 
     async def _flush(self, databases: Sequence[str]) -> None:
         """Write the points in memory to files, for these databases or for all.

@@ -230,6 +230,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
             plan = decode_plan(data)
             if not isinstance(plan, BlockPlan):
                 raise MalformedInput("what should be a block is another plan")
+            if plan.block.rules.passes_waiting_expiry:
+                raise MalformedInput("a block has the rules of continuous queries, which are not for clients")
             blocks.append(PlacedBlock(plan.block, np.arange(count, count + plan.block.rows)))
             count += plan.block.rows
         rows = RowBlocks(count, blocks, [])

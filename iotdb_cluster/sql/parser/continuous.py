@@ -1,10 +1,15 @@
-"""Parses CREATE CONTINUOUS QUERY."""
+"""Parses CREATE and ALTER CONTINUOUS QUERY."""
 
 from contextlib import suppress
 from datetime import timedelta, timezone
 
 from iotdb_cluster.sql import tree
-from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
+from iotdb_cluster.sql.continuous import (
+    ClearContinuousQueryLosses,
+    CreateContinuousQuery,
+    Schedule,
+    TakeOverContinuousQuery,
+)
 from iotdb_cluster.sql.expressions import Time, parts_of
 from iotdb_cluster.sql.parser import select
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
@@ -47,6 +52,16 @@ def create(reader: Reader) -> CreateContinuousQuery:
         if to_datetime(boundary, source.zone, source.precision)[0].day <= 28 or not months:
             return CreateContinuousQuery(name, source.text, source.now, query, schedule)
     raise_semantic_error("CQ: Windows must lie in the years 1 to 9998, and those of months begin on day 1 to 28.")
+
+
+def alter(reader: Reader) -> TakeOverContinuousQuery | ClearContinuousQueryLosses:
+    """Parse the part after ALTER CQ."""
+    name = reader.name()
+    if reader.expect_one_of("OWNER", "CLEAR") == "OWNER":
+        reader.expect("TO", "CURRENT_USER")
+        return TakeOverContinuousQuery(name)
+    reader.expect("LOSSES")
+    return ClearContinuousQueryLosses(name)
 
 
 def _check(query: tree.Query) -> None:

@@ -178,6 +178,7 @@ _ALL = _OF_2020 + _table({
     "ALTER TIMESERIES": schema.alter,
     "UNSET TTL FROM": schema.unset_ttl,
     **dict.fromkeys(("CREATE CONTINUOUS QUERY", "CREATE CQ"), continuous.create),
+    **dict.fromkeys(("ALTER CONTINUOUS QUERY", "ALTER CQ"), continuous.alter),
     **dict.fromkeys(("DROP CONTINUOUS QUERY", "DROP CQ"), lambda reader: DropContinuousQuery(reader.name())),
     "KILL QUERY": _kill,
     "KILL ALL QUERIES": lambda reader: sql.KillQueries(),

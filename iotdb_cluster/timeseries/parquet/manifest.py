@@ -205,6 +205,8 @@ def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
         found["expired"] = database.expired
     if database.changes != ChangedRanges() or database.device_expiry.times:
         found["marks"] = [*database.changes.backlog, sorted(database.device_expiry.times.items())]
+    if database.device_expiry.number:
+        found["refused"] = [database.device_expiry.number, sorted(database.device_expiry.refused.items())]
     if database.generation != OLD_GENERATION:
         found["generation"] = database.generation
     return found
@@ -238,6 +240,9 @@ def _database(found: dict[str, Any], version: int) -> DatabaseContent:
     runs = _runs_of_devices(found["devices"]) if version == 1 else decoded_runs(path, found.get("series", ()))
     files = tuple(_file(path, entry) for entry in found["files"])
     changes, device_expiry = _marks(*found["marks"]) if "marks" in found else (ChangedRanges(), DeviceExpiry())
+    if "refused" in found:
+        number, refused = found["refused"]
+        device_expiry = DeviceExpiry(device_expiry.times, _path_times(refused), _number(number))
     expired = _number(found.get("expired", NOTHING_DELETED))
     generation = _number(found.get("generation", OLD_GENERATION))
     return DatabaseContent(path, runs, files, expired, device_expiry, changes, generation)
@@ -246,8 +251,11 @@ def _database(found: dict[str, Any], version: int) -> DatabaseContent:
 def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> tuple[ChangedRanges, DeviceExpiry]:
     """The key `marks` holds both the changed ranges and the expired times of devices."""
     spans = [tuple(Span(_number(a), _number(b), _text(path)) for a, b, path in each) for each in (taken, waiting)]
-    times = {_text(path): _number(time) for path, time in expired}
-    return ChangedRanges(Backlog(_number(number), *spans)), DeviceExpiry(times)
+    return ChangedRanges(Backlog(_number(number), *spans)), DeviceExpiry(_path_times(expired))
+
+
+def _path_times(pairs: Any) -> dict[str, int]:
+    return {_text(path): _number(time) for path, time in pairs}
 
 
 def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:

@@ -8,6 +8,8 @@ import pytest
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.controllers import continuous_queries
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.query.plan import scope_binder
+from iotdb_cluster.requests.statements import continuous_query_parts, continuous_query_reads
 from tests.nodes.asking import becomes, rows
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of
@@ -16,6 +18,7 @@ from tests.nodes.rig import one_node, wait_for
 pytestmark = pytest.mark.slow
 
 HOUR = 3_600_000
+LAST_ERROR = 4
 RUN = threading.Lock()
 """Held during a run. One that has begun goes on after a DROP CQ or a REVOKE, like any other statement."""
 
@@ -40,9 +43,12 @@ def node(tmp_path_factory):
 def db(node):
     with Session([node.client_address], time_zone="UTC", dialect="current") as session:
         yield session
+        names = [row[0] for row in rows(session, "SHOW CQS")]
         with RUN:
-            for name, *_ in rows(session, "SHOW CQS"):
+            for name in names:
                 session.execute(f"DROP CQ {name}")
+            for name in {row[0] for row in rows(session, "SHOW CQ LOSSES")}:
+                session.execute(f"ALTER CQ {name} CLEAR LOSSES")
         session.execute("CREATE DATABASE root.last")
         session.execute("DROP DATABASE root.**")
 
@@ -194,7 +200,7 @@ def test_a_time_to_live_below_one_window_is_reported(db):
         "CREATE CQ c RESAMPLE BOUNDARY now() - 11h "
         "BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(10h) END",
     )
-    wait_for(lambda: "TTL" in str(rows(db, "SHOW CQS")[0][-1]), "the warning")
+    wait_for(lambda: "root.raw.d.s had points" in str(rows(db, "SHOW CQ LOSSES")), "the loss")
     assert [] == rows(db, "SELECT s FROM root.out.d")
 
 
@@ -229,13 +235,13 @@ def test_a_query_has_the_privileges_of_its_creator(db, node):
     becomes(db, "SELECT s FROM root.out.d", [(0, 1)])
     with RUN:
         run(db, "REVOKE READ_DATA ON root.raw.** FROM USER maker", "INSERT INTO root.raw.d(time, s) VALUES (2, 2)")
-    wait_for(lambda: "READ_DATA on [root.raw.d.s]" in str(rows(db, "SHOW CQS")[0][-1]), "the error")
+    wait_for(lambda: "READ_DATA on [root.raw.d.s]" in str(rows(db, "SHOW CQS")[0][LAST_ERROR]), "the error")
     assert [(0, 1)] == rows(db, "SELECT s FROM root.out.d")
     run(db, "GRANT READ_DATA ON root.raw.** TO USER maker")
     becomes(db, "SELECT s FROM root.out.d", [(0, 3)])
-    wait_for(lambda: rows(db, "SHOW CQS")[0][-1] is None, "no error")
+    wait_for(lambda: rows(db, "SHOW CQS")[0][LAST_ERROR] is None, "no error")
     run(db, "DROP USER maker", "INSERT INTO root.raw.d(time, s) VALUES (3, 2)")
-    wait_for(lambda: "maker was dropped" in str(rows(db, "SHOW CQS")[0][-1]), "the error")
+    wait_for(lambda: "maker was dropped" in str(rows(db, "SHOW CQS")[0][LAST_ERROR]), "the error")
 
 
 def test_show_and_the_codes_of_iotdb(db, node):
@@ -246,7 +252,7 @@ def test_show_and_the_codes_of_iotdb(db, node):
         becomes(
             db,
             "SHOW CONTINUOUS QUERIES",
-            [("c", create, "ACTIVE", f"{time.gmtime().tm_year}-01-01T00:00:00+00:00", None)],
+            [("c", create, "ACTIVE", f"{time.gmtime().tm_year}-01-01T00:00:00+00:00", None, "root", None, 0)],
         )
         assert answer_of(session, create)[0].startswith("refused 1402: CQ c has already been created")
         assert ["ok"] == answer_of(session, "DROP CONTINUOUS QUERY c")
@@ -352,6 +358,147 @@ def test_a_delete_before_the_first_report_of_its_database_removes_the_result(db,
 
 def test_a_query_without_series_says_so_until_they_come(db):
     run(db, "CREATE CQ c BEGIN SELECT sum(s) INTO root.out.d(s) FROM root.raw.d GROUP BY(1h) END")
-    wait_for(lambda: "no series" in str(rows(db, "SHOW CQS")[0][-1]), "the warning")
+    wait_for(lambda: "no series" in str(rows(db, "SHOW CQS")[0][LAST_ERROR]), "the warning")
     run(db, "INSERT INTO root.raw.d(time, s) VALUES (1, 1)")
-    wait_for(lambda: rows(db, "SHOW CQS")[0][-1] is None, "no warning")
+    wait_for(lambda: rows(db, "SHOW CQS")[0][LAST_ERROR] is None, "no warning")
+
+
+# -- odd series, FILL, tags and owners
+
+
+def recipe(item, rest=""):
+    return f"CREATE CQ c BEGIN SELECT {item} INTO root.h.::(::) FROM root.a.** GROUP BY(1h) {rest} ALIGN BY DEVICE END"
+
+
+def last_error(session):
+    return rows(session, "SHOW CQS")[0][LAST_ERROR]
+
+
+def test_each_target_has_its_own_type(db):
+    run(db, "INSERT INTO root.a.door(time, open, value) VALUES (0, true, 1.5)", recipe("last_value(*)"))
+    becomes(db, "SELECT open FROM root.h.door", [(0, True)])
+    run(
+        db,
+        "INSERT INTO root.a.lamp(time, value) VALUES (0, 'on')",
+        f"INSERT INTO root.a.door(time, open, value) VALUES ({HOUR}, false, 2.5)",
+    )
+    becomes(db, "SELECT open, value FROM root.h.door", [(0, True, 1.5), (HOUR, False, 2.5)])
+    becomes(db, "SELECT value FROM root.h.lamp", [(0, "on")])
+    assert last_error(db) is None
+
+
+LARGE = ["CREATE TIMESERIES root.a.odd.v INT64", f"INSERT INTO root.a.odd(time, v) VALUES (0, {2**63 - 1})"]
+ONE = "INSERT INTO root.a.odd(time, v) VALUES (0, 1)"
+
+
+@pytest.mark.parametrize(
+    ("item", "statements", "outcome"),
+    [
+        ("avg(*)", LARGE, [(0, 2.0**63)]),
+        ("max_value(*)", LARGE, [(0, 2**63 - 1)]),
+        ("avg(*)", ["CREATE TIMESERIES root.a.odd.v TIMESTAMP", ONE], []),
+        ("sum(*)", LARGE, "may round"),
+        ("avg(v)", ["INSERT INTO root.a.odd(time, v) VALUES (0, 'on')"], "does not take TEXT"),
+        ("max_value(*)", ["CREATE TIMESERIES root.h.odd.v FLOAT", ONE], "not compatible"),
+        ("max_value(*)", ["CREATE TIMESERIES root.h.odd.v DOUBLE", *LARGE], "round"),
+    ],
+)
+def test_an_odd_series_costs_only_its_own_results(db, item, statements, outcome):
+    run(db, "INSERT INTO root.a.good(time, v) VALUES (0, 1)", recipe(item), *statements)
+    run(db, f"INSERT INTO root.a.good(time, v) VALUES ({HOUR}, 2)")
+    becomes(db, "SELECT v FROM root.h.good", [(0, 1), (HOUR, 2)])
+    if isinstance(outcome, str):
+        wait_for(lambda: "left out root.a.odd.v" in str(rows(db, "SHOW CQ LOSSES")), "the loss")
+        run(db, "INSERT INTO root.a.good(time, v) VALUES (1, 1)")
+        wait_for(lambda: "left out: root.a.odd.v" in str(last_error(db)) and outcome in str(last_error(db)), "the name")
+    else:
+        becomes(db, "SELECT v FROM root.h.odd", outcome)
+        assert (None, []) == (last_error(db), rows(db, "SHOW CQ LOSSES"))
+
+
+def test_a_target_stays_with_the_source_that_has_created_it(db):
+    run(
+        db,
+        f"INSERT INTO root.a.y.m(time, v) VALUES ({HOUR}, 1)",
+        "CREATE CQ c BEGIN SELECT sum(v) INTO root.h.${3}(v) FROM root.a.** GROUP BY(1h) ALIGN BY DEVICE END",
+    )
+    becomes(db, "SELECT v FROM root.h.m", [(HOUR, 1)])
+    run(db, "INSERT INTO root.a.x.m(time, v) VALUES (0, 7)", f"INSERT INTO root.a.y.m(time, v) VALUES ({HOUR + 1}, 2)")
+    becomes(db, "SELECT v FROM root.h.m", [(HOUR, 3)])
+    assert "left out: root.a.x.m.v" in last_error(db)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "sum(**) INTO root.h.::(::) FROM root.a GROUP BY(1h)",
+        "sum(*) INTO root.h.::(::) FROM root.a.** GROUP BY(1h) ALIGN BY DEVICE",
+        "sum(s), sum(t) INTO root.h.::(s, t) FROM root.a.** WHERE s > 0 GROUP BY(1h) ALIGN BY DEVICE",
+    ],
+)
+def test_more_sources_than_one_statement_may_match(db, monkeypatch, body):
+    monkeypatch.setattr(scope_binder, "MAX_MATCHES", 12)
+    monkeypatch.setattr(continuous_query_parts, "PART_SERIES", 3)
+    monkeypatch.setattr(continuous_query_reads, "PART_SERIES", 3)
+    run(db, *(f"INSERT INTO root.a.d{at}(time, s, t) VALUES (0, 1, {at})" for at in range(7)))
+    run(db, f"CREATE CQ c BEGIN SELECT {body} END", "INSERT INTO root.a.d6(time, s, t) VALUES (1, 1, 4)")
+    for at in range(7):
+        becomes(db, f"SELECT s, t FROM root.h.d{at}", [(0, 2, 10) if at == 6 else (0, 1, at)])
+
+
+def test_fill_gives_what_select_gives_between_the_first_and_the_newest_point(db):
+    run(db, f"INSERT INTO root.a.d(time, v) VALUES ({100 * HOUR}, 1), ({160 * HOUR}, 2)", recipe("sum(*)", "FILL(0)"))
+    for first, last in ((100, 160), (100, 230), (40, 230)):
+        run(db, f"INSERT INTO root.a.d(time, v) VALUES ({first * HOUR}, 1), ({last * HOUR}, 2)")
+        plain = f"SELECT sum(v) FROM root.a.d GROUP BY([{first * HOUR}, {(last + 1) * HOUR}), 1h) FILL(0)"
+        becomes(db, f"SELECT v FROM root.h.d WHERE time < {10_000 * HOUR}", rows(db, plain))
+
+
+def test_results_inherit_the_tags_of_their_source(db):
+    db.tag_keys("root.a.room", ["site"])
+    run(
+        db,
+        "CREATE TIMESERIES root.a.room.ulm.t DOUBLE TAGS(unit=K)",
+        "INSERT INTO root.a.room.ulm(time, t) VALUES (0, 20)",
+        "INSERT INTO root.a.room.bonn(time, t) VALUES (0, 30)",
+        recipe("avg(*)"),
+    )
+    by_tags = "SELECT avg(t) FROM root.h.** GROUP BY TAGS(site, unit)"
+    wait_for(lambda: {("ulm", "K", 20), ("bonn", "NULL", 30)} == set(rows(db, by_tags)), "the tags")
+    run(
+        db,
+        "ALTER TIMESERIES root.a.room.bonn.t ADD TAGS unit=C",
+        "INSERT INTO root.a.room.bonn(time, t) VALUES (1, 30)",
+    )
+    wait_for(lambda: ("bonn", "C", 30) in rows(db, by_tags), "the new tag")
+
+
+def test_drop_user_names_the_queries_that_it_stops_and_another_user_takes_them_over(db, node):
+    run(db, "INSERT INTO root.a.d(time, v) VALUES (0, 1)")
+    for user, privileges in (("anna", "USE_CQ, WRITE_DATA"), ("bert", "USE_CQ")):
+        run(db, f"CREATE USER {user} 'secret12345'", f"GRANT {privileges} ON root.** TO USER {user}")
+    with Session([node.client_address], "anna", "secret12345", dialect="current") as anna:
+        anna.execute(recipe("sum(*)"))
+    becomes(db, "SELECT v FROM root.h.d", [(0, 1)])
+    db.execute("DROP USER anna")
+    assert "continuous queries of anna have stopped: c." in db.warning
+    assert [("STOPPED", "anna")] == [(row[2], row[5]) for row in rows(db, "SHOW CQS")]
+    with Session([node.client_address], "bert", "secret12345", dialect="current") as bert:
+        for rest, privilege in (("OWNER TO CURRENT_USER", "READ_DATA"), ("CLEAR LOSSES", "MAINTAIN")):
+            with pytest.raises(RequestError, match=privilege):
+                bert.execute(f"ALTER CQ c {rest}")
+    run(db, "INSERT INTO root.a.d(time, v) VALUES (1, 2)", "ALTER CONTINUOUS QUERY c OWNER TO CURRENT_USER")
+    becomes(db, "SELECT v FROM root.h.d", [(0, 3)])
+    assert [("ACTIVE", "root")] == [(row[2], row[5]) for row in rows(db, "SHOW CQS")]
+
+
+def test_a_query_with_many_paths_is_checked_before_it_is_proposed(db):
+    def create(items, paths):
+        selected = ", ".join(f"avg(m{at}) AS m{at}_avg" for at in range(items))
+        sources = ", ".join(f"root.p{at}.**" for at in range(paths))
+        return f"CREATE CQ c BEGIN SELECT {selected} INTO root.o.::(::) FROM {sources} GROUP BY(1h) ALIGN BY DEVICE END"
+
+    with pytest.raises(RequestError, match="reads 120000 paths, and the limit is 4096"):
+        db.execute(create(400, 300))
+    run(db, "INSERT INTO root.p3.d(time, m7) VALUES (0, 1)", create(300, 10))
+    becomes(db, "SELECT m7_avg FROM root.o.d", [(0, 1)])

@@ -120,3 +120,22 @@ def test_clients_are_not_told_to_repeat_what_was_written_in_part(
     status = session.run("SELECT heat INTO root.t12.d(h) FROM root.oven.a").status
     assert (2, 712, None) == (len(pages), status.code, status.needRetry)
     assert [[1, 4]] == session.rows("SELECT h FROM root.t12.d")
+    assert "at least 1 point:" in status.message
+
+
+@pytest.mark.parametrize("page_rows", [1, 10])
+def test_a_refusal_halfway_says_how_much_was_written(
+    oven: tuple[CurrentSession, CurrentSession], monkeypatch: pytest.MonkeyPatch, page_rows: int
+) -> None:
+    session, _ = oven
+    source, target = f"root.large{page_rows}.d", f"root.rounded{page_rows}.d"
+    for statement in (
+        f"CREATE TIMESERIES {source}.n INT64",
+        f"CREATE TIMESERIES {target}.n DOUBLE",
+        f"INSERT INTO {source}(time, n) VALUES (1, 1), (2, 2), (3, {2**53 + 1})",
+    ):
+        assert ["ok"] == answer_of(session, statement)
+    monkeypatch.setattr(select_into, "PAGE_ROWS", page_rows)
+    status = session.run(f"SELECT n INTO {target}(n) FROM {source}").status
+    assert "has stopped after it wrote 2 points, which stay" in status.message
+    assert [[1, 1.0], [2, 2.0]] == session.rows(f"SELECT n FROM {target}")

@@ -13,7 +13,7 @@ To add one:
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from iotdb_cluster.client.admin.health import cluster_checks, group_checks, move_checks, node_checks
+from iotdb_cluster.client.admin.health import cluster_checks, group_checks, move_checks, node_checks, query_checks
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
 from iotdb_cluster.client.admin.health.survey import Survey
 
@@ -50,6 +50,10 @@ CHECKS = (
     Check("leftover_kept", Severity.WARNING, group_checks.leftover_kept),
     Check("disk_low", Severity.WARNING, node_checks.disk_low),
     Check("certificate_expiring", Severity.WARNING, node_checks.certificate_expiring),
+    Check("query_results_lost", Severity.WARNING, query_checks.results_lost),
+    Check("query_failing", Severity.WARNING, query_checks.failing),
+    Check("query_lagging", Severity.WARNING, query_checks.lagging),
+    Check("expiry_waiting", Severity.WARNING, query_checks.expiry_waiting),
     Check("upgrade_incomplete", Severity.WARNING, cluster_checks.upgrade_incomplete),
     Check("node_joining_or_leaving", Severity.WARNING, node_checks.joining_or_leaving),
     Check("replica_copying", Severity.WARNING, group_checks.replica_copying),

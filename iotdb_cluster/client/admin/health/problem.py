@@ -21,7 +21,10 @@ class Problem:
     """Scripts and alerts rely on it, so it never changes."""
     severity: Severity
     subject: str
-    """`cluster`, `node ADDRESS`, `group NAME` or `move NUMBER`. It is a label of the metrics, which need no login."""
+    """`cluster`, `node ADDRESS`, `group NAME`, `move NUMBER` or `query NAME`.
+
+    It is a label of the metrics, which need no login.
+    """
     message: str
     """The cause, the values and the remedy, in sentences that can stand without the subject."""
 
@@ -47,6 +50,11 @@ def about_group(header: NodeId | None, predicate: str) -> Finding:
     """The message begins with the name of the group, and goes on with `predicate`."""
     name = group_name(header)
     return Finding(f"group {name}", f"The group '{name}' {predicate}")
+
+
+def about_query(name: str, predicate: str) -> Finding:
+    """The message begins with the name of the continuous query, and goes on with `predicate`."""
+    return Finding(f"query {name}", f"The continuous query {name} {predicate}")
 
 
 def duration_text(seconds: float) -> str:

@@ -1,0 +1,49 @@
+"""Problems of continuous queries."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.problem import Finding, about_query, duration_text
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.wording import counted
+
+BUSY_MAX_S = 600
+"""A query lags if it has had due work for so long without catching up."""
+
+
+def failing(survey: Survey) -> Iterator[Finding]:
+    for query in survey.newest.continuous_queries:
+        if query.is_failing:
+            reason = query.error.rstrip(".") or "SHOW CONTINUOUS QUERIES has the reason"
+            yield about_query(query.name, f"does not compute all its results: {reason}.")
+
+
+def lagging(survey: Survey) -> Iterator[Finding]:
+    for query in survey.newest.continuous_queries:
+        if query.busy_s > BUSY_MAX_S and not query.is_failing:
+            yield about_query(
+                query.name,
+                f"has not caught up for {duration_text(query.busy_s)}. If ComputedUntil in SHOW CONTINUOUS QUERIES "
+                "advances, it is working through history. Otherwise check the load of the meta group's leader.",
+            )
+
+
+def expiry_waiting(survey: Survey) -> Iterator[Finding]:
+    for query in survey.newest.continuous_queries:
+        if query.expiry_wait_s is not None:
+            yield about_query(
+                query.name,
+                f"has yet to read expired points of {', '.join(query.expiring) or 'a database'}, which have waited "
+                f"for {duration_text(query.expiry_wait_s)}. They are deleted unread after ttl_max_wait_s, or when a "
+                "disk gets low. To keep them longer, lengthen the TTL.",
+            )
+
+
+def results_lost(survey: Survey) -> Iterator[Finding]:
+    for query in survey.newest.continuous_queries:
+        if query.losses:
+            example = f": {query.first_loss}" if query.first_loss else ""
+            yield about_query(
+                query.name,
+                f"may have missing or outdated results in {counted(query.losses, 'period')}{example}. SHOW CQ LOSSES "
+                f"lists them, and 'ALTER CQ {query.name} CLEAR LOSSES' ends this warning.",
+            )

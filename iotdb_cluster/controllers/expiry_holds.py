@@ -1,0 +1,125 @@
+"""Decides how far a database may expire while continuous queries have yet to read its points."""
+
+from collections.abc import Iterator, Mapping
+
+from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
+from iotdb_cluster.controllers.pending_windows import PendingWindows
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Loss, LossCause
+from iotdb_cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllowed, SeenQuery
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.types.paths import is_prefix, nodes_of
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard
+from iotdb_cluster.types.plans import LEAST_TIME
+from iotdb_cluster.types.ttl_rules import expired_for
+
+
+class ExpiryHolds:
+    """The expiry of one guarded database, by one state of the meta group and one time.
+
+    A query holds the points of the devices that it reads, from its first pending window on.
+    """
+
+    def __init__(self, state: MetaState, database: str, time_ns: int) -> None:
+        self._state = state
+        self._database = database
+        self._now = state.precision.from_ns(time_ns)
+        self._guard = state.continuous_queries.guard_of(database) or GuardedExpiry(database)
+        self._pending = PendingWindows(state.continuous_queries, state.precision, self._now)
+        self._readers = state.continuous_queries.readers_of(database)
+        self._rules = {query.name: sorted(set(_rules_read_by(query, database))) for query in self._readers}
+        self._by_ttl = expiry_in(database, expiry_of(state, time_ns))
+        self._needed = {query.name: self._pending.needed_from(query) for query in self._readers}
+
+    @property
+    def is_held(self) -> bool:
+        """True if a query has yet to read points that have expired."""
+        return bool(self._holders(self._needed))
+
+    @property
+    def must_know_until(self) -> int:
+        """The meta group must know all changes up to this time, or else they could be deleted unread.
+
+        That is the end of the last window that the deletion reaches.
+        """
+        allowed, ends = self._allowed(self._needed, None), [LEAST_TIME]
+        for query in self._readers:
+            cut, schedule = self._latest_of(query, allowed), self._pending.schedule_of(query)
+            if cut >= schedule.boundary:
+                ends.append(schedule.end_of(schedule.window_at(cut)) - 1)
+        return max(ends)
+
+    def step(self, *, knows_changes: bool, max_wait_s: int) -> ExpiryAllowed:
+        """The entry that allows as much as possible. No point stays longer than `max_wait_s` after it has expired."""
+        # Changes that are not reported yet may be at any time.
+        needed = self._needed if knows_changes else dict.fromkeys(self._needed, LEAST_TIME + 1)
+        since = self._guard.since if self._guard.waits_for else self._now
+        max_wait = max_wait_s * 1_000 * self._state.precision.per_ms
+        allowed = self._allowed(needed, max_wait if self._now - since >= max_wait else None)
+        cuts = {query.name: self._latest_of(query, allowed) for query in self._readers}
+        losses = [
+            Loss(name, LossCause.EXPIRED_UNREAD, self._database, needed[name], cut)
+            for name, cut in cuts.items()
+            if needed[name] <= cut
+        ]
+        waits_for = tuple(self._holders(needed)) if max_wait else ()
+        guard = GuardedExpiry(self._database, tuple(sorted(allowed.items())), waits_for, since if waits_for else 0)
+        basis = self._state.expiry_basis(self._database)
+        return ExpiryAllowed(guard, basis, self._seen(cuts), tuple(losses), ends_guard=not self._readers)
+
+    def first_step(self) -> ExpiryAllowed:
+        """The entry that guards the database. Until then it has followed its time to live, which is recorded."""
+        guard = GuardedExpiry(self._database, tuple(sorted(self._by_ttl.items())))
+        return ExpiryAllowed(guard, self._state.expiry_basis(self._database))
+
+    def _holders(self, needed: Mapping[str, int]) -> list[str]:
+        return [query.name for query in self._readers if needed[query.name] <= self._latest_of(query, self._by_ttl)]
+
+    def _allowed(self, needed: Mapping[str, int], max_wait: int | None) -> dict[str, int]:
+        """The last time that may be deleted, by device or pattern."""
+        holds = [(rule, needed[name] - 1) for name in self._holders(needed) for rule in self._rules[name]]
+        allowed: dict[str, int] = {}
+        for rule in {*self._by_ttl, *(rule for rule, _ in holds)}:
+            by_ttl = expired_for(rule, self._by_ttl)
+            time = min([by_ttl, *(time for held, time in holds if _includes(held, rule))])
+            allowed[rule] = time if max_wait is None else max(time, by_ttl - max_wait)
+        return allowed
+
+    def _latest_of(self, query: ContinuousQuery, times: Mapping[str, int]) -> int:
+        """The latest of the times of the devices that a query reads."""
+        own = self._rules[query.name]
+        within = [time for rule, time in times.items() if any(_includes(each, rule) for each in own)]
+        return max([LEAST_TIME, *within, *(expired_for(rule, times) for rule in own)])
+
+    def _seen(self, cuts: Mapping[str, int]) -> tuple[SeenQuery, ...]:
+        """The queries on whose progress the step relies."""
+        queries = self._state.continuous_queries
+        upstream = {other.name: other for query in self._readers for other in queries.upstream_of(query)}
+        involved = {query.name: query for query in self._readers} | upstream
+        return tuple(
+            SeenQuery(
+                name,
+                query.first_pending,
+                query.backlog.round if name in upstream else ANY_ROUND,
+                cuts.get(name, LEAST_TIME),
+            )
+            for name, query in sorted(involved.items())
+        )
+
+
+def _rules_read_by(query: ContinuousQuery, database: str) -> Iterator[str]:
+    """Rules within a database that include all devices whose series the query may read there."""
+    for nodes in map(nodes_of, query.reads):
+        fixed = next((at for at, node in enumerate(nodes) if is_wildcard(node)), len(nodes))
+        path = ".".join(nodes[: min(fixed, len(nodes) - 1)])
+        reads_itself = fixed >= len(nodes) - 1
+        reads_below = not reads_itself or nodes[-1] == ANY_NODES
+        if is_prefix(database, path):
+            yield from [path] * reads_itself + [path + BELOW] * reads_below
+        elif reads_below and is_prefix(path, database):
+            yield from (database, database + BELOW)
+
+
+def _includes(rule: str, other: str) -> bool:
+    """True if all devices of the other rule belong to this one."""
+    above = rule.removesuffix(BELOW)
+    return rule == other or (above != rule and other != above and is_prefix(above, other))

@@ -1,0 +1,172 @@
+"""What the meta group knows about one continuous query, and about the expiry of a database that queries read."""
+
+from enum import IntEnum
+from typing import NamedTuple
+
+from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.types.patterns import BELOW, overlap
+
+PathTimes = tuple[tuple[str, int], ...]
+
+EVERY_DEVICE = ""
+
+
+class Reopened(NamedTuple):
+    """Times before an expiry whose results stem only from points that were written after it, and that still exist.
+
+    So these results may be computed again. `device` is a target, or `EVERY_DEVICE`.
+    """
+
+    device: str
+    first: int
+    last: int
+
+    def encode(self) -> bytes:
+        return text(self.device) + i64(self.first) + i64(self.last)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Reopened":
+        return cls(reader.text(), reader.i64(), reader.i64())
+
+
+class Upkeep(NamedTuple):
+    """The part of a query's state that needs `Feature.QUERY_UPKEEP`."""
+
+    late: Backlog = Backlog()
+    """The part of the backlog at which points of sources were written. The rest is only checked again."""
+    reopened: tuple[Reopened, ...] = ()
+    taken_at: int = 0
+    """The time at which the query last had nothing due left, and took the waiting changes."""
+
+    def encode(self) -> bytes:
+        return encode_backlog(self.late) + each(self.reopened, Reopened.encode) + i64(self.taken_at)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Upkeep":
+        return cls(read_backlog(reader), reader.each(lambda: Reopened.read(reader), 20), reader.i64())
+
+
+class ContinuousQuery(NamedTuple):
+    """A continuous query. `reads` and `writes` are patterns that match at least its sources and its targets.
+
+    A changed point also affects the windows that begin up to `look_back` earlier. The backlog always has a span
+    without an end: the windows that were never computed.
+    """
+
+    name: str
+    statement: str
+    user: str
+    identity: bytes
+    time_zone: str
+    created: int
+    look_back: int
+    reads: tuple[str, ...]
+    writes: tuple[str, ...]
+    backlog: Backlog = Backlog(taken=(ALL_TIMES,))
+    error: str = ""
+    upkeep: Upkeep = Upkeep()
+
+    @property
+    def first_pending(self) -> int:
+        """The earliest time that the query has yet to look at."""
+        return min(span.first for span in (*self.backlog.taken, *self.backlog.waiting))
+
+    @property
+    def step(self) -> tuple[str, int, int]:
+        """Names the next step of the backlog. An earlier query of the same name has another time of creation."""
+        return self.name, self.created, self.backlog.round
+
+    def reads_from(self, database: str) -> bool:
+        return overlap(self.reads, [database + BELOW])
+
+    def watches(self, database: str) -> bool:
+        """Targets count, too: a former leader may still write an outdated result, which must be corrected."""
+        return self.reads_from(database) or overlap(self.writes, [database + BELOW])
+
+    def feeds(self, other: "ContinuousQuery") -> bool:
+        """True if the other query may read the results of this one."""
+        return overlap(self.writes, other.reads)
+
+    def encode(self) -> bytes:
+        """The layout of format 4, which lacks `upkeep`."""
+        head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
+        patterns = i64(self.created) + i64(self.look_back) + each(self.reads, text) + each(self.writes, text)
+        return head + patterns + encode_backlog(self.backlog) + text(self.error)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "ContinuousQuery":
+        name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
+        time_zone, created, look_back = reader.text(), reader.i64(), reader.i64()
+        reads, writes = reader.each(reader.text, 4), reader.each(reader.text, 4)
+        backlog, error = read_backlog(reader), reader.text()
+        return cls(name, statement, user, identity, time_zone, created, look_back, reads, writes, backlog, error)
+
+
+class LossCause(IntEnum):
+    """Why results are missing or outdated. The numbers are stored."""
+
+    EXPIRED_UNREAD = 1
+    """The wait of an expiry ended before the query had computed the windows."""
+    PARTLY_EXPIRED = 2
+    """Points were written, deleted or first seen in windows that had lost other points by expiry."""
+    LEFT_OUT = 3
+    """The results of some series could not be computed or stored."""
+
+
+class Loss(NamedTuple):
+    """The windows of a query from `first` to `last` may lack results, or have outdated ones."""
+
+    query: str
+    cause: LossCause
+    detail: str
+    """The database or the series that it concerns."""
+    first: int
+    last: int
+
+    def encode(self) -> bytes:
+        return text(self.query) + bytes((self.cause,)) + text(self.detail) + i64(self.first) + i64(self.last)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Loss":
+        return cls(reader.text(), reader.ordinal(LossCause, reader.u8()), reader.text(), reader.i64(), reader.i64())
+
+
+class GuardedExpiry(NamedTuple):
+    """A database whose data groups delete expired points only as far as the meta log allows."""
+
+    database: str
+    allowed: PathTimes = ()
+    """The last time that may be deleted, by device or pattern."""
+    waits_for: tuple[str, ...] = ()
+    """The queries for which expired points are kept."""
+    since: int = 0
+    """The time at which that wait began."""
+
+    def encode(self) -> bytes:
+        return text(self.database) + encode_path_times(self.allowed) + each(self.waits_for, text) + i64(self.since)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "GuardedExpiry":
+        return cls(reader.text(), read_path_times(reader), reader.each(reader.text, 4), reader.i64())
+
+
+def encode_spans(spans: tuple[Span, ...]) -> bytes:
+    return each(spans, lambda span: i64(span.first) + i64(span.last) + text(span.deleted))
+
+
+def read_spans(reader: PayloadReader) -> tuple[Span, ...]:
+    return reader.each(lambda: Span(reader.i64(), reader.i64(), reader.text()), 20)
+
+
+def encode_backlog(backlog: Backlog) -> bytes:
+    return i64(backlog.round) + encode_spans(backlog.taken) + encode_spans(backlog.waiting)
+
+
+def read_backlog(reader: PayloadReader) -> Backlog:
+    return Backlog(reader.i64(), read_spans(reader), read_spans(reader))
+
+
+def read_losses(reader: PayloadReader) -> tuple[Loss, ...]:
+    return reader.each(lambda: Loss.read(reader), 25)

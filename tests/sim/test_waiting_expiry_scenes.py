@@ -1,0 +1,204 @@
+"""Expiry waits for the continuous queries that have yet to read its points, and what is lost anyway is reported."""
+
+from contextlib import contextmanager
+from unittest.mock import AsyncMock, patch
+
+import pytest
+
+from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
+from iotdb_cluster.controllers.pending_windows import PendingWindows
+from iotdb_cluster.errors import StatusCode, Unsupported
+from iotdb_cluster.metagroup import continuous_queries
+from iotdb_cluster.metagroup.continuous_query import LossCause
+from iotdb_cluster.requests.guarded_expiry import GuardedExpiries
+from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
+from iotdb_cluster.timeseries import state
+from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
+
+pytestmark = pytest.mark.slow
+
+WRONG = "the results are wrong"
+
+
+@contextmanager
+def failing_runs():
+    with patch.object(ContinuousQueryRun, "compute", side_effect=Unsupported("not now")):
+        yield
+
+
+def history(scene, minutes=10):
+    return range(scene.start, scene.start + minutes * COARSE_MS, 5_000)
+
+
+def assert_complete(scene, target, window_ms):
+    scene.come_to_rest()
+    for device in scene.written:
+        assert scene.sums(device, window_ms) == scene.points(f"{target}.{device}"), WRONG
+    assert [] == scene.problems(), WRONG
+
+
+def begun(nodes=1, **settings):
+    scene = QueryScene(nodes, **settings)
+    scene.sql(FINE)
+    scene.write("d", [scene.start + 25 * COARSE_MS])
+    scene.run_ms(6_000)
+    return scene
+
+
+def a_ttl_comes_before_the_history_is_reported(nodes=1):
+    scene = begun(nodes)
+    with patch.object(ContinuousQueryController, "_report", AsyncMock()):
+        for device in "defg":
+            scene.write(device, history(scene))
+        scene.expire_before("root.raw", scene.start + 15 * COARSE_MS)
+        scene.sql("FLUSH")
+        scene.restart_all()
+        scene.settle()
+        refusal = scene.attempt(f"INSERT INTO root.raw.d(time, s) VALUES ({scene.start}, 5)", scene.nodes[0])
+        assert StatusCode.OUT_OF_TTL_ERROR == getattr(refusal, "code", None), WRONG
+    assert_complete(scene, "root.fine", FINE_MS)
+    assert [scene.start + 25 * COARSE_MS] == list(scene.points("root.raw.d"))
+
+
+def history_passes_a_tier_that_has_expired():
+    scene = QueryScene()
+    scene.sql("CREATE DATABASE root.fine")
+    scene.expire_before("root.fine", scene.start + 5 * COARSE_MS + 25_000)
+    scene.write("d", history(scene, 20))
+    scene.sql(FINE)
+    scene.run_ms(5_000)
+    scene.sql(COARSE)
+    assert_complete(scene, "root.coarse", COARSE_MS)
+    assert min(scene.points("root.fine.d")) > scene.start + 5 * COARSE_MS
+
+
+def history_comes_in_batches_after_a_ttl_was_lifted():
+    scene = begun()
+    scene.expire_before("root.raw", scene.start + 15 * COARSE_MS)
+    scene.sql("UNSET TTL TO root.raw")
+    for offset in (0, 2_000, 4_000):
+        scene.write("d", [scene.start + offset, scene.start + COARSE_MS + offset])
+        scene.run_ms(4_000)
+    assert_complete(scene, "root.fine", FINE_MS)
+
+
+STORIES = [
+    (
+        a_ttl_comes_before_the_history_is_reported,
+        lambda patch: patch.setattr(GuardedExpiries, "has_reported", AsyncMock(return_value=True)),
+    ),
+    (
+        a_ttl_comes_before_the_history_is_reported,
+        lambda patch: patch.setattr(state, "_expired_rows", lambda *_, **__: []),
+    ),
+    (
+        history_passes_a_tier_that_has_expired,
+        lambda patch: patch.setattr(PendingWindows, "needed_from", lambda *_: 1 << 50),
+    ),
+    (
+        history_comes_in_batches_after_a_ttl_was_lifted,
+        lambda patch: patch.setattr(continuous_queries, "_joined_reopened", lambda known, new: ()),
+    ),
+]
+
+
+@pytest.mark.parametrize("story", dict.fromkeys(story for story, _ in STORIES))
+def test_no_result_is_lost(story):
+    story()
+
+
+@pytest.mark.long
+def test_no_result_of_a_spread_database_is_lost():
+    a_ttl_comes_before_the_history_is_reported(nodes=4)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("story", "plant_bug"), STORIES)
+def test_a_planted_bug_is_found(story, plant_bug, monkeypatch):
+    plant_bug(monkeypatch)
+    with pytest.raises(AssertionError, match=WRONG):
+        story()
+
+
+def test_expiry_waits_only_for_pending_windows_of_the_devices_that_are_read():
+    scene = QueryScene()
+    scene.sql("CREATE CQ one BEGIN SELECT sum(s) INTO root.fine.d(s) FROM root.raw.d GROUP BY(10s) END")
+    for device in "de":
+        scene.write(device, history(scene))
+    scene.run_ms(8_000)
+    with failing_runs():
+        late = scene.start + 5 * COARSE_MS
+        scene.write("d", [late + 1])
+        scene.expire_before("root.raw", scene.start + 15 * COARSE_MS)
+        assert (late, {}) == (min(scene.points("root.raw.d")), scene.points("root.raw.e"))
+        assert ["query_failing", "expiry_waiting"] == scene.problems()
+        assert "root.raw" == scene.rows("SHOW CQS")[0][7]
+    del scene.written["e"]
+    assert_complete(scene, "root.fine", FINE_MS)
+    assert {} == scene.points("root.raw.d")
+
+
+def test_the_wait_ends_and_the_loss_stays_listed_until_it_is_cleared():
+    scene = begun(ttl_max_wait_s=30)
+    with failing_runs():
+        scene.write("e", history(scene))
+        scene.expire_before("root.raw", scene.start + 15 * COARSE_MS)
+        scene.run_ms(20_000)
+        assert scene.written["e"] == scene.points("root.raw.e")
+        scene.run_ms(20_000)
+        assert {} == scene.points("root.raw.e")
+    scene.restart_all()
+    scene.come_to_rest()
+    (loss,) = scene.queries.losses
+    assert (LossCause.EXPIRED_UNREAD, scene.start) == (loss.cause, loss.first)
+    assert ["query_results_lost"] == scene.problems()
+    scene.sql("DROP CQ fine")
+    assert "points of root.raw expired before they were read" == scene.rows("SHOW CQ LOSSES")[0][-1]
+    scene.sql("ALTER CQ fine CLEAR LOSSES")
+    assert [] == scene.problems()
+
+
+def test_a_wait_of_zero_deletes_at_once():
+    scene = begun(ttl_max_wait_s=0)
+    with failing_runs():
+        scene.write("e", history(scene))
+        scene.expire_before("root.raw", scene.start + 15 * COARSE_MS)
+        assert {} == scene.points("root.raw.e")
+        assert ["query_results_lost", "query_failing"] == scene.problems()
+
+
+def test_a_low_disk_of_a_follower_ends_the_wait():
+    scene = begun(3)
+    with failing_runs():
+        scene.write("e", history(scene))
+        scene.expire_before("root.raw", scene.start + 15 * COARSE_MS)
+        assert scene.points("root.raw.e")
+        follower = next(node for node in scene.nodes if node is not scene.leader())
+        with patch.object(follower.node.context.disk, "free_bytes", return_value=3 << 20):
+            scene.run_ms(7_000)
+        assert {} == scene.points("root.raw.e")
+        assert "query_results_lost" in scene.problems()
+
+
+def test_waiting_points_outlive_the_replacement_of_their_query():
+    scene = begun()
+    with failing_runs():
+        scene.write("e", history(scene))
+        scene.expire_before("root.raw", scene.start + 15 * COARSE_MS)
+        scene.sql("DROP CQ fine")
+        scene.run_ms(3_000)
+        scene.sql(FINE)
+    assert_complete(scene, "root.fine", FINE_MS)
+    scene.sql("DROP CQ fine")
+    scene.come_to_rest()
+    assert () == scene.queries.guarded
+
+
+def test_a_query_does_not_look_done_right_after_history_was_written():
+    scene = begun()
+    with failing_runs():
+        done_until = scene.rows("SHOW CQS")[0][4]
+        scene.write("e", history(scene))
+        assert scene.rows("SHOW CQS")[0][4] < done_until
+        (report,) = scene.leader().node.report().continuous_queries
+        assert report.busy_s < 20 < 29 * 60 < report.lag_s
