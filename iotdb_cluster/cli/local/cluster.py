@@ -39,8 +39,11 @@ from iotdb_cluster.types.wording import counted
 
 LOOPBACK = "127.0.0.1"
 REMEMBERED = "cluster.json"
-PORTS = range(15_000, 32_000)
-"""The system uses higher ports for outgoing connections, which could take the port of a node that is down."""
+PORTS = range(16_000, 32_000)
+"""The system uses higher ports for outgoing connections, which could take the port of a node that is down.
+
+Lower ones include the default `pg_port`, which another node could take.
+"""
 
 FIRST_HTTP_PORT = 18_080
 
