@@ -27,6 +27,7 @@ def sql_processes(node):
     return [each for each in psutil.Process(node.pid).children() if "iotdb_cluster.standard_sql" in each.cmdline()]
 
 
+@pytest.mark.long
 def test_the_first_connection_starts_the_process_and_its_crash_harms_nothing(tmp_path):
     cluster = LocalCluster.open(tmp_path, node_count=1, with_gateways=True)
     (node,) = cluster.nodes

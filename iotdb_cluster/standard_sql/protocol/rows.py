@@ -10,6 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.standard_sql import pg_types
+from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import pg_type_of
 from iotdb_cluster.standard_sql.protocol.messages import FromServer, int32, string
 from iotdb_cluster.standard_sql.protocol.time_texts import date_texts, interval_text, time_texts, timestamp_texts
@@ -22,6 +23,7 @@ NUMERIC_BASE_DIGITS = 4
 NUMERIC_NEGATIVE = 0x4000
 NULL_LENGTH = -1
 NO_MODIFIER = -1
+COLUMNS_MAX_COUNT = 32_767
 
 _ROW_HEAD_BYTES = 6
 """The length of the message, and the number of its columns."""
@@ -30,6 +32,9 @@ _ARRAY_SYNTAX = frozenset(b'{},"\\ \t\n\r\v\f')
 
 def row_description(schema: pa.Schema, are_binary: Sequence[bool]) -> bytes:
     """The body of the message that names the columns of a result."""
+    if len(schema) > COLUMNS_MAX_COUNT:
+        text = f"the result has {len(schema)} columns, and the protocol allows {COLUMNS_MAX_COUNT}: select fewer"
+        raise PgError(SqlState.PROGRAM_LIMIT_EXCEEDED, text)
     body = struct.pack("!H", len(schema))
     for field, is_binary in zip(schema, are_binary, strict=True):
         kind = pg_type_of(field.type)

@@ -5,7 +5,11 @@ from decimal import Decimal
 from math import inf
 
 import psycopg
+import pyarrow as pa
 import pytest
+
+from iotdb_cluster.standard_sql.errors import PgError
+from iotdb_cluster.standard_sql.protocol.rows import row_description
 
 VALUES = [
     True,
@@ -88,3 +92,8 @@ def test_times_are_shown_in_the_zone_of_the_session(connection):
 def test_a_year_with_five_digits_is_an_error_in_text_format(connection):
     with pytest.raises(psycopg.errors.DatetimeFieldOverflow, match="outside the years 1 to 9999"):
         connection.execute("SELECT to_timestamp(1711843200000)")
+
+
+def test_more_columns_than_the_protocol_counts_are_an_error():
+    with pytest.raises(PgError, match="32768 columns"):
+        row_description(pa.schema([pa.field("a", pa.bool_())] * 32_768), [False] * 32_768)
