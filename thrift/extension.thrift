@@ -83,6 +83,7 @@ struct Links {
   1: required list<i32> answering
   2: required list<i32> silent
   3: required bool should_lead  // false while it is partly cut off, and for a while after that
+  4: optional i64 spare_mb      // format 5: its free disk beyond twice disk_reserve_mb
 }
 
 struct ReadIndexAnswer {

@@ -69,10 +69,10 @@ class ControlLoop:
         self._contact_ms = settings.election_timeout_max_ms
         self._leadership = LeadershipController(2 * settings.election_timeout_max_ms, settings.election_timeout_min_ms)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
-        self._moves = MoveController(context, copies, self._reports, moves)
+        self.reachability = Reachability(context)
+        self._moves = MoveController(context, copies, self._reports, self.reachability, moves)
         self.purges = PurgeController(context, cluster, groups)
         self.notices = RemovalNotices(context, cluster, settings.election_timeout_max_ms)
-        self.reachability = Reachability(context)
         self._check_at_ms = 0
         self._idle_check_at_ms = 0
         self.stop = StopController(context, self._members)
@@ -172,9 +172,10 @@ class ControlLoop:
     def _check_links(self, now_ms: int) -> None:
         """Hand all groups over if some node cannot send its writes here. This node may lack a meta leader then."""
         state = self._cluster.state
-        if not supports(state.format, Feature.PROBES) or not self.reachability.probe(state.nodes, now_ms):
+        if not supports(state.format, Feature.PROBES):
             return
-        if not self.reachability.is_cut_off:
+        tells_disk = supports(state.format, Feature.AUTO_GROUPS)
+        if not self.reachability.probe(state.nodes, now_ms, tells_disk=tells_disk) or not self.reachability.is_cut_off:
             return
         for member in self._members():
             successor = self._connected_successor(member)

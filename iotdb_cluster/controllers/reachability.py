@@ -11,6 +11,7 @@ from typing import NamedTuple
 import structlog
 
 from iotdb_cluster.replication.context import Context
+from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.links import Links
 
@@ -69,12 +70,17 @@ class Reachability:
         heard = self._heard.get(peer)
         return heard is not None and heard.at_ms > after_ms
 
+    def spare_bytes(self, nodes: Iterable[NodeId], now_ms: int) -> dict[NodeId, int]:
+        """The disk that each node has said lately it can spare. A node that is silent is left out."""
+        known = {**self._recent_links(nodes, now_ms), self._context.me.identifier: self._own}
+        return {node: links.spare_mb * MIB for node, links in known.items() if links.spare_mb is not None}
+
     def exchange(self, peer: NodeId, links: Links) -> Links:
         """Note the links of another node, and return those of this one."""
         self._heard[peer] = HeardLinks(self._context.clock.now_ms(), links)
         return self._own
 
-    def probe(self, nodes: Iterable[Node], now_ms: int) -> bool:
+    def probe(self, nodes: Iterable[Node], now_ms: int, *, tells_disk: bool = False) -> bool:
         """Judge the last round and begin the next one, if it is due. Returns whether it was."""
         if now_ms < self._next_round_ms:
             return False
@@ -84,11 +90,15 @@ class Reachability:
         answering = frozenset(peer for peer in peers if self._has_answered.get(peer) and peer not in self._probing)
         silent = frozenset(peers.keys() & (self._has_answered.keys() | self._probing)) - answering
         self._judge(self._broken_links(peers, silent, now_ms))
-        self._own = Links(answering, silent, should_lead=not (self._bad_rounds or self._rounds_to_wait))
+        should_lead = not (self._bad_rounds or self._rounds_to_wait)
+        self._own = Links(answering, silent, should_lead, self._spare_mb() if tells_disk else None)
         for peer in sorted(peers.keys() - self._probing):
             self._probing.add(peer)
             self._context.peers.probe(peers[peer], self._own, self._round_ms, partial(self._probed, peer))
         return True
+
+    def _spare_mb(self) -> int:
+        return self._context.disk.free_bytes() // MIB - 2 * self._context.settings.disk_reserve_mb
 
     def _probed(self, peer: NodeId, links: Links | None) -> None:
         if links is not None:

@@ -7,11 +7,12 @@ from typing import NamedTuple
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.placement import Placement, Sizes, spaced
+from iotdb_cluster.partition.regrouping import even_count
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import SLOT_COUNT, SlotMap, slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, pairs, text
-from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import NodeId, Slot
 from iotdb_cluster.types.paths import ROOT
@@ -45,7 +46,7 @@ PlacementStep = Spread | SizeReport | PlacementPlan
 def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -> tuple[PartitionTable, Placement]:
     """A new database begins on all of its groups. An existing one begins where it is, and waits for a plan."""
     database, table, home = step.database, roster.table, slot_of(step.database)
-    if not 0 <= step.limit <= BUCKETS:
+    if not AUTO_GROUPS <= step.limit <= BUCKETS:
         raise MetadataRefused(f"a database can be spread over 1 to {BUCKETS} data groups, not over {step.limit}")
     new = replace(old, limits={**old.limits, database: step.limit})
     if database in old.limits:
@@ -55,7 +56,8 @@ def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -
     if len(old.limits) >= SPREAD_MAX_COUNT:
         raise MetadataRefused(f"{SPREAD_MAX_COUNT} databases were spread, which is the most: use the name of one again")
     if step.is_for_new:
-        return table.with_spread(database, spaced(roster.staying, table.header_of(home), step.limit)), new
+        count = even_count(len(roster.staying), table.replica_num) if step.limit == AUTO_GROUPS else step.limit
+        return table.with_spread(database, spaced(roster.staying, table.header_of(home), count)), new
     if any(home in record.move.slots for record in book.records):
         raise ChangeRunning(f"{database} is moving to other nodes: try again when 'iotdb-cluster status' shows no move")
     return table.with_spread(database, [table.header_of(home)]), new.with_due(database)
@@ -97,7 +99,7 @@ def read_placement(reader: PayloadReader, table: PartitionTable) -> tuple[Partit
     sizes, wanted, due = _read_sizes(reader), _read_owners(reader), frozenset(reader.each(reader.text, 4))
     names, slots = SlotMap(tuple(limits)), range(len(table.owners))
     fits = names.slot_count == max(SLOT_COUNT, len(slots)) and all(slot in slots for slot in wanted)
-    if not fits or due - {ROOT, *limits} or min(limits.values(), default=0) < 0:
+    if not fits or due - {ROOT, *limits} or min(limits.values(), default=0) < AUTO_GROUPS:
         raise MalformedInput("the placement of slots does not fit the partition table")
     return replace(table, slot_map=names), Placement(limits, sizes, wanted, due, reader.i64())
 

@@ -71,7 +71,7 @@ from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress, encode_book
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
-from iotdb_cluster.types.buckets import BucketSplit
+from iotdb_cluster.types.buckets import AUTO_GROUPS, BucketSplit
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import (
     FIRST_RELEASES,
@@ -329,6 +329,8 @@ class MetaState:
             raise ChangeRunning(f"move {progress.move} waits until a dropped database is deleted")
 
     def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
+        if step.limit == AUTO_GROUPS:
+            self.require(Feature.AUTO_GROUPS)
         exists = self.claimed_group_of(step.database) == step.database
         if step.is_for_new and (refusal := self.purge_error(step.database)):
             # The creation is repeated after the purge, and then this step must be, too.

@@ -32,6 +32,7 @@ from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
 from iotdb_cluster.types.report import (
     DatabaseReport,
@@ -125,7 +126,7 @@ def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
     for path in state.databases:
         sizes = {NodeId(group): placement.bytes_in(path, slots) for group, slots in table.regions_of(path)}
         left = sum(size for slot, size in placement.sizes.get(path, {}).items() if slot in moving)
-        databases[path] = DatabaseReport(placement.limits.get(path, 1) or BUCKETS, sizes, left)
+        databases[path] = DatabaseReport(placement.most_groups(path), sizes, left)
         group_bytes.update(sizes)
         if table.slot_map.is_spread(path):
             buckets[path] = tuple(map(table.header_of, table.slot_map.slots_of(path)))
@@ -155,12 +156,13 @@ def _with_advice(report: Report) -> Report:
     shares, total = [report.share_of(node) for node in report.slots], sum(report.group_bytes.values())
     if report.change or min(shares) >= _UNEVEN * max(shares):
         return report
+    groups = "AUTO" if supports(report.cluster_format or FORMAT_2, Feature.AUTO_GROUPS) else BUCKETS
     for path, each in report.databases.items():
         if each.group_limit < len(shares) and max(each.region_bytes.values()) > max(WEIGHED_BYTES, total / len(shares)):
             advice = (
                 f"{path} keeps the nodes unbalanced: they hold between {min(shares):.0%} and {max(shares):.0%} of the "
                 "data. This statement spreads it over all nodes, also over later ones: "
-                f"ALTER DATABASE {current_path_text(path)} WITH DATA_REGION_GROUP_NUM={BUCKETS}"
+                f"ALTER DATABASE {current_path_text(path)} WITH DATA_REGION_GROUP_NUM={groups}"
             )
             report.databases[path] = replace(each, advice=advice)
     return replace(report, unbalancing_databases=sum(each.advice is not None for each in report.databases.values()))

@@ -1,13 +1,15 @@
 """Where the bytes of the cluster are, and where they should be (docs/internals/design.md, "Spread databases")."""
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fractions import Fraction
 
 from iotdb_cluster.partition.moves import MoveBook
+from iotdb_cluster.partition.regrouping import DiskBudget, even_choices
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.partition.table import PartitionTable, balanced
-from iotdb_cluster.types.buckets import BUCKETS, BucketSplit
+from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS, BucketSplit
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 from iotdb_cluster.types.paths import ROOT
 
@@ -40,9 +42,9 @@ Sizes = Mapping[str, Mapping[Slot, int]]
 class Placement:
     """The part of the meta group's state that decides which slots move.
 
-    `limits` has the most data groups of each spread database. `wanted` is the plan: the owners of slots that are not
-    left to the count of slots. `due` are the databases that wait for a plan, or `root` for all. `round` counts the
-    changes of both, so that a plan for an earlier state has no effect.
+    `limits` has the most data groups of each spread database, or `ALL_GROUPS`, or `AUTO_GROUPS`. `wanted` is the plan:
+    the owners of slots that are not left to the count of slots. `due` are the databases that wait for a plan, or `root`
+    for all. `round` counts the changes of both, so that a plan for an earlier state has no effect.
     """
 
     limits: Mapping[str, int] = field(default_factory=dict)
@@ -80,6 +82,20 @@ class Placement:
         """A dropped database keeps its slots, which a new one of that name gets."""
         return replace(self, sizes={other: sizes for other, sizes in self.sizes.items() if other != database})
 
+    def most_groups(self, database: str) -> int:
+        """The most data groups that a database can get, however many nodes are added."""
+        limit = self.limits.get(database, 1)
+        return BUCKETS if limit in (ALL_GROUPS, AUTO_GROUPS) else limit
+
+    def to_regroup(self, table: PartitionTable, staying: Sequence[NodeId]) -> list[str]:
+        """The databases with `AUTO_GROUPS` that are not in the fewest groups that fill all nodes evenly."""
+        choices = even_choices(staying, table.replica_num)
+        return [
+            database
+            for database, limit in sorted(self.limits.items())
+            if limit == AUTO_GROUPS and [NodeId(each.group) for each in table.regions_of(database)] not in choices
+        ]
+
     def awaits_sizes(self, database: str) -> bool:
         """True if a database was spread, and the sizes of its buckets are not known yet."""
         return database in self.limits and slot_of(database) in self.sizes.get(database, ())
@@ -90,17 +106,32 @@ class Placement:
             return sum(sizes.values())
         return sum([sizes.get(slot, 0) for slot in slots])
 
-    def plan(self, table: PartitionTable, staying: Sequence[NodeId], book: MoveBook) -> dict[Slot, NodeId]:
-        """The next `wanted`. Whole databases are evened out among all groups, and each spread one among its own."""
+    def plan(
+        self, table: PartitionTable, staying: Sequence[NodeId], book: MoveBook, spare_bytes: Mapping[NodeId, int]
+    ) -> dict[Slot, NodeId]:
+        """The next `wanted`. Whole databases are evened out among all groups, and each spread one among its own.
+
+        `spare_bytes` has the free disk of the nodes that may take part in regrouping. It needs all of them.
+        """
         owners, wanted = book.owners_after(table.owners), dict(self.wanted)
         due_databases = self.due
         if ROOT in self.due:
             wanted = evened(self._weights_of_names(), owners, staying)
             due_databases = frozenset(self.limits)
         homes = balanced(owners[: table.slot_count], staying, wanted)
-        for database in sorted(due_databases):
+        budget = DiskBudget(staying, table.replica_num, spare_bytes)
+        for database in sorted({*due_databases, *self.to_regroup(table, staying)}):
             home, limit = slot_of(database), self.limits[database]
             weights = self._weights_of_buckets(table, database)
+            if limit == AUTO_GROUPS:
+                regrouped = self._regrouped(database, weights, owners, even_choices(staying, table.replica_num), budget)
+                if regrouped is not None:
+                    wanted |= regrouped
+                elif database in due_databases:
+                    # It keeps its number of groups for now, so that only the buckets of a leaving node must move.
+                    groups = spaced(staying, homes[home], len({owners[slot] for slot in weights}))
+                    wanted |= evened(weights, owners, _fullest_groups(weights, owners, staying, preferred=groups))
+                continue
             groups = spaced(staying, homes[home], limit)
             if limit == 1:
                 wanted[home] = homes[home]  # Clients of 2020 look for the database at the owner of its name's slot.
@@ -112,6 +143,22 @@ class Placement:
             return slot >= SLOT_COUNT and header == owners[slot] == table.header_of(slot)
 
         return {slot: header for slot, header in wanted.items() if not has_arrived(slot, header)}
+
+    def _regrouped(
+        self,
+        database: str,
+        weights: Mapping[Slot, int],
+        owners: Sequence[NodeId],
+        choices: Sequence[Sequence[NodeId]],
+        budget: DiskBudget,
+    ) -> dict[Slot, NodeId] | None:
+        """The owners of the buckets in the choice of groups that has most of them already. None without room."""
+        groups = max(choices, key=lambda groups: sum([weights[slot] for slot in weights if owners[slot] in groups]))
+        planned, arriving_bytes = evened(weights, owners, groups), Counter[NodeId]()
+        for slot, header in planned.items():
+            if header != owners[slot]:
+                arriving_bytes[header] += self.sizes.get(database, {}).get(slot, 0)
+        return planned if budget.take(arriving_bytes) else None
 
     def _weights_of_names(self) -> dict[Slot, int]:
         """The bytes of the databases that are not spread, for each slot that has enough of them to be weighed."""

@@ -25,6 +25,7 @@ from iotdb_cluster.requests import old_drop
 from iotdb_cluster.requests.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
@@ -95,7 +96,9 @@ class Databases:
         if limit is None:
             may_spread = self._spreads and supports(state.format, Feature.SPREAD_DATABASES)
             has_room = is_known or len(table.slot_map.spread) < SPREAD_MAX_COUNT
-            limit = ALL_GROUPS if may_spread and has_room and len(table.nodes) > table.replica_num else 1
+            limit = AUTO_GROUPS if may_spread and has_room and len(table.nodes) > table.replica_num else 1
+        if limit == AUTO_GROUPS and not supports(state.format, Feature.AUTO_GROUPS):
+            limit = ALL_GROUPS
         if not (needs_buckets or is_known or limit != 1):
             return []
         plans = [self._spread_plan(Spread(path, limit, is_for_new=True))]
@@ -112,7 +115,9 @@ class Databases:
         await self._cluster.catch_up(deadline)
 
     def _spread_plan(self, step: Spread) -> bytes:
-        self._cluster.ready_state().require(Feature.SPREAD_DATABASES)
+        self._cluster.ready_state().require(
+            Feature.AUTO_GROUPS if step.limit == AUTO_GROUPS else Feature.SPREAD_DATABASES
+        )
         return plan_of(placement_payload(step))
 
     # -- dropping ----------------------------------------------------------------------------------------------------

@@ -241,8 +241,14 @@ def history_of(struct: structs.CommittedHistory) -> CommittedHistory:
 
 
 def links_struct(links: Links) -> structs.Links:
-    return structs.Links(answering=sorted(links.answering), silent=sorted(links.silent), should_lead=links.should_lead)
+    return structs.Links(
+        answering=sorted(links.answering),
+        silent=sorted(links.silent),
+        should_lead=links.should_lead,
+        spare_mb=links.spare_mb,
+    )
 
 
 def links_of(links: structs.Links) -> Links:
-    return Links(frozenset(map(NodeId, links.answering)), frozenset(map(NodeId, links.silent)), links.should_lead)
+    answering, silent = frozenset(map(NodeId, links.answering)), frozenset(map(NodeId, links.silent))
+    return Links(answering, silent, links.should_lead, links.spare_mb)

@@ -8,6 +8,9 @@ from zlib import crc32
 BUCKETS = 120
 """It can be divided evenly among 2 to 6, 8, 10 or 12 data groups."""
 
+AUTO_GROUPS = -1
+"""In place of a number of data groups: the fewest that fill all nodes evenly, whatever nodes come and go."""
+
 Buckets = frozenset[int]
 
 BucketSplit = tuple[int, ...]

@@ -58,6 +58,8 @@ class Feature(Enum):
 
     DATABASE_GENERATIONS = FORMAT_5, "databases with a generation"
 
+    AUTO_GROUPS = FORMAT_5, "databases whose number of data groups follows the nodes"
+
     HASH_PARAMETERS = FORMAT_5, "password hashes with their parameters"
     BACKUP_PRIVILEGE = FORMAT_5, "grants of BACKUP"
     BLOCK_LISTS = FORMAT_5, "entries with several blocks"

@@ -1,4 +1,4 @@
-"""What a node tells the others about its connections."""
+"""What a node tells the others about its connections, and about its disk."""
 
 from dataclasses import dataclass
 
@@ -12,3 +12,5 @@ class Links:
     answering: frozenset[NodeId] = frozenset()
     silent: frozenset[NodeId] = frozenset()
     should_lead: bool = True
+    spare_mb: int | None = None
+    """Its free disk beyond twice `disk_reserve_mb`; negative if it has less. None before `Feature.AUTO_GROUPS`."""

@@ -188,6 +188,7 @@ class Links(_Struct):
     answering: Sequence[int]
     silent: Sequence[int]
     should_lead: bool
+    spare_mb: int | None
 
 class Node(_Struct):
     ip: str

@@ -67,7 +67,7 @@ class Cluster(Story):
     def turn(self, decision=MetaStep.FLIP):
         """Plan, start moves, and decide the oldest. Return its slots; None if nothing is left to do."""
         if (state := self.state).placement.due:
-            plan = state.placement.plan(state.table, state.roster.staying, state.moves)
+            plan = state.placement.plan(state.table, state.roster.staying, state.moves, {})
             assert 200 == self.step(PlacementPlan(state.placement.round, plan))
         state = self.state
         inputs = state.table, state.roster.staying, state.moves, state.placement.wanted
@@ -214,7 +214,7 @@ def test_a_plan_for_an_earlier_state_has_no_effect():
 @pytest.mark.parametrize(
     "step",
     [
-        Spread(PLANT, -1, is_for_new=False),
+        Spread(PLANT, -2, is_for_new=False),
         Spread(PLANT, BUCKETS + 1, is_for_new=False),
         Spread("root.none", 2, is_for_new=False),
         PlacementPlan(0, {SLOT_COUNT + BUCKETS: 1}),
@@ -281,7 +281,7 @@ def test_a_snapshot_whose_placement_does_not_fit_its_table_is_refused():
     for bad in (
         replace(state, placement=replace(placement, wanted={SLOT_COUNT + BUCKETS: 1})),
         replace(state, placement=replace(placement, due=frozenset({"root.none"}))),
-        replace(state, placement=replace(placement, limits={PLANT: -1})),
+        replace(state, placement=replace(placement, limits={PLANT: -2})),
         replace(state, roster=replace(state.roster, table=replace(state.table, owners=state.table.owners[:-1]))),
     ):
         with pytest.raises(MalformedInput):

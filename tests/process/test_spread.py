@@ -71,7 +71,7 @@ def test_one_machine_becomes_four_with_even_shares_while_nodes_are_killed(cluste
     wait_for(lambda: has_settled(cluster, 4), "each group has three members")
 
     said = run_command("status", "--meta", address(first)).stdout
-    alter = "ALTER DATABASE root.plant WITH DATA_REGION_GROUP_NUM=120"
+    alter = "ALTER DATABASE root.plant WITH DATA_REGION_GROUP_NUM=AUTO"
     assert alter in said, said
     writer = Batches(cluster)
     try:

@@ -10,6 +10,7 @@ import structlog
 
 from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.metagroup.member import MetaGroupMember
@@ -73,17 +74,24 @@ class MoveController:
     """Without settings it starts no move."""
 
     def __init__(
-        self, context: Context, copies: CopyController, reports: MetaReports, settings: MoveSettings | None
+        self,
+        context: Context,
+        copies: CopyController,
+        reports: MetaReports,
+        reachability: Reachability,
+        settings: MoveSettings | None,
     ) -> None:
         self._context = context
         self._copies = copies
         self._reports = reports
+        self._reachability = reachability
         self._settings = settings
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
         self._stages: dict[int, Stage] = {}
         """Of the undecided moves, by number."""
         self._planned_for: PlanInputs | None = None
         self._plan = MovePlan()
+        self._logged_round: int | None = None
 
     def moving_headers(self, meta: MetaGroupMember, roster: Roster) -> frozenset[NodeId]:
         return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state).headers
@@ -109,13 +117,30 @@ class MoveController:
         self._abort_stuck_and_useless(meta.state, roster, now_ms)
         if not all(map(roster.is_settled_group, roster.groups)):
             return
-        may_plan = placement.due and not any(map(placement.awaits_sizes, placement.due))
+        if placement.due:
+            may_plan = not any(map(placement.awaits_sizes, placement.due))
+        else:
+            is_calm = not book.records and not self._current_plan(roster, meta.state).headers
+            may_plan = is_calm and bool(placement.to_regroup(roster.table, roster.staying))
         if may_plan and self._repeats.allows(("plan", placement.round), now_ms):
-            plan = PlacementPlan(placement.round, placement.plan(roster.table, roster.staying, book))
-            self._context.runtime.propose(META_GROUP, Proposal((placement_payload(plan),), (None,)))
+            self._propose_plan(meta.state, roster, now_ms)
         for transfer in self._current_plan(roster, meta.state).next_moves:
             payload = intend_payload(GroupId(transfer.source), GroupId(transfer.target), transfer.slots)
             self._propose(META_GROUP, ("intend", book.newest, transfer), payload, now_ms)
+
+    def _propose_plan(self, state: MetaState, roster: Roster, now_ms: int) -> None:
+        """All groups have their members by now, so regrouping never delays the restoring of replicas."""
+        placement = state.placement
+        # The next node on the ring would change the groups again, so regrouping waits for all that are joining.
+        spare_bytes = {} if roster.joining else self._reachability.spare_bytes(roster.staying, now_ms)
+        wanted = placement.plan(roster.table, roster.staying, state.moves, spare_bytes)
+        if placement.due or wanted != placement.wanted:
+            payload = placement_payload(PlacementPlan(placement.round, wanted))
+            self._context.runtime.propose(META_GROUP, Proposal((payload,), (None,)))
+        elif self._logged_round != placement.round:
+            self._logged_round = placement.round
+            databases = placement.to_regroup(roster.table, roster.staying)
+            log.warning("regrouping_waits", databases=databases, reason="a node is silent, joining, or short of disk")
 
     def _abort_stuck_and_useless(self, state: MetaState, roster: Roster, now_ms: int) -> None:
         undecided = {record.move.number: record for record in state.moves.records if record.decision is None}

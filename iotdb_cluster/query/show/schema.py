@@ -24,7 +24,6 @@ from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowTarget, TimeFil
 from iotdb_cluster.sql.times import LEAST_TIME
 from iotdb_cluster.sql.tree import Item, Query
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
-from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.paths import ROOT, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
@@ -141,7 +140,7 @@ class SchemaListing:
         return {
             "database": self._text(path), "replicas": table.replica_num, "partition_origin": 0,
             "partition_length": _WEEK_MS, "groups": len(table.regions_of(path)), "least_groups": 1,
-            "most_groups": placement.limits.get(path, 1) or BUCKETS,
+            "most_groups": placement.most_groups(path),
         }  # fmt: skip
 
     async def _ttls(self) -> Answer:

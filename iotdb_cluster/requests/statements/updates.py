@@ -331,7 +331,7 @@ class UpdateExecutor:
             state = await self._finder.sync_meta()
             if path in state.databases:
                 self._warn(f"{path} exists already and stays as it is: ALTER DATABASE changes its data groups")
-            elif not supports(state.format, Feature.SPREAD_DATABASES) and groups > 1:
+            elif not supports(state.format, Feature.SPREAD_DATABASES) and groups != 1:
                 self._warn(f"{path} is not spread, because the upgrade is not finished: run ALTER DATABASE afterwards")
                 groups = None
         await self._writes.databases.create(path, self._deadline, groups)
@@ -342,7 +342,7 @@ class UpdateExecutor:
         if path not in state.databases:
             raise PathNotFound(f"{path} is not a database: SHOW DATABASES lists them")
         await self._writes.databases.spread(path, groups, self._deadline)
-        if groups > 1 and state.placement.limits.get(path, 1) == 1:
+        if groups != 1 and state.placement.most_groups(path) == 1:
             self._warn(
                 f"clients of 2020 that compute the slot of {path} from its name can still read and write it, but "
                 "pullSnapshot of that slot fails from now on. Other clients need no change"

@@ -5,7 +5,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.parse_error import shown
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.statements import Alteration, AlterTimeseries, StatementSequence
-from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS
 from iotdb_cluster.types.paths import node_of, series_path
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import Precision
@@ -57,7 +57,7 @@ def alter_database(reader: Reader) -> sql.Statement:
     reader.expect("WITH")
     token, options = reader.next, _database_options(reader)
     if not options.get(_GROUPS):
-        reader.invalid(token, f"ALTER DATABASE needs {_GROUPS}=1 or more; SET TTL changes the time to live")
+        reader.invalid(token, f"ALTER DATABASE needs {_GROUPS}=1 or more, or AUTO; SET TTL changes the time to live")
     return _with_ttl(sql.AlterDatabase(path, options[_GROUPS], _unknown(options)), options)
 
 
@@ -67,9 +67,13 @@ def _database_options(reader: Reader) -> dict[str, int]:
     while reader.next.kind == "word":
         key = reader.name().upper().removeprefix("MAX_")
         reader.expect("=")
-        options[key] = min(reader.integer(key), BUCKETS) if key == _GROUPS else reader.integer(key)
+        options[key] = _group_count(reader) if key == _GROUPS else reader.integer(key)
         reader.accept(",")
     return options
+
+
+def _group_count(reader: Reader) -> int:
+    return AUTO_GROUPS if reader.accept("AUTO") else min(reader.integer(_GROUPS), BUCKETS)
 
 
 def _unknown(options: dict[str, int]) -> tuple[str, ...]:

@@ -18,6 +18,7 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL, REJECT
 from iotdb_cluster.rpc.handshake import Greeting
 from iotdb_cluster.rpc.nodes import node_struct
+from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
 from tests.sim.cluster.changes import CHANGE_TIMEOUTS, ChangeCheck
 from tests.sim.cluster.clients import Client
@@ -297,7 +298,11 @@ def _objection_to_placement(table: PartitionTable, placement: Placement) -> str 
         return f"{sorted(placement.due)} wait for a plan"
     if left := [slot for slot, header in placement.wanted.items() if table.header_of(slot) != header]:
         return f"slots {left} are not where the plan wants them"
+    if uneven := placement.to_regroup(table, table.headers):
+        return f"33: {uneven} are not in the fewest groups that fill all nodes evenly"
     for database, limit in placement.limits.items():
+        if limit == AUTO_GROUPS:
+            continue
         groups = [region.group for region in table.regions_of(database)]
         is_away = limit == 1 and groups != [table.header_of(slot_of(database))]
         if is_away or len(groups) != min(limit or len(table.nodes), len(table.nodes)):

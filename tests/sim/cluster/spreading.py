@@ -8,6 +8,7 @@ from typing import Any
 
 from iotdb_cluster.errors import RequestError, StatusCode, Unreachable
 from iotdb_cluster.partition.placement import ALL_GROUPS
+from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.dialect import SQL, SqlDialect
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
@@ -23,7 +24,7 @@ from tests.sim.cluster.oracle import Key
 from tests.sim.cluster.scheduler import MS
 from tests.timeseries.content_hash import content_hash
 
-LIMITS = (ALL_GROUPS, ALL_GROUPS, 1, 1, 2, 3)
+LIMITS = (ALL_GROUPS, AUTO_GROUPS, 1, 1, 2, 3)
 
 MOST_ALTERS = 16
 
