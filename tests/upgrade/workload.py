@@ -117,8 +117,9 @@ def from_format_5(session, turn):
         session.execute("DROP DATABASE root.reborn")
         session.execute("DROP DATABASE root.nested" + ("" if turn % 2 else ".line"))
     session.execute("CREATE DATABASE root.reborn WITH DATA_REGION_GROUP_NUM=4")
+    session.execute(f"CREATE DATABASE root.auto{turn} WITH DATA_REGION_GROUP_NUM=AUTO")
     session.execute("CREATE DATABASE root.nested" + (".line" if turn % 2 else ""))
-    devices = ["root.nested.line.d", *(f"root.reborn.m{number}" for number in range(turn, 12))]
+    devices = ["root.nested.line.d", f"root.auto{turn}.d", *(f"root.reborn.m{number}" for number in range(turn, 12))]
     # The second request is one block for several databases, because their series exist by then.
     for time in (100 * turn, 100 * turn + 1):
         session.insert_rows([(device, time, ["v"], [[1, "text", 0.5][turn % 3]]) for device in devices])
