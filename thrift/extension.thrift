@@ -443,6 +443,9 @@ service ClientExtension extends rpc.TSIService {
   binary backupRead(1: i64 sessionId, 2: i32 node, 3: string path, 4: i64 offset)
   void backupStep(1: i64 sessionId, 2: binary step, 3: i32 groupLimit)
   void restorePlans(1: i64 sessionId, 2: string source, 3: list<binary> plans)
+  // Since format 5. Creates a live database and series in it, if they are missing. Returns those that get no alias.
+  list<string> mergeSchema(
+    1: i64 sessionId, 2: string database, 3: list<binary> plans, 4: i32 groupLimit, 5: bool isDryRun)
 }
 
 // What tells clients apart in their openSession: with a client_protocol of 0 they speak rpc.thrift, else client.thrift.

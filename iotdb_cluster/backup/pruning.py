@@ -24,6 +24,13 @@ class Hold:
     is_unfinished: bool
     """True if a cluster may have a part of the restore. Then the marker stays when the command ends."""
 
+    @contextmanager
+    def until_finished(self) -> Iterator[None]:
+        """For the work that changes a cluster. If it fails, the marker stays for the repetition."""
+        self.is_unfinished = True
+        yield
+        self.is_unfinished = False
+
 
 @contextmanager
 def held(archive: Archive, name: str, task: Sequence[str], say: Callable[[str], None]) -> Iterator[Hold]:

@@ -7,14 +7,13 @@ with its final value only. So a call may be repeated, or arrive late, and so may
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import accumulate, chain, groupby
+from itertools import accumulate
 
-from iotdb_cluster.backup.archive import FILES, Archive, Generation, number_of, path_of
+from iotdb_cluster.backup.archive import Archive, Generation, number_of
 from iotdb_cluster.backup.parts import Part
 from iotdb_cluster.backup.progress import Progress
-from iotdb_cluster.backup.rows import final_rows, overlapping
+from iotdb_cluster.backup.saved_rows import block_calls, renamed_path, runs_in, saved_rows, series_calls
 from iotdb_cluster.backup.sources import Calls, state_of
-from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
 from iotdb_cluster.controllers.query_reports import error_of, is_stopped
 from iotdb_cluster.errors import CommandRefused
@@ -24,21 +23,13 @@ from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.partition.placement import ALL_GROUPS
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.timeseries.schema.tree import measurement_of
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.paths import ROOT, check_database, is_prefix, nodes_of, series_path, split_series
-from iotdb_cluster.types.patterns import BELOW
-from iotdb_cluster.types.plans import FOR_EVER, BlockPlan, CreateSeriesPlan
-from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.patterns import BELOW, overlap
+from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.ttl_rules import rule_for
-
-CALL_BYTES = 768 * 1024
-"""Fits the least `frame_max_mb`."""
-SERIES_PER_CALL = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,12 +46,8 @@ class Restorer:
 
     def check(self) -> list[str]:
         """The databases that are still to do. Raises `CommandRefused` if one of them has no place in the cluster."""
-        state, saved = state_of(self.calls), self.generation.state
-        if state.precision != saved.precision:
-            raise CommandRefused(
-                f"the backup counts time in {saved.precision.value}, but this cluster in {state.precision.value}: "
-                f"restore it into a cluster with timestamp_precision: {saved.precision.value}"
-            )
+        state = state_of(self.calls)
+        check_precision(self.generation, state)
         return [path for path in self.targets if self._is_to_do(state, path)]
 
     def _is_to_do(self, state: MetaState, path: str) -> bool:
@@ -73,8 +60,7 @@ class Restorer:
             return False
         if target in state.databases:
             raise CommandRefused(
-                f"the database {target} exists, and is never overwritten. Restore beside it with --database {path} "
-                f"--as {target}_old, choose others with --database, or drop it first"
+                f"the database {target} exists, and is never overwritten. {_ways_around(state, path, target)}"
             )
         if known is not None and not is_same and known.origin.startswith(self.generation.state.cluster_id.hex()):
             _, name, original = Origin.parse(known.origin)
@@ -85,14 +71,18 @@ class Restorer:
         refusal = None if is_same else state.database_error(target)
         if refusal is not None:
             raise CommandRefused(refusal.message)
-        for pair in _twins(self.generation.databases[path]) if target != path else ():
-            series, device = (_renamed(path, target, each) for each in pair)
+        if target != path:
+            self._check_twins(path, target)
+        return True
+
+    def _check_twins(self, path: str, target: str) -> None:
+        for pair in _twins(self.generation.databases[path]):
+            series, device = (renamed_path(path, target, each) for each in pair)
             if bucket_of(split_series(series)[0]) == bucket_of(device):
                 raise CommandRefused(
                     f"the series {series} and the device {device} would share a bucket, where a delete of the series "
                     f"deletes the device, too. Nothing was restored: choose another name with --as, or keep {path}"
                 )
-        return True
 
     def would_expire(self, path: str, now_ms: int) -> bool:
         """True if a time to live of the backup or of the cluster may delete points of a database at once."""
@@ -100,23 +90,25 @@ class Restorer:
         until = max(expiry_in(path, expiry_of(saved, now_ns)).values())
         if path not in dict(saved.ttls):
             until = max(until, *expiry_in(self.targets[path], expiry_of(state_of(self.calls), now_ns)).values())
-        return until != LEAST_TIME and any(True for _ in self._rows(self.generation.databases[path], until))
+        parts = self.generation.databases[path]
+        return until != LEAST_TIME and any(True for _ in saved_rows(self.archive, parts, (LEAST_TIME, until)))
 
     def restore(self, path: str, *, with_ttl: bool) -> int:
         """Restore one database, which becomes visible at the end. Returns the number of its points."""
         target, source = self.targets[path], f"{self._origin(path)}#{self.attempt}"
         saved, parts = self.generation.state, self.generation.databases[path]
-        renamed = partial(_renamed, path, target)
+        renamed = partial(renamed_path, path, target)
         send = partial(self.calls.call, "restorePlans", source)
-        # The parts may be newer than the saved state, which then does not know that the database is spread.
-        limit = saved.placement.limits.get(path, ALL_GROUPS if any(_twins(parts)) else None)
-        self.calls.call("backupStep", encode_step(RestoreBegun(target, source)), limit)
-        for creations in chain.from_iterable(_creations(part.content) for part in parts):
-            send([encode_plan(CreateSeriesPlan(target, (renamed(device),), new)) for device, new in creations])
+        self.calls.call("backupStep", encode_step(RestoreBegun(target, source)), group_limit_of(self.generation, path))
+        series = (
+            (renamed(device), new) for run in runs_in(parts) for device in run.devices for new in run.measurements
+        )
+        for plans in series_calls(target, series):
+            send(plans)
         self.progress.begin(target, sum(file.rows for part in parts for file in part.content.files))
         points = 0
-        for rows in self._rows(parts):
-            for plan in _blocks(target, replace(rows, devices=tuple(map(renamed, rows.devices)))):
+        for rows in saved_rows(self.archive, parts, (LEAST_TIME, GREATEST_TIME)):
+            for _, plan in block_calls(target, replace(rows, devices=tuple(map(renamed, rows.devices)))):
                 send([plan])
             points += rows.points
             self.progress.advance(len(rows))
@@ -125,8 +117,8 @@ class Restorer:
         )
         # Continuous queries must know which points had expired, even if the times to live are not restored.
         expired = dict(saved.continuous_queries.expired)
-        for group in (group for part in parts for group in part.content.databases):
-            last = group.device_expiry.times or {ROOT + BELOW: max(group.expired, LEAST_TIME)}
+        for database in (database for part in parts for database in part.content.databases):
+            last = database.device_expiry.times or {ROOT + BELOW: max(database.expired, LEAST_TIME)}
             expired = latest_expiry(expired, last)
         times = tuple((renamed(rule), time) for rule, time in expiry_in(path, expired).items())
         ttls = {renamed(rule): ttl_ms for rule, ttl_ms in saved.ttls if with_ttl and is_prefix(path, rule)}
@@ -166,43 +158,42 @@ class Restorer:
     def _origin(self, path: str) -> str:
         return str(Origin(self.generation.state.cluster_id.hex(), self.generation.name, path))
 
-    def _rows(self, parts: Sequence[Part], until: int = GREATEST_TIME) -> Iterator[DeviceRows]:
-        place, span = self.archive.place, (LEAST_TIME, until)
-        for part in parts:
-            for files in overlapping(file for file in part.content.files if file.min_time <= until):
-                for file in files:
-                    self.archive.fetch(file)
-                yield from final_rows(place.disk, FILES, files, part.content.deletions, span, part.buckets)
-                for file in files:
-                    place.release(path_of(file))
+
+def check_precision(generation: Generation, state: MetaState) -> None:
+    """Raise `CommandRefused` if a backup and a cluster count time in different units."""
+    saved = generation.state.precision
+    if state.precision != saved:
+        raise CommandRefused(
+            f"the backup counts time in {saved.value}, but this cluster in {state.precision.value}: "
+            f"restore it into a cluster with timestamp_precision: {saved.value}"
+        )
 
 
-def _renamed(database: str, target: str, path: str) -> str:
-    return target + path[len(database) :]
+def group_limit_of(generation: Generation, path: str) -> int | None:
+    """Over how many data groups a database is spread again. None leaves that to the cluster."""
+    # The parts may be newer than the saved state, which then does not know that the database is spread.
+    default = ALL_GROUPS if any(_twins(generation.databases[path])) else None
+    return generation.state.placement.limits.get(path, default)
+
+
+def _ways_around(state: MetaState, path: str, target: str) -> str:
+    """The advice for a database that exists."""
+    ways = f"Add the points that it lacks with --merge, or restore beside it with --database {path} --as {target}_old"
+    writers = [query.name for query in state.continuous_queries.queries if overlap(query.writes, [target + BELOW])]
+    if writers:
+        return f"The continuous query {writers[0]} writes to it, and creates it again after a DROP. {ways}"
+    return f"{ways}. You can also choose others with --database, or drop it first"
 
 
 def _twins(parts: Sequence[Part]) -> Iterator[tuple[str, str]]:
     """Pairs of a series and a device at or below its path. Only different buckets keep them independent."""
-    runs = [run for part in parts for group in part.content.databases for run in group.runs]
-    series = {series_path(device, each.name) for run in runs for device in run.devices for each in run.measurements}
-    for device in sorted({device for run in runs for device in run.devices}):
-        yield from ((above, device) for above in accumulate(nodes_of(device), series_path) if above in series)
-
-
-def _creations(content: MoveContent) -> Iterator[list[tuple[str, tuple[Measurement, ...]]]]:
-    """Devices with their new series, in the order of creation, a call's worth at a time."""
-    series = sorted((one for group in content.databases for one in group.series), key=lambda one: one.created)
-    for low in range(0, len(series), SERIES_PER_CALL):
-        runs = groupby(series[low : low + SERIES_PER_CALL], lambda one: split_series(one.schema.path)[0])
-        yield [(device, tuple(measurement_of(one.schema) for one in run)) for device, run in runs]
-
-
-def _blocks(database: str, rows: DeviceRows) -> Iterator[bytes]:
-    """Encode rows as plans that each fit into a call."""
-    plan = encode_plan(BlockPlan(database, block_of(rows)))
-    if len(plan) <= CALL_BYTES or len(rows) == 1:
-        yield plan
-        return
-    step = max(1, len(rows) * CALL_BYTES * 9 // (10 * len(plan)))
-    for low in range(0, len(rows), step):
-        yield from _blocks(database, rows.slice(low, min(low + step, len(rows))).with_values())
+    names_by_device: dict[str, list[set[str]]] = {}
+    for run in runs_in(parts):
+        names = {each.name for each in run.measurements}
+        for device in run.devices:
+            names_by_device.setdefault(device, []).append(names)
+    for device in sorted(names_by_device):
+        for above in accumulate(nodes_of(device), series_path):
+            parent, name = split_series(above)
+            if any(name in names for names in names_by_device.get(parent, ())):
+                yield above, device

@@ -1,6 +1,6 @@
 """The points of a database, from its data files: each once, after overwrites and deletions."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from functools import partial
 
 from iotdb_cluster.backup.parts import ALL_BUCKETS
@@ -37,14 +37,21 @@ def final_rows(
     deletions: Sequence[Deletion],
     span: tuple[int, int] = (LEAST_TIME, GREATEST_TIME),
     buckets: Buckets = ALL_BUCKETS,
+    only: Container[str] | None = None,
 ) -> Iterator[DeviceRows]:
-    """The rows of verified files in a span of time and some buckets, by device and time. Each column has a value."""
+    """The rows of verified files in a span of time and some buckets, by device and time. Each column has a value.
+
+    `only` restricts them to some devices.
+    """
     opened = OpenedFiles(disk, directory, 0, FileHealth())
     sources = [(file, load_index(disk, directory, file)) for file in sorted(files, key=lambda file: file.version)]
     widest = len({name for _, index in sources for name in index.columns})
     devices = frozenset(device for _, index in sources for device in index.devices if is_in(device, buckets))
+    if only is not None:
+        devices = frozenset(device for device in devices if device in only)
     own = [source for source in sources if not devices.isdisjoint(source[1].devices)]
-    pieces = [pieces_of(opened, source, deletions, span, partial(select_devices, devices=devices)) for source in own]
+    select = partial(select_devices, devices=devices)
+    pieces = [pieces_of(opened, source, deletions, span, select, devices) for source in own]
     for rows in merged(pieces, StoreSettings().rows_per_row_group_with(widest)):
         if len(kept := rows.with_values()):
             yield kept

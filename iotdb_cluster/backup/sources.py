@@ -57,22 +57,22 @@ class ClusterCalls:
     """Implements `Calls`. After the first call, it also uses the nodes that were not named."""
 
     def __init__(self, addresses: Sequence[tuple[str, int]], account: Account) -> None:
-        self._logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False)
+        self.logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False)
         others = map(parse_address, self.call("backupCatalog").nodes)
         self.close()
-        self._logins = Logins(list(dict.fromkeys([*addresses, *others])), account, CALL_TIMEOUT_MS, direct=False)
+        self.logins = Logins(list(dict.fromkeys([*addresses, *others])), account, CALL_TIMEOUT_MS, direct=False)
 
     def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
         def attempt(login: Login, left_ms: int) -> Any:
             return login.client.call(method, (login.session_id, *arguments), left_ms)
 
-        return self._logins.failover_for().run(attempt, repeatable=True, patient=True, timeout_ms=timeout_ms)
+        return self.logins.failover_for().run(attempt, repeatable=True, patient=True, timeout_ms=timeout_ms)
 
     def pause(self, seconds: float) -> None:
         sleep(seconds)
 
     def close(self) -> None:
-        self._logins.close()
+        self.logins.close()
 
 
 def state_of(calls: Calls) -> MetaState:

@@ -1,7 +1,7 @@
 """The commands `backup`, `restore` and `publish` (docs/backup.md, docs/analyse.md)."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 from time import time_ns
@@ -13,20 +13,28 @@ from rich.filesize import decimal
 
 from iotdb_cluster.backup.archive import GENERATIONS, Archive, Generation, number_of, open_archive, time_of
 from iotdb_cluster.backup.backups import back_up, damage_in
+from iotdb_cluster.backup.merges import MergeOptions
 from iotdb_cluster.backup.places import open_place, scratch_disk
 from iotdb_cluster.backup.pruning import held, prune
 from iotdb_cluster.backup.publishing import RECORDS, Publisher, read_records
 from iotdb_cluster.backup.restores import Restorer
 from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, Source, state_of
 from iotdb_cluster.backup.stopped_nodes import StoppedNodes
-from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say
+from iotdb_cluster.cli.file_commands import time_named
+from iotdb_cluster.cli.merge_command import MergeCommand
+from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say, zone_named
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes, logged_in
 from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import CommandRefused, Corruption, RemoteError
 from iotdb_cluster.metagroup.backups import BackupMade, encode_step
+from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
+from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.time_zones import zone_of
 from iotdb_cluster.types.wording import counted
 from iotdb_cluster.wire.codec import ApplicationError
 
@@ -131,6 +139,18 @@ def restore(
     at: Annotated[str | None, typer.Option(metavar="N", show_default="the newest", help="A generation.")] = None,
     without_ttl: Annotated[bool, typer.Option("--without-ttl", help="Do not restore times to live.")] = False,
     with_ttl: Annotated[bool, typer.Option("--with-ttl", help="Restore them, even if points expire at once.")] = False,
+    merge: Annotated[bool, typer.Option("--merge", help="Write the missing points into the live database.")] = False,
+    patterns: Annotated[
+        list[str] | None,
+        typer.Option("--path", metavar="PATTERN", help="Merge only these series, such as root.a.d.**; repeatable."),
+    ] = None,
+    start: Annotated[str, typer.Option(metavar="TIME", help="Merge from this time on, such as 2024-02-01T10:00.")] = "",
+    end: Annotated[str, typer.Option(metavar="TIME", help="Merge up to this time, included.")] = "",
+    time_zone: Annotated[
+        str | None, typer.Option(metavar="ZONE", show_default="the zone of this machine", help="For --start and --end.")
+    ] = None,
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Let the merge replace existing points.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only count what the merge would do.")] = False,
     node: NodeOption = None,
     user: UserOption = "root",
     password: PasswordOption = "root",
@@ -139,40 +159,72 @@ def restore(
 
     It never overwrites a database or changes a user. After an interruption, repeat the command. Without --database,
     it also adds the users, roles and continuous queries that the cluster lacks.
+
+    With --merge, it writes only series and points, into databases that may be in use. That undoes a wrong DELETE.
     """
     if with_ttl and without_ttl:
         raise CommandRefused("choose one of --with-ttl and --without-ttl")
+    if merge and (with_ttl or without_ttl):
+        raise CommandRefused("--merge changes no time to live, so it goes without --with-ttl and --without-ttl")
+    if not merge and (patterns or start or end or time_zone or overwrite or dry_run):
+        raise CommandRefused("--path, --start, --end, --time-zone, --overwrite and --dry-run need --merge")
     with ExitStack() as stack:
         archive = stack.enter_context(open_archive(source, to_write=False))
         calls = stack.enter_context(_administrator(node, user, password))
         bar = stack.enter_context(ProgressBar())
         name = archive.chosen(at)
         task = [state_of(calls).cluster_id.hex(), *sorted(databases or ()), as_ or ""]
+        if merge:
+            task += [start, end, *(patterns or ())]
         hold = stack.enter_context(held(archive, name, task, bar.say))
         generation = archive.load(name)
         paths = _chosen(databases, list(generation.databases), f"generation {number_of(name)}")
         if as_ is not None and len(paths) != 1:
             raise CommandRefused(f"--as renames one database, but there are {len(paths)}: choose it with --database")
-        restorer = Restorer(
-            calls, archive, generation, {path: stored_path(as_ or path) for path in paths}, bar, uuid4().hex
-        )
-        to_do, now_ms = restorer.check(), time_ns() // 1_000_000
-        expiring = [path for path in to_do if not (with_ttl or without_ttl) and restorer.would_expire(path, now_ms)]
-        if expiring:
-            raise CommandRefused(
-                f"the time to live of {', '.join(expiring)} would delete restored points at once, so nothing was "
-                "restored. --without-ttl keeps all points, and --with-ttl lets them expire"
-            )
+        targets = {path: stored_path(as_ or path) for path in paths}
+        if merge:
+            chosen = [Pattern.of_statement(stored_path(pattern)) for pattern in patterns or ()]
+            span = _span_of(start, end, time_zone, generation.state.precision)
+            options = MergeOptions(chosen, span, overwrites=overwrite, is_dry_run=dry_run)
+            command = MergeCommand(calls, archive, generation, targets, options)
+            bar.say(f"merging generation {_described(generation)}")
+            with nullcontext() if dry_run else hold.until_finished():
+                is_complete = command.run(bar)
+            if not is_complete:
+                raise CommandRefused(
+                    "some points do not fit their series. To get them, delete these series and repeat the merge, or "
+                    "restore beside the database with --as and without --merge"
+                )
+            return
+        restorer = Restorer(calls, archive, generation, targets, bar, uuid4().hex)
+        to_do = restorer.check()
+        if not (with_ttl or without_ttl):
+            _check_expiry(restorer, to_do)
         bar.say(f"restoring generation {_described(generation)}")
-        hold.is_unfinished = True
-        for path in to_do:
-            points = restorer.restore(path, with_ttl=not without_ttl)
-            bar.stop()
-            say(f"{restorer.targets[path]}: {counted(points, 'point')} restored")
-        if not (databases or as_):
-            restorer.restore_accounts()
-            restorer.restore_rules(with_ttl=not without_ttl)
-        hold.is_unfinished = False
+        with hold.until_finished():
+            for path in to_do:
+                points = restorer.restore(path, with_ttl=not without_ttl)
+                bar.stop()
+                say(f"{restorer.targets[path]}: {counted(points, 'point')} restored")
+            if not (databases or as_):
+                restorer.restore_accounts()
+                restorer.restore_rules(with_ttl=not without_ttl)
+
+
+def _span_of(start: str, end: str, time_zone: str | None, precision: Precision) -> Span:
+    first, last = (time_named(text, zone_of(zone_named(time_zone)), precision) for text in (start, end))
+    if first is not None and last is not None and first > last:
+        raise CommandRefused(f"--start {start} is later than --end {end}")
+    return LEAST_TIME if first is None else first, GREATEST_TIME if last is None else last
+
+
+def _check_expiry(restorer: Restorer, paths: Sequence[str]) -> None:
+    now_ms = time_ns() // 1_000_000
+    if expiring := [path for path in paths if restorer.would_expire(path, now_ms)]:
+        raise CommandRefused(
+            f"the time to live of {', '.join(expiring)} would delete restored points at once, so nothing was "
+            "restored. --without-ttl keeps all points, and --with-ttl lets them expire"
+        )
 
 
 def publish(
@@ -216,7 +268,9 @@ def _administrator(node: Sequence[str] | None, user: str, password: str) -> Iter
     logged_in(node, user, password, needs_quorum=True).close()
     try:
         nodes = client_nodes(node)
-        calls = ClusterCalls(nodes, Account(user, password, "UTC", tls=tls_for(nodes[0])))
+        # On a replica that lags, a merge would miss existing points, and overwrite them.
+        account = Account(user, password, "UTC", tls=tls_for(nodes[0]), configuration={STRONG_READS: "true"})
+        calls = ClusterCalls(nodes, account)
     except RemoteError as error:
         if error.type == ApplicationError.UNKNOWN_METHOD:
             raise CommandRefused("this node runs a release without backups: upgrade it, or use --from-dir") from error

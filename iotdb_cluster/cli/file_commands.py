@@ -92,7 +92,7 @@ def read(
     """Print a series as CSV, which `import` takes again."""
     zone = zone_named(time_zone)
     with logged_in(node, user, password, time_zone=zone) as session:
-        first, last = (_time_of(text, zone_of(zone), session.precision) for text in (start, end))
+        first, last = (time_named(text, zone_of(zone), session.precision) for text in (start, end))
         with session.query(select_of(series, session.precision, first, last)) as result:
             if len(result.columns) != 1:
                 raise CommandRefused(
@@ -118,7 +118,7 @@ def resumable(name: str, state: Path) -> Iterator[None]:
         raise
 
 
-def _time_of(text: str, zone: tzinfo, precision: Precision) -> int | None:
+def time_named(text: str, zone: tzinfo, precision: Precision) -> int | None:
     """The time, or None for an empty text; raises `CommandRefused`."""
     if not text:
         return None

@@ -1,4 +1,4 @@
-"""The scene `disaster`: a database is dropped by mistake, then two machines burn down. Nothing is lost."""
+"""The scene `disaster`: points and a database are deleted by mistake, then two machines burn down. Nothing is lost."""
 
 import shlex
 import shutil
@@ -21,7 +21,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
     """Run the scene on a cluster that is not started yet; True if a new cluster has every point at the end."""
     sites = load_sites(data)[: 2 * SITES_OF_EACH_HALF]
     survivor, *burnt = cluster.nodes
-    dropped = sites[0].path
+    dropped, emptied = sites[0].path, sites[1]
 
     def tell(text: str) -> None:
         console.print(f"\n[bold]{text}[/]")
@@ -43,6 +43,10 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
     _start(cluster)
     _load(cluster, sites[:SITES_OF_EACH_HALF])
     run("backup", "nightly")
+
+    tell("Somebody deletes the wrong points. A merge writes them back into the live database.")
+    run("sql", "-e", f"DELETE FROM {emptied.device}.temperature")
+    run("restore", "nightly", "--database", emptied.path, "--merge")
 
     tell("Somebody drops the wrong database.")
     run("sql", "-e", f"DELETE DATABASE {dropped}")

@@ -6,6 +6,8 @@ The called node passes them on to the members of the data groups, so the command
 
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import UTC
+from functools import partial
 from itertools import chain
 from typing import cast
 
@@ -38,6 +40,8 @@ from iotdb_cluster.payloads.moves import in_slots
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan, target_of
 from iotdb_cluster.payloads.reader import read_all
 from iotdb_cluster.pending import gather
+from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
+from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.requests.permissions import Permissions
@@ -50,6 +54,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import Named
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, PlanKind
+from iotdb_cluster.types.schema import ALIAS, Measurement
 from iotdb_cluster.wire import structs
 
 
@@ -196,17 +201,83 @@ class BackupService:
                 raise MetadataRefused(
                     f"{database} was dropped while it was restored, or another restore has taken over"
                 )
-            parts = _by_region(self._node.cluster.ready_table(), database, state.named_generation(database), plans)
-            outcomes = await gather(
-                [self._node.group_client.leader(group, own, deadline) for group, own in parts.items()]
-            )
-            for outcome in chain.from_iterable(outcomes):
-                error = outcome.refusals[0][0] if isinstance(outcome, RowsNotWritten) else outcome
-                # An earlier attempt may have created the series.
-                if error is not None and (isinstance(outcome, RowsNotWritten) or error.code != PathExists.code):
-                    raise error
+            await self._send_by_region(database, plans, deadline, allows_twins=True)
 
         await self._node.group_client.retry_while_moving(attempt, deadline)
+
+    async def merge_schema(
+        self,
+        session_id: int,
+        database: str,
+        plans: Sequence[bytes],
+        limit: int | None,
+        is_dry_run: bool,
+        session: Session,
+    ) -> list[str]:
+        """Create a database and series in it, if they are missing. A dry run only checks the user and the format.
+
+        Series whose path is taken are left out. Returns those that are created without their alias.
+        """
+        deadline = self._admitted(session, restores=True)
+        await self._node.cluster.catch_up(deadline)
+        self._node.cluster.ready_state().require(Feature.DEVICE_SCANS)
+        paths.check_database(database)
+        if any(target_of(plan) != (PlanKind.CREATE_SERIES, database) for plan in plans):
+            raise MalformedInput("a merge creates series of its database")
+        if is_dry_run:
+            return []
+        with audited("MergeBackup", database, session.user, session.login.address):
+            if database not in self._node.cluster.ready_state().databases:
+                await self._parts.writes.databases.create(database, deadline, limit)
+                await self._node.cluster.catch_up(deadline)
+            context = self._context
+            query = QueryContext(0, context.clock, context.settings, CONSISTENCY_STRONG, UTC, self._node.precision)
+            creations = [cast(CreateSeriesPlan, decode_plan(plan)) for plan in plans]
+            creations, without_alias = await _without_taken_aliases(creations, CatalogReader(self._node, query))
+            send = partial(
+                self._send_by_region, database, list(map(encode_plan, creations)), deadline, allows_twins=False
+            )
+            await self._node.group_client.retry_while_moving(send, deadline)
+            return without_alias
+
+    async def _send_by_region(
+        self, database: str, plans: Sequence[bytes], deadline: Deadline, *, allows_twins: bool
+    ) -> None:
+        """With `allows_twins`, a series and a device of a spread database may get the same path in one group."""
+        state, table = self._node.cluster.ready_state(), self._node.cluster.ready_table()
+        is_copy = allows_twins and table.slot_map.is_spread(database)
+        parts = _by_region(table, database, state.named_generation(database), plans, is_copy=is_copy)
+        outcomes = await gather([self._node.group_client.leader(group, own, deadline) for group, own in parts.items()])
+        for outcome in chain.from_iterable(outcomes):
+            if isinstance(outcome, RowsNotWritten):
+                raise outcome.refusals[0][0]
+            # An earlier attempt may have created the series.
+            if outcome is not None and outcome.code != PathExists.code:
+                raise outcome
+
+
+async def _without_taken_aliases(
+    plans: Sequence[CreateSeriesPlan], catalog: CatalogReader
+) -> tuple[list[CreateSeriesPlan], list[str]]:
+    """Remove the aliases that mean other series by now. Also returns the paths of the series that have lost one."""
+    alias_paths = {
+        paths.series_path(device, new.name): paths.series_path(device, paths.node_of(value))
+        for plan in plans
+        for device in plan.devices
+        for new in plan.measurements
+        for key, value in new.props
+        if key == ALIAS
+    }
+    found = await catalog.named(list(alias_paths.values())) if alias_paths else {}
+    losers = {series for series, alias in alias_paths.items() if any(each.path != series for each in found[alias])}
+
+    def allowed(plan: CreateSeriesPlan, new: Measurement) -> Measurement:
+        if losers.isdisjoint(paths.series_path(device, new.name) for device in plan.devices):
+            return new
+        return replace(new, props=tuple(pair for pair in new.props if pair[0] != ALIAS))
+
+    changed = [replace(plan, measurements=tuple(allowed(plan, new) for new in plan.measurements)) for plan in plans]
+    return changed, sorted(losers)
 
 
 def _names_in(step: BackupStep | RulesAdded) -> list[str]:
@@ -219,10 +290,10 @@ def _names_in(step: BackupStep | RulesAdded) -> list[str]:
 
 
 def _by_region(
-    table: PartitionTable, database: str, generation: Named, plans: Sequence[bytes]
+    table: PartitionTable, database: str, generation: Named, plans: Sequence[bytes], *, is_copy: bool
 ) -> dict[GroupId, list[bytes]]:
     """Divide series and blocks among the groups of their devices."""
-    found, is_spread = dict[GroupId, list[bytes]](), table.slot_map.is_spread(database)
+    found: dict[GroupId, list[bytes]] = {}
     for plan in (cast(BlockPlan | CreateSeriesPlan, decode_plan(data)) for data in plans):
         devices = plan.block.devices if isinstance(plan, BlockPlan) else plan.devices
         groups = [table.region_of(database, device).group for device in devices]
@@ -231,6 +302,6 @@ def _by_region(
             if isinstance(plan, BlockPlan):
                 part = replace(plan, block=PlacedBlock(plan.block, np.arange(plan.block.rows)).of_devices(own).block)
             else:
-                part = replace(plan, devices=tuple(devices[place] for place in own), is_copy=is_spread)
+                part = replace(plan, devices=tuple(devices[place] for place in own), is_copy=is_copy)
             found.setdefault(group, []).append(in_slots(slots, of_generations(generation, encode_plan(part))))
     return found

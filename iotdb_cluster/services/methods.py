@@ -149,6 +149,7 @@ def client_service(service: ClientService, backups: BackupService, devices: Devi
         "backupRead": Method(backups.read, SESSION),
         "backupStep": Method(backups.log_step, SESSION),
         "restorePlans": Method(backups.restore, SESSION),
+        "mergeSchema": Method(backups.merge_schema, SESSION),
     }
     return Service("ClientExtension", methods, partial(_admit_client, service.sessions, by_id=True))
 

@@ -9,6 +9,9 @@ from iotdb_cluster.types.schema import DataType, LogicalType
 SCAN_MAX_DEVICES = 8_192
 """The most devices in one request."""
 
+STRONG_READS = "strong_reads"
+"""With this key in the configuration of `openSession`, each login reads strongly, whatever `read_consistency` says."""
+
 
 class RowChoice(IntEnum):
     """Which rows a scan returns. The numbers are on the wire."""

@@ -340,7 +340,7 @@ def test_a_restore_that_was_dropped_and_begun_again_cannot_finish(server, other,
     def after_a_drop_and_a_new_beginning(*fields):
         other.sql("DROP DATABASE root.plant")
         with monkeypatch.context() as patch:
-            patch.setattr(restores, "_creations", power_cut)
+            patch.setattr(restores, "series_calls", power_cut)
             other.refusal("restore", dest)
         return done(*fields)
 

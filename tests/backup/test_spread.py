@@ -125,7 +125,7 @@ def test_a_restore_under_another_name_outlives_an_interruption_and_moves(trio, d
         patch.setattr(restores, "RestoreDone", power_cut)
         trio.refusal("restore", dest, "--as", "root.again")
     assert [] == rows(trio, "root.again")
-    blocks, limits = restores._blocks, [1, 2]
+    blocks, limits = restores.block_calls, [1, 2]
 
     def with_moves(*arguments):
         if limits:
@@ -138,7 +138,7 @@ def test_a_restore_under_another_name_outlives_an_interruption_and_moves(trio, d
             wait_for(lambda: 1 == len(regions(trio, "root.again")), "the moves")
         return blocks(*arguments)
 
-    monkeypatch.setattr(restores, "_blocks", with_moves)
+    monkeypatch.setattr(restores, "block_calls", with_moves)
     trio.run("restore", dest, "--as", "root.again")
     assert rows(trio, "root.wide") == rows(trio, "root.again")
     assert 2 == len(trio.sql("SHOW ALL TTL"))
@@ -308,3 +308,18 @@ def test_stopped_nodes_give_each_region_and_name_a_missing_one(other, tmp_path, 
     assert 0 == done.status, done.err
     other.run("restore", dest)
     assert expected == rows(other, "root.wide")
+
+
+@pytest.mark.parametrize("mistake", ["DELETE TIMESERIES root.a.d1*.v", "DROP DATABASE root.a"])
+def test_a_merge_fills_all_regions(trio, dest, mistake):
+    trio.sql("CREATE DATABASE root.a WITH DATA_REGION_GROUP_NUM=2")
+    fill(trio, "root.a")
+    before = rows(trio, "root.a")
+    trio.run("backup", dest)
+    trio.sql(f"DELETE FROM root.a.** WHERE time = {DAY}", mistake)
+    lost = len(before) - len(rows(trio, "root.a"))
+
+    assert f"root.a: {lost} points written" in trio.run("restore", dest, "--merge")
+
+    assert before == rows(trio, "root.a")
+    assert 2 == len(regions(trio, "root.a"))

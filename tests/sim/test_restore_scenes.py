@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.backup import restores
+from iotdb_cluster.backup import saved_rows
 from iotdb_cluster.backup.archive import open_archive
 from iotdb_cluster.backup.backups import back_up
 from iotdb_cluster.backup.restores import Restorer
@@ -118,6 +118,6 @@ def test_a_database_that_appears_before_its_points_is_found(monkeypatch, tmp_pat
         return replace(begun(state, step, index), databases=tuple(sorted({*state.databases, step.path})))
 
     monkeypatch.setattr(MetaState, "_after_restore_begun", at_once)
-    monkeypatch.setattr(restores, "CALL_BYTES", 1)
+    monkeypatch.setattr(saved_rows, "CALL_BYTES", 1)
     with pytest.raises(AssertionError, match="a half is visible"):
         play(0, tmp_path)

@@ -18,6 +18,7 @@ from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, S
 from iotdb_cluster.metagroup.tag_keys import PathKeys
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.query.answer import Answer
+from iotdb_cluster.query.context import CONSISTENCY_STRONG
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.show.metadata import MetadataQueries
 from iotdb_cluster.requests.clients import Clients
@@ -32,6 +33,7 @@ from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, r
 from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.precision import Precision
@@ -67,6 +69,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
         session = await self._clients.log_in(
             connection, request.username, request.password, configuration, ClientProtocol.V2020
         )
+        if STRONG_READS in configuration:
+            session.consistency = CONSISTENCY_STRONG
         precision = self._node.precision
         return structs.TSOpenSessionResp(
             status=status(message="Login successfully"),

@@ -1,0 +1,99 @@
+"""Runs `restore --merge`, and says what has become of the points."""
+
+from collections.abc import Iterator, Mapping
+from time import time_ns
+
+from iotdb_cluster.backup.archive import Archive, Generation, number_of
+from iotdb_cluster.backup.live_database import LiveDatabase
+from iotdb_cluster.backup.merges import MergeCounts, MergeOptions, Merger, chosen_series
+from iotdb_cluster.backup.restores import check_precision
+from iotdb_cluster.backup.sources import ClusterCalls, state_of
+from iotdb_cluster.cli.options import say
+from iotdb_cluster.cli.progress_bar import ProgressBar
+from iotdb_cluster.controllers.expiry import expiry_of
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.paths import check_database, is_prefix
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.wording import plural
+
+SERIES_NAMED_MAX = 20
+
+
+class MergeCommand:
+    """`targets` has the live database for each database of the backup. The constructor checks, and changes nothing."""
+
+    def __init__(
+        self,
+        calls: ClusterCalls,
+        archive: Archive,
+        generation: Generation,
+        targets: Mapping[str, str],
+        options: MergeOptions,
+    ) -> None:
+        self._calls = calls
+        self._archive = archive
+        self._generation = generation
+        self._options = options
+        self._live = {path: LiveDatabase(calls, target) for path, target in targets.items()}
+        self._state = state_of(calls)
+        check_precision(generation, self._state)
+        self._check_patterns()
+        self._chosen = {path: chosen_series(generation, path, options.patterns) for path in targets}
+        if options.patterns:
+            self._chosen = {path: series for path, series in self._chosen.items() if series}
+        for live in map(self._live.__getitem__, self._chosen):
+            check_database(live.path)
+            live.check_access()
+            if (refusal := self._state.database_error(live.path)) is not None:
+                raise CommandRefused(refusal.message)
+
+    def _check_patterns(self) -> None:
+        for pattern in self._options.patterns:
+            if not any(chosen_series(self._generation, path, [pattern]) for path in self._live):
+                raise CommandRefused(
+                    f"--path {pattern.path} matches no series of {', '.join(self._live)} in generation "
+                    f"{number_of(self._generation.name)}. It takes whole paths of series: all series below a device "
+                    f"are DEVICE{BELOW}"
+                )
+
+    def run(self, bar: ProgressBar) -> bool:
+        """Returns False if some points do not fit their series."""
+        is_complete = True
+        for path, chosen in self._chosen.items():
+            live, expiry = self._live[path], expiry_of(state_of(self._calls), time_ns())
+            counts = Merger(self._archive, self._generation, path, chosen, live, expiry, self._options, bar).run()
+            bar.stop()
+            say("\n  ".join([*self._lines(live.path, counts), *self._notes(path)]))
+            is_complete &= not counts.unfit
+        if self._options.is_dry_run:
+            say("This was a dry run: nothing has changed.")
+        return is_complete
+
+    def _lines(self, target: str, counts: MergeCounts) -> Iterator[str]:
+        would = "would be " if self._options.is_dry_run else ""
+        yield f"{target}: {_points(counts.written)} {would}written"
+        if counts.new_series:
+            yield f"{counts.new_series:,} series {would}created"
+        if counts.overwritten:
+            yield f"{_points(counts.overwritten)} with another value {would}overwritten"
+        if counts.equal:
+            yield f"{_points(counts.equal)} there already"
+        if counts.different:
+            yield f"{_points(counts.different)} there with another value; --overwrite takes that of the backup"
+        if counts.expired:
+            yield f"{_points(counts.expired)} {would}skipped, older than the TTL; to get these, extend it and repeat"
+        for reason, count in counts.unfit.most_common(SERIES_NAMED_MAX):
+            yield f"{_points(count)} {would}skipped: {reason}"
+        if others := counts.unfit.most_common()[SERIES_NAMED_MAX:]:
+            yield f"{_points(sum(count for _, count in others))} of {len(others):,} more such series {would}skipped"
+
+    def _notes(self, path: str) -> Iterator[str]:
+        """A merge sets no TTL, because that would delete live points. A dropped database has lost its own, though."""
+        target = self._live[path].path
+        had_ttl = any(is_prefix(path, rule) for rule, _ in self._generation.state.ttls)
+        if had_ttl and not any(is_prefix(target, rule) for rule, _ in self._state.ttls):
+            yield f"{path} had a TTL in the backup, but {target} has none of its own; SET TTL gives it one"
+
+
+def _points(count: int) -> str:
+    return f"{count:,} {plural(count, 'point')}"
