@@ -3,17 +3,22 @@
 The parts stay apart, because the numbers of deletions and the versions of files are valid in one store only.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.controllers.expiry import expiry_in
+from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.transfer.pull import pull_file
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.patterns import BELOW
 
 ALL_BUCKETS = frozenset(range(BUCKETS))
 
@@ -55,3 +60,12 @@ def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buc
 
 def uncovered(parts: Iterable[Part]) -> Buckets:
     return ALL_BUCKETS.difference(*(part.buckets for part in parts))
+
+
+def expired_times(state: MetaState, path: str, parts: Sequence[Part]) -> dict[str, int]:
+    """How far times to live may ever have deleted the points of a database, by device or pattern."""
+    expired = dict(state.continuous_queries.expired)
+    for database in (database for part in parts for database in part.content.databases):
+        last = database.device_expiry.times or {ROOT + BELOW: max(database.expired, LEAST_TIME)}
+        expired = latest_expiry(expired, last)
+    return expiry_in(path, expired)

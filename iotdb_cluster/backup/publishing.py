@@ -1,115 +1,102 @@
 """Brings a copy for analysts up to date (docs/analyse.md).
 
-    DATABASE/date=YYYY-MM-DD/data.parquet   a day; replaced by one rename, so no reader counts a row twice
-    .published/DATABASE                     the record of what the days were made from
-
 A day is made again if a data file or a deletion that concerns it is new or gone. It is replaced only if it differs.
 """
 
-import filecmp
 import hashlib
-import json
-import shutil
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from iotdb_cluster.backup.day_files import FIRST_DAY, LAST_DAY, DayFormat, by_day, directory_of
-from iotdb_cluster.backup.parts import OfferedPart, Part
-from iotdb_cluster.backup.places import Place
+from iotdb_cluster.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, DayFormat, by_day
+from iotdb_cluster.backup.device_tags import DeviceTags
+from iotdb_cluster.backup.expired_points import published_schema, with_expired_rows
+from iotdb_cluster.backup.parts import OfferedPart, Part, expired_times
 from iotdb_cluster.backup.progress import Progress
+from iotdb_cluster.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
 from iotdb_cluster.backup.rows import final_rows, interleaved
+from iotdb_cluster.backup.saved_rows import runs_in
 from iotdb_cluster.backup.sources import RunningCluster
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.logstore.disk import RealDisk
-from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.metagroup.continuous_queries import latest_expiry
+from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Span, spans_without
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 
-RECORDS = ".published"
-DAY_FILE = "data.parquet"
 WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""
-_PART = f"{RECORDS}/part"
-_ALL_DAYS = (FIRST_DAY, LAST_DAY)
 _Input = tuple[OfferedPart, DataFile]
 
 
-@dataclass(frozen=True, slots=True)
-class Record:
-    """`inputs` has the days of each data file, by a digest of the file, its deletions and the schema.
+@dataclass(slots=True)
+class _Update:
+    """The state of one attempt to publish a database."""
 
-    `stale` has the days that a run has begun to change. `nodes` has data groups, each with the replica that was read.
-    """
+    path: str
+    form: DayFormat
+    expired: dict[str, int]
+    """Empty unless the copy keeps expired points."""
+    days: set[int]
+    """The days that have a file."""
+    changed: set[int] = field(default_factory=set)
 
-    cluster: str = ""
-    nodes: list[tuple[int, int]] = field(default_factory=list)
-    inputs: dict[str, Span] = field(default_factory=dict)
-    days: list[int] = field(default_factory=list)
-    stale: list[Span] = field(default_factory=lambda: [_ALL_DAYS])
-
-
-def read_records(place: Place) -> dict[str, Record]:
-    """The record of each published database. With a damaged record, all days are made again."""
-    records = {}
-    for name in (name for name in place.sizes(RECORDS) if name.startswith("root.") and name.endswith(".json")):
-        try:
-            found = dict(json.loads(place.read(f"{RECORDS}/{name}")))
-            found.pop("node", None)  # earlier releases named one replica
-            record = Record(**found)
-        except (ValueError, TypeError):
-            record = Record()
-        records[name.removesuffix(".json")] = record
-    return records
+    def may_have_expired_rows(self, day: int) -> bool:
+        return day in self.days and day <= _last_expired_day(self.expired, self.form)
 
 
 @dataclass(frozen=True, slots=True)
 class Publisher:
     source: RunningCluster
-    place: Place
-    records: dict[str, Record]
+    copy: PublishedCopy
     scratch: RealDisk
     progress: Progress
 
     def publish(self, path: str) -> tuple[int, int]:
         """Returns how many days of a database have changed, and how many it has."""
-        if self.records.get(path, Record()).cluster not in ("", self._cluster):
-            raise CommandRefused(f"{self.place.name}/{path} is the copy of another cluster: choose a new directory")
-        changed: set[str] = set()
+        copy, directory = self.copy, self.copy.directory_of(path)
+        if copy.records.get(path, Record()).cluster not in ("", self._cluster):
+            raise CommandRefused(
+                f"{copy.place.name}/{directory} is the copy of another cluster: choose a new directory"
+            )
+        changed: set[int] = set()
         self.source.use_together(path, partial(self._update, changed, path))
-        return len(changed), len(self.records[path].days)
+        if directory != path:
+            self.progress.say(f"{path} is in {directory}, because the name of another copy differs only in case")
+        days = set(copy.records[path].days)
+        for day in sorted(days.intersection(OUTSIDE_CALENDAR)):
+            self.progress.say(
+                f"{path} has times outside the years 1 to 9999, probably in a wrong unit. These rows are set aside in "
+                f"{copy.place.name}/{copy.path_of(path, day)}"
+            )
+        return len(changed.difference(OUTSIDE_CALENDAR)), len(days.difference(OUTSIDE_CALENDAR))
 
-    def remove_dropped(self) -> Iterator[str]:
-        """Remove the copies of the databases that this cluster no longer has."""
-        for path, record in self.records.items():
-            if record.cluster == self._cluster and path not in self.source.state.databases:
-                if self.place.sizes(path):
-                    self.place.remove_directory(path)
-                self.place.remove(f"{RECORDS}/{path}.json")
-                yield path
+    def dropped(self) -> list[str]:
+        """The databases in the copy that this cluster no longer has."""
+        own = [path for path, record in self.copy.records.items() if record.cluster == self._cluster]
+        return [path for path in own if path not in self.source.state.databases]
 
     @property
     def _cluster(self) -> str:
         return self.source.state.cluster_id.hex()
 
-    def _update(self, changed: set[str], path: str, parts: Sequence[OfferedPart]) -> None:
-        before = self.records.get(path, Record())
-        series = (one.schema for part in parts for group in part.content.databases for one in group.series)
-        form = DayFormat(series, self.source.state.precision)
+    def _update(self, changed: set[int], path: str, parts: Sequence[OfferedPart]) -> None:
+        before = self.copy.records.get(path, Record())
+        update = self._prepare(path, parts, before)
+        update.changed, form = changed, update.form
         days_of = {(part, file): form.days_of(file) for part in parts for file in part.content.files}
-        inputs = {_input_digest(*each, form): days for each, days in days_of.items()}
-        directories = {name for name in self.place.sizes(path) if name.startswith("date=")}
-        present = self.place.files_below(path)
-        lost = [(day, day) for day in before.days if f"{path}/{directory_of(day)}/{DAY_FILE}" not in present]
-        differing = [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
-        stale = spans_without(spans_without((first, last) for first, last in [*before.stale, *lost, *differing]))
-        self._save(path, replace(before, cluster=self._cluster, stale=stale))
+        inputs = {_input_digest(*each): days for each, days in days_of.items()}
+        columns = self._columns_digest(path, form)
+        spans = [*before.stale, *((day, day) for day in update.days.symmetric_difference(before.days))]
+        spans += [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
+        # The gaps between the gaps are the same days, sorted and joined.
+        stale = spans_without(spans_without(spans)) if columns == before.columns else [ALL_DAYS]
+        self.copy.save(path, replace(before, cluster=self._cluster, stale=stale, expired=update.expired))
 
         windows = _windows(stale, days_of)
         self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
-        made: set[int] = set()
+        unmade = {day for day in update.days if any(first <= day <= last for first, last in stale)}
         self.scratch.remove_directory("files")  # another replica has other files under the same names
         for days, files in windows:
             streams = [
@@ -118,20 +105,30 @@ class Publisher:
             ]
             rows = streams[0] if len(streams) == 1 else interleaved(streams, form.rows_in_memory)
             for day, tables in by_day(rows, form, self.scratch.root / "spill"):
-                made.add(day)
-                if self._replace(f"{path}/{directory_of(day)}/{DAY_FILE}", form, tables):
-                    changed.add(directory_of(day))
+                unmade.discard(day)
+                self._make_day(update, day, tables)
             self.progress.advance(sum(file.rows for _, file in files))
+        for day in sorted(unmade):
+            self._make_day(update, day, ())
+        nodes = sorted(self.source.preferred.items())
+        self.copy.save(path, Record(self._cluster, nodes, inputs, sorted(update.days), [], columns, update.expired))
 
-        kept = made | {day for day in before.days if not any(first <= day <= last for first, last in stale)}
-        for name in sorted(directories - set(map(directory_of, kept))):
-            self.place.remove_directory(f"{path}/{name}")
-            changed.add(name)
-        self._save(path, Record(self._cluster, sorted(self.source.preferred.items()), inputs, sorted(kept), []))
+    def _prepare(self, path: str, parts: Sequence[Part], before: Record) -> _Update:
+        copy, state = self.copy, self.source.state
+        series = [one.schema for part in parts for database in part.content.databases for one in database.series]
+        new_form = partial(DayFormat, series, DeviceTags(runs_in(parts), state.tag_keys), state.precision)
+        expired = latest_expiry(before.expired, expired_times(state, path, parts)) if copy.keeps_expired else {}
+        update = _Update(path, new_form(), expired, copy.days_of(path))
+        # All days have the same columns. After an interrupted run, the oldest day still has those of the kept rows.
+        if update.days and update.may_have_expired_rows(min(update.days)):
+            update.form = new_form(published_schema(copy.place, copy.path_of(path, min(update.days))))
+        return update
 
-    def _save(self, path: str, record: Record) -> None:
-        self.place.write(f"{RECORDS}/{path}.json", json.dumps(asdict(record)).encode())
-        self.records[path] = record
+    def _columns_digest(self, path: str, form: DayFormat) -> str:
+        """If it changes, every day may differ."""
+        of_series = sorted((device, tags) for device, tags in form.tags.of_series.items() if tags)
+        of_paths = self.source.state.tag_keys.below(path)
+        return _digest(form.schema.names, form.schema.types, of_series, of_paths, self.copy.keeps_expired)
 
     def _rows(self, part: OfferedPart, root: str, path: str, inputs: list[_Input], span: Span) -> Iterator[DeviceRows]:
         """Pull the files of one part among `inputs`, and remove its other ones."""
@@ -142,33 +139,40 @@ class Publisher:
             part.pull(file, self.scratch, f"{directory}/{file.name}")
         return final_rows(self.scratch, root, files, part.content.deletions, span, part.buckets)
 
-    def _replace(self, path: str, form: DayFormat, tables: Iterable[Any]) -> bool:
-        """Returns False if the day's file has these rows already."""
-        place, new = self.place, self.scratch.root / DAY_FILE
+    def _make_day(self, update: _Update, day: int, tables: Iterable[Any]) -> None:
+        """Give a day the rows that the cluster has, and its expired ones. Without any row, it is removed."""
+        copy, path, new = self.copy, update.path, self.scratch.root / DAY_FILE
+        if update.may_have_expired_rows(day):
+            tables = with_expired_rows(tables, copy.place, copy.path_of(path, day), update.expired, update.form)
         with new.open("wb") as file:
-            form.write(tables, file)
-        place.fetch(path)
-        if place.disk.exists(path) and filecmp.cmp(place.disk.root / path, new, shallow=False):
-            place.release(path)
-            return False
-        with new.open("rb") as source, closing(place.disk.append(_PART, truncate_to=0)) as part:
-            shutil.copyfileobj(source, part)
-            part.sync()
-        place.disk.rename(_PART, path)
-        place.store(path)
-        return True
+            row_count = update.form.write(day, tables, file)
+        if row_count:
+            update.days.add(day)
+            if copy.replace_day(path, day, new):
+                update.changed.add(day)
+        else:
+            copy.remove_day(path, day)
+            update.days.remove(day)
+            update.changed.add(day)
 
 
-def _input_digest(part: Part, file: DataFile, form: DayFormat) -> str:
+def _last_expired_day(expired: dict[str, int], form: DayFormat) -> int:
+    until = max(expired.values(), default=LEAST_TIME)
+    return BEFORE_CALENDAR - 1 if until == LEAST_TIME else form.day_at(until)
+
+
+def _digest(*values: object) -> str:
+    return hashlib.sha256(repr(values).encode()).hexdigest()[:32]
+
+
+def _input_digest(part: Part, file: DataFile) -> str:
     """The version is part of it, because a later file may repeat an earlier one, and overwrite others."""
     hiding = [
         (each.path, each.since, each.until, sorted(each.buckets or ()))
         for each in part.content.deletions
         if each.hides_in(file.clean, file.min_time, file.max_time)
     ]
-    return hashlib.sha256(
-        repr((file.digest, file.version, sorted(part.buckets), hiding, form.schema.names, form.schema.types)).encode()
-    ).hexdigest()[:32]
+    return _digest(file.digest, file.version, sorted(part.buckets), hiding)
 
 
 def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[tuple[Span, list[_Input]]]:
@@ -186,5 +190,5 @@ def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[tuple[S
             size += file[1].size
         for start, end in zip(starts, [*starts[1:], last + 1], strict=True):
             needed = [file for file in files if days_of[file][0] < end and start <= days_of[file][1]]
-            windows.append(((max(start, FIRST_DAY), min(end - 1, LAST_DAY)), needed))
+            windows.append(((max(start, BEFORE_CALENDAR), min(end - 1, AFTER_CALENDAR)), needed))
     return windows

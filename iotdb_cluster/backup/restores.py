@@ -10,7 +10,7 @@ from functools import partial
 from itertools import accumulate
 
 from iotdb_cluster.backup.archive import Archive, Generation, number_of
-from iotdb_cluster.backup.parts import Part
+from iotdb_cluster.backup.parts import Part, expired_times
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.saved_rows import block_calls, renamed_path, runs_in, saved_rows, series_calls
 from iotdb_cluster.backup.sources import Calls, state_of
@@ -18,7 +18,6 @@ from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
 from iotdb_cluster.controllers.query_reports import error_of, is_stopped
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
-from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
@@ -26,7 +25,7 @@ from iotdb_cluster.partition.placement import ALL_GROUPS
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.buckets import bucket_of
-from iotdb_cluster.types.paths import ROOT, check_database, is_prefix, nodes_of, series_path, split_series
+from iotdb_cluster.types.paths import check_database, is_prefix, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.ttl_rules import rule_for
@@ -116,11 +115,7 @@ class Restorer:
             tuple((renamed(each), keys) for each, keys in saved.tag_keys.entries if is_prefix(path, each))
         )
         # Continuous queries must know which points had expired, even if the times to live are not restored.
-        expired = dict(saved.continuous_queries.expired)
-        for database in (database for part in parts for database in part.content.databases):
-            last = database.device_expiry.times or {ROOT + BELOW: max(database.expired, LEAST_TIME)}
-            expired = latest_expiry(expired, last)
-        times = tuple((renamed(rule), time) for rule, time in expiry_in(path, expired).items())
+        times = tuple((renamed(rule), time) for rule, time in expired_times(saved, path, parts).items())
         ttls = {renamed(rule): ttl_ms for rule, ttl_ms in saved.ttls if with_ttl and is_prefix(path, rule)}
         ttl_ms = ttls.pop(target, None)
         if not with_ttl and rule_for(target + BELOW, state_of(self.calls).ttl_rules):

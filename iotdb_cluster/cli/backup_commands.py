@@ -16,7 +16,8 @@ from iotdb_cluster.backup.backups import back_up, damage_in
 from iotdb_cluster.backup.merges import MergeOptions
 from iotdb_cluster.backup.places import open_place, scratch_disk
 from iotdb_cluster.backup.pruning import held, prune
-from iotdb_cluster.backup.publishing import RECORDS, Publisher, read_records
+from iotdb_cluster.backup.published_copy import RECORDS, PublishedCopy
+from iotdb_cluster.backup.publishing import Publisher
 from iotdb_cluster.backup.restores import Restorer
 from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, Source, state_of
 from iotdb_cluster.backup.stopped_nodes import StoppedNodes
@@ -230,6 +231,14 @@ def _check_expiry(restorer: Restorer, paths: Sequence[str]) -> None:
 def publish(
     dest: Annotated[str, typer.Argument(help=PLACE)],
     databases: DatabasesOption = None,
+    keep_expired: Annotated[
+        bool | None,
+        typer.Option(
+            "--keep-expired/--no-keep-expired",
+            show_default="as in the last run",
+            help="Keep published points that a TTL deletes, and dropped databases.",
+        ),
+    ] = None,
     node: NodeOption = None,
     user: UserOption = "root",
     password: PasswordOption = "root",
@@ -244,14 +253,28 @@ def publish(
         scratch_disk() as scratch,
         ProgressBar() as bar,
     ):
-        records = read_records(place)
-        source = RunningCluster(calls, {group: node for record in records.values() for group, node in record.nodes})
-        publisher = Publisher(source, place, records, scratch, bar)
-        for path in _chosen(databases, source.state.databases, "the cluster"):
+        copy = PublishedCopy(place)
+        preferred = {group: node for record in copy.records.values() for group, node in record.nodes}
+        source = RunningCluster(calls, preferred)
+        paths = _chosen(databases, source.state.databases, "the cluster")
+        if keep_expired is not None:
+            copy.set_keeps_expired(keeps=keep_expired)
+        publisher = Publisher(source, copy, scratch, bar)
+        if not databases:
+            # This comes first, because it frees names that differ from new ones only in case.
+            _remove_dropped(publisher)
+        for path in paths:
             changed, days = publisher.publish(path)
             bar.stop()
             say(f"{path}: {counted(days, 'day')}, {changed:,} changed")
-        for path in () if databases else publisher.remove_dropped():
+
+
+def _remove_dropped(publisher: Publisher) -> None:
+    for path in publisher.dropped():
+        if publisher.copy.keeps_expired:
+            say(f"{path}: kept, although the database was dropped, because this copy keeps expired points")
+        else:
+            publisher.copy.remove(path)
             say(f"{path}: removed, because the database was dropped")
 
 
