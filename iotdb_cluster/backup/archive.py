@@ -15,22 +15,25 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import MAXYEAR, MINYEAR, UTC, datetime
+from operator import index
 
+from iotdb_cluster.backup.decoded_size import DECODED_MAX_MB
 from iotdb_cluster.backup.parts import ALL_BUCKETS, Part, uncovered
 from iotdb_cluster.backup.places import Place, open_place
-from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, UnknownVersion
+from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.paths import check_database
 from iotdb_cluster.version import VERSION
 
 FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 2
 FILES, GENERATIONS = "files", "generations"
-_NAME = re.compile(r"\d{6,}-\d{8}T\d{6}Z")
+_NAME = re.compile(r"\d{6,}-\d{8}T\d{6}Z", re.ASCII)
 _DATA_FILE = re.compile(rf"{FILES}/root\.[^/]+/[0-9a-f]{{32}}\.parquet(\.part)?")
 _MARKER = re.compile(rf"({_NAME.pattern})\.restore-\w+")
 _TIME = "%Y%m%dT%H%M%SZ"
@@ -98,16 +101,32 @@ class Generation:
                 path: [_part(*entry)] if head["version"] == 1 else [_part(*each) for each in entry]
                 for path, entry in found["databases"].items()
             }
+            _check(state, databases)
             return cls(name, state, databases)
         except UnknownVersion as error:
             raise release_too_old(f"{where} has {error.message}", release) from error
-        except (MalformedInput, ValueError, KeyError, TypeError, AttributeError) as error:
-            why = error.message if isinstance(error, MalformedInput) else "it is not a generation of a backup"
+        except (RequestError, ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
+            why = error.message if isinstance(error, RequestError) else "it is not a generation of a backup"
             raise Corruption(where, 0, why, _OTHER_GENERATIONS) from error
 
 
 def _part(node: int, content: str, buckets: Iterable[int] = ALL_BUCKETS) -> Part:
-    return Part(node, MoveContent.decode(content.encode()), frozenset(buckets))
+    return Part(node, MoveContent.decode(content.encode()), frozenset(map(index, buckets)))
+
+
+def _check(state: MetaState, databases: Mapping[str, Sequence[Part]]) -> None:
+    """Raise `RequestError` unless the parts fit their databases. A right checksum does not show that."""
+    if state.table is None or not state.is_bootstrapped:
+        raise MalformedInput("it has no cluster")
+    for path, parts in databases.items():
+        check_database(path)
+        for part in parts:
+            if type(part.node) is not int or not part.buckets or not part.buckets <= ALL_BUCKETS:
+                raise MalformedInput(f"a part of {path} has a wrong node or wrong buckets")
+            if any(other != path for other in part.content.paths):
+                raise MalformedInput(f"a part of {path} has another database")
+    for path in state.databases:
+        check_database(path)
 
 
 def _digest(body: bytes) -> str:
@@ -117,6 +136,14 @@ def _digest(body: bytes) -> str:
 def time_of(name: str) -> datetime:
     """When the run began that made a generation."""
     return datetime.strptime(name.partition("-")[2], _TIME).replace(tzinfo=UTC)
+
+
+def _is_name(name: str) -> bool:
+    try:
+        # The first and the last year of the calendar cannot be shown in every time zone.
+        return _NAME.fullmatch(name) is not None and MINYEAR < time_of(name).year < MAXYEAR
+    except ValueError:
+        return False
 
 
 def number_of(name: str) -> int:
@@ -137,13 +164,15 @@ def path_of(file: DataFile) -> str:
 
 
 class Archive:
-    def __init__(self, place: Place) -> None:
+    def __init__(self, place: Place, decoded_max_mb: int = DECODED_MAX_MB) -> None:
         self.place = place
+        self.decoded_max_mb = decoded_max_mb
+        """The limit for the rows that a restore decodes at once."""
         self.copied_bytes = 0
 
     def names(self) -> list[str]:
         """The generations, oldest first."""
-        return sorted(filter(_NAME.fullmatch, self.place.sizes(GENERATIONS)), key=number_of)
+        return sorted(filter(_is_name, self.place.sizes(GENERATIONS)), key=number_of)
 
     def chosen(self, at: str | None) -> str:
         """The generation with a name or number, or the newest one. Raises `CommandRefused`."""
@@ -211,7 +240,7 @@ def _marker(name: str, token: str) -> str:
 
 
 @contextmanager
-def open_archive(name: str, *, to_write: bool) -> Iterator[Archive]:
+def open_archive(name: str, *, to_write: bool, decoded_max_mb: int = DECODED_MAX_MB) -> Iterator[Archive]:
     """Only the owner may read a backup, because it has all points and the hashes of the passwords."""
     with open_place(name, "a backup", (FILES, GENERATIONS), to_write=to_write, is_private=True) as place:
-        yield Archive(place)
+        yield Archive(place, decoded_max_mb)

@@ -13,6 +13,7 @@ from rich.filesize import decimal
 
 from iotdb_cluster.backup.archive import GENERATIONS, Archive, Generation, number_of, open_archive, time_of
 from iotdb_cluster.backup.backups import back_up, damage_in
+from iotdb_cluster.backup.decoded_size import DECODED_MAX_MB, USUAL_BYTES
 from iotdb_cluster.backup.merges import MergeOptions
 from iotdb_cluster.backup.places import open_place, scratch_disk
 from iotdb_cluster.backup.pruning import held, prune
@@ -30,6 +31,7 @@ from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import CommandRefused, Corruption, RemoteError
 from iotdb_cluster.metagroup.backups import BackupMade, encode_step
+from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
 from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.paths import stored_path
@@ -88,7 +90,7 @@ def backup(
         assert source is not None, "it is one of the two"
         made = back_up(source, archive, before, began, bar)
         bar.stop()
-        say(f"generation {_described(made)}; {decimal(archive.copied_bytes)} copied")
+        say(f"generation {described(made)}; {decimal(archive.copied_bytes)} copied")
         if calls is not None:
             calls.call("backupStep", encode_step(BackupMade(0)), None)
         else:
@@ -104,7 +106,7 @@ def backup(
                 say(line)
 
 
-def _described(generation: Generation) -> str:
+def described(generation: Generation) -> str:
     size = decimal(sum(file.size for file in generation.files))
     missing = f", without {', '.join(generation.missing)}" if generation.missing else ""
     began = f"{time_of(generation.name).astimezone():%Y-%m-%d %H:%M:%S %z}"
@@ -115,7 +117,7 @@ def _list(archive: Archive) -> bool:
     is_whole = True
     for name in archive.names():
         try:
-            say(_described(archive.load(name)))
+            say(described(archive.load(name)))
         except Corruption as damage:
             complain(str(damage))
             is_whole = False
@@ -152,6 +154,10 @@ def restore(
     ] = None,
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Let the merge replace existing points.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only count what the merge would do.")] = False,
+    decoded_max_mb: Annotated[
+        int,
+        typer.Option(metavar="MB", min=USUAL_BYTES // MIB, help="Refuse files whose rows need more memory at once."),
+    ] = DECODED_MAX_MB,
     node: NodeOption = None,
     user: UserOption = "root",
     password: PasswordOption = "root",
@@ -170,7 +176,7 @@ def restore(
     if not merge and (patterns or start or end or time_zone or overwrite or dry_run):
         raise CommandRefused("--path, --start, --end, --time-zone, --overwrite and --dry-run need --merge")
     with ExitStack() as stack:
-        archive = stack.enter_context(open_archive(source, to_write=False))
+        archive = stack.enter_context(open_archive(source, to_write=False, decoded_max_mb=decoded_max_mb))
         calls = stack.enter_context(_administrator(node, user, password))
         bar = stack.enter_context(ProgressBar())
         name = archive.chosen(at)
@@ -188,7 +194,7 @@ def restore(
             span = _span_of(start, end, time_zone, generation.state.precision)
             options = MergeOptions(chosen, span, overwrites=overwrite, is_dry_run=dry_run)
             command = MergeCommand(calls, archive, generation, targets, options)
-            bar.say(f"merging generation {_described(generation)}")
+            bar.say(f"merging generation {described(generation)}")
             with nullcontext() if dry_run else hold.until_finished():
                 is_complete = command.run(bar)
             if not is_complete:
@@ -201,7 +207,7 @@ def restore(
         to_do = restorer.check()
         if not (with_ttl or without_ttl):
             _check_expiry(restorer, to_do)
-        bar.say(f"restoring generation {_described(generation)}")
+        bar.say(f"restoring generation {described(generation)}")
         with hold.until_finished():
             for path in to_do:
                 points = restorer.restore(path, with_ttl=not without_ttl)

@@ -1,6 +1,7 @@
 """A real S3 server, and the engines of analysts. `make analysts` installs them."""
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -10,6 +11,7 @@ import pandas as pd
 import pytest
 from pyarrow import fs
 
+from iotdb_cluster.backup.places import open_place
 from tests.backup.conftest import Server, fill_plant
 from tests.nodes.rig import free_ports
 from tests.process.clusters import address, has_settled
@@ -73,12 +75,30 @@ def test_a_bucket_takes_backups_and_a_published_copy(server, other, bucket, monk
     other.run("restore", "s3://vault/backups")
     assert server.content("root.plant") == other.content("root.plant")
 
+    other.sql("DELETE FROM root.plant.**")
+    other.run("restore", "s3://vault/backups", "--merge")
+    assert server.content("root.plant") == other.content("root.plant")
+
     assert "root.plant: 1 day, 1 changed" in server.run("publish", "s3://vault/copy")
     assert 25 == pd.read_parquet("vault/copy/root.plant", filesystem=bucket)["force_FLOAT"].sum()
     left = [info.path for info in bucket.get_file_info(fs.FileSelector("vault", recursive=True)) if info.is_file]
-    assert [] == [path for path in left if "root.short" in path]
+    assert [] == [path for path in left if "root.short" in path or ".upload" in path or ".restore" in path]
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
     assert "AWS_SECRET_ACCESS_KEY" in server.refusal("backup", "s3://vault/backups")
+
+
+def test_an_interrupted_upload_replaces_no_object(bucket, monkeypatch):
+    def cut(source, target, length):
+        target.write(source.read(2))
+        raise KeyboardInterrupt
+
+    with open_place("s3://vault/copy", "a test", ("day",), to_write=True) as place:
+        place.write("day", b"good")
+        with monkeypatch.context() as patch:
+            patch.setattr(shutil, "copyfileobj", cut)
+            with pytest.raises(KeyboardInterrupt):
+                place.write("day", b"better")
+        assert {"day": len(b"good")} == place.sizes("")
 
 
 def test_four_engines_agree_with_our_sql(cluster_of, run_command, tmp_path, monkeypatch):

@@ -62,12 +62,17 @@ def commands() -> dict:
     }
 
 
+def _flags_of(option):
+    """Of `--x/--no-x`, the negative flag is listed, unless neither is the default."""
+    return option.opts if option.default is None else option.secondary_opts or option.opts
+
+
 def _commands() -> Iterator[str]:
     yield "`iotdb-cluster COMMAND --help` explains the options.\n\n| command | purpose | options |\n|---|---|---|"
     for name, command in commands().items():
         arguments = [each for each in command.params if each.param_type_name == "argument"]
         usage = " ".join([name, *map(_argument, arguments)]).replace("|", "\\|")
-        options = (max(each.secondary_opts or each.opts, key=len) for each in command.params if each not in arguments)
+        options = (max(_flags_of(each), key=len) for each in command.params if each not in arguments)
         yield f"| `{usage}` | {command.help.splitlines()[0]} | {' '.join(f'`{each}`' for each in options)} |"
 
 

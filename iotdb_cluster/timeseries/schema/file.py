@@ -229,15 +229,20 @@ def _encoded(changes: Iterable[Change]) -> bytes:
 def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
     """Decode results of `series_change`. Raise `MalformedInput` for other changes."""
     runs: list[SeriesRun] = []
-    devices: dict[str, set[str]] = {}
+    runs_of_name: dict[str, list[int]] = {}
     for change in changes:
         if change[:2] != ["series", database]:
             raise MalformedInput(f"{database}: no series: {str(change)[:100]}")
         runs.append(run := _run(*change[1:]))
         for each in run.measurements:
-            if not devices.setdefault(each.name, set()).isdisjoint(run.devices):
-                raise MalformedInput(f"{database}: a series {each.name} is created twice")
-            devices[each.name].update(run.devices)
+            runs_of_name.setdefault(each.name, []).append(len(runs) - 1)
+    # A short run can stand for millions of series. So no set has them all, and names of the same runs are checked once.
+    for numbers, name in {tuple(numbers): name for name, numbers in runs_of_name.items()}.items():
+        devices: set[str] = set()
+        for number in numbers:
+            if not devices.isdisjoint(runs[number].devices):
+                raise MalformedInput(f"{database}: a series {name} is created twice")
+            devices.update(runs[number].devices)
     return tuple(runs)
 
 

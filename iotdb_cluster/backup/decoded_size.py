@@ -1,0 +1,67 @@
+"""Estimates the memory for decoding data files, before a restore decodes them.
+
+Checksums do not show where a file comes from, and a few bytes of Parquet can stand for gigabytes of values.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.settings import MIB
+
+DECODED_MAX_MB = 512
+USUAL_BYTES = 16 * MIB
+"""A row group with only numbers needs less."""
+
+_VALUE_BYTES = 8
+_STRING_ENCODINGS = frozenset({"PLAIN", "PLAIN_DICTIONARY", "RLE", "RLE_DICTIONARY", "BIT_PACKED"})
+"""Nodes write no others. With shared prefixes, the size of strings would not be known before they are decoded."""
+
+
+def decoded_bytes(path: Path, limit_bytes: int) -> int:
+    """The decoded size of the largest row group of a file, at least. It is exact enough only up to the limit."""
+    with pq.ParquetFile(path) as file:
+        metadata = file.metadata
+    strings = [at for at in range(metadata.num_columns) if metadata.schema.column(at).physical_type == "BYTE_ARRAY"]
+    names = [metadata.schema.column(at).path for at in strings]
+    with pq.ParquetFile(path, metadata=metadata, read_dictionary=names) as file:
+        return max((_row_group_bytes(file, at, strings, limit_bytes) for at in range(file.num_row_groups)), default=0)
+
+
+def _row_group_bytes(file: Any, number: int, strings: list[int], limit_bytes: int) -> int:
+    row_group = file.metadata.row_group(number)
+    chunks = [row_group.column(at) for at in range(row_group.num_columns)]
+    size: int = sum(
+        max(0, chunk.total_uncompressed_size) + _VALUE_BYTES * max(0, chunk.num_values, row_group.num_rows)
+        for chunk in chunks
+    )
+    for at in strings:
+        if not _STRING_ENCODINGS.issuperset(chunks[at].encodings):
+            raise MalformedInput(f"its strings have the encodings {chunks[at].encodings}")
+        # A dictionary has a string once, however many rows repeat it. Devices stay in their dictionary.
+        if size <= limit_bytes and chunks[at].path_in_schema != "device":
+            column = file.reader.read_row_group(number, column_indices=[at], use_threads=False).column(0)
+            size += sum(_string_bytes(each) for chunk in column.chunks for each in _leaves(chunk))
+    return size
+
+
+def _leaves(array: Any) -> Iterator[Any]:
+    if pa.types.is_list(array.type):
+        yield from _leaves(array.values)
+    elif pa.types.is_struct(array.type):
+        for child in array.flatten():
+            yield from _leaves(child)
+    else:
+        yield array
+
+
+def _string_bytes(array: Any) -> int:
+    if not pa.types.is_dictionary(array.type):
+        return int(array.nbytes)
+    lengths = np.fromiter(map(len, array.dictionary.cast(pa.binary()).to_pylist()), np.int64)
+    return int(lengths[array.indices.drop_null().to_numpy()].sum())
