@@ -3,12 +3,15 @@
 import time
 
 import pytest
+from typer.testing import CliRunner
 
+from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.advice import notes_for
 from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.dbapi import connect
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, ValueRefused
+from iotdb_cluster.types.identity import address_text
 
 DAY_MS = 86_400_000
 
@@ -183,3 +186,19 @@ def test_a_user_who_may_not_read_is_still_asked(node, chosen, db):
     with Session([node.client_address], user, "secret123", dialect=chosen.dialect) as writer:
         found = confirmation_for(writer, f"DELETE FROM {db}.**")
     assert (3, True) == (found.series, "not counted" in found.message or "could not be counted" in found.message)
+
+
+def test_commands_print_warnings_on_standard_error_and_ask_nothing(node, db, tmp_path, monkeypatch):
+    def run(*arguments):
+        done = CliRunner().invoke(app, [*arguments, "--node", address_text(node.client_address)])
+        assert 0 == done.exit_code, done.output
+        assert "warning" not in done.stdout
+        return done.stderr
+
+    query = f"SELECT * FROM {db}.line"
+    assert 1 == run("sql", "-e", query).count("warning: no dialect was chosen")
+    assert "warning: no dialect was chosen" in run("export", query, str(tmp_path / "line.csv"))
+    monkeypatch.setenv("IOTDB_DIALECT", "current")
+    assert "" == run("sql", "-e", query)
+    assert 1 == run("sql", "-e", f"DELETE FROM {db}.line.zzz").count("matches no series")
+    assert "30 milliseconds" in run("sql", "-e", f"SET TTL TO {db} 30")

@@ -292,6 +292,17 @@ def test_a_delete_says_what_it_touches_in_the_chosen_dialect_and_asks(
     assert [f"{line}.oven.s", f"{line}.press.s"] == sorted(session.paths(line))
 
 
+def test_a_ttl_without_a_unit_is_counted_first_and_warned_of(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    session.insert_rows([(f"root.{database}.press", at, ["s"], [1.5]) for at in (1, 2)])
+    page = visit(http, "/#sql")
+    run(page, f"SET TTL TO root.{database} 30")
+    expect(page.get_by_role("dialog")).to_contain_text("2 of 2 points")
+    page.get_by_role("button", name="Run it").click()
+    expect(page.get_by_role("alert")).to_contain_text("30 is 30 milliseconds")
+
+
 def test_a_link_changes_no_data(visit: Visit, http: Http, machine: str, database: str) -> None:
     page = visit(http, "/#sql")
     for sql in (f"CREATE DATABASE root.{database}", f"SELECT oil INTO root.{database}.d(oil) FROM {machine}"):
