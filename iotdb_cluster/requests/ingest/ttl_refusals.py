@@ -10,9 +10,7 @@ from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.ttl_rules import rule_for
-from iotdb_cluster.types.wording import counted
-
-_UNITS = {86_400_000: "day", 3_600_000: "hour", 60_000: "minute", 1_000: "second", 1: "millisecond"}
+from iotdb_cluster.types.wording import duration_in_words
 
 
 def with_ttl(outcome: Outcome, database: str, state: MetaState) -> Outcome:
@@ -30,11 +28,6 @@ def _with_ttl(error: RequestError, database: str, state: MetaState) -> RequestEr
         return OutOfTtl(f"{error.message}: 'SHOW ALL TTL' lists how long its devices keep points")
     ttl_ms, path = state.ttl_rules[rule], path_text(database if database in state.ttl_rules else rule)
     return OutOfTtl(
-        f"{path} keeps points for {_duration(ttl_ms)} only (its TTL), and these are older. A longer TTL, or "
+        f"{path} keeps points for {duration_in_words(ttl_ms)} only (its TTL), and these are older. A longer TTL, or "
         f"'UNSET TTL TO {path}', lets them in"
     )
-
-
-def _duration(time_ms: int) -> str:
-    unit = next(unit for unit in _UNITS if time_ms % unit == 0)
-    return counted(time_ms // unit, _UNITS[unit])
