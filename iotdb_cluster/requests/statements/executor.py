@@ -100,8 +100,9 @@ class Statements:
 
         async def begin() -> tuple[int, Answer, Sequence[Rows]]:
             # Other nodes may get a call to close readers late. So those of a failed attempt end with the query.
-            for pages in query.answer.pages if query.answer else ():
-                pages.close()
+            if query.answer is not None:
+                for pages in query.answer.pages:
+                    pages.close()
             differences = await DialectComparison(self._node, session).of_statement(statement, text)
             answer = await self._answer(statement, context, session, differences)
             if differences:

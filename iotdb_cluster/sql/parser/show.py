@@ -48,7 +48,8 @@ def show(reader: Reader) -> Statement | None:
         return Show(ShowTarget.TTL, reader.patterns())
     if reader.accept("ALL", "TTL") or reader.accept("TTL"):
         return Show(ShowTarget.TTL)
-    for words in _INFORMATION_2020 if reader.is_strict else (*_INFORMATION_2020, *_INFORMATION):
+    subjects = _INFORMATION_2020 if reader.is_strict else (*_INFORMATION_2020, *_INFORMATION)
+    for words in subjects:
         if reader.accept(*words.split()):
             reader.accept_new("DETAILS")
             return ShowInfo(_SYNONYMS.get(words, words).lower())

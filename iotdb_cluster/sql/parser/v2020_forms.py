@@ -134,7 +134,8 @@ def _comparison(reader: Reader) -> Expression | None:
         return reader.refuse("a comparison") if reader.is_strict else None
     operator = reader.take().key
     bounds: list[tuple[str, Token, Constant]] = []
-    for each in (">=", "<=") if operator == "BETWEEN" else (operator,):
+    comparisons = (">=", "<=") if operator == "BETWEEN" else (operator,)
+    for each in comparisons:
         if bounds and not (reader.accept("AND") or (reader.is_strict and reader.refuse())):
             return None
         token = reader.next
