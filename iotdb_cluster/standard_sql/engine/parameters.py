@@ -88,7 +88,9 @@ def parameter_types(
 ) -> tuple[pa.DataType, ...]:
     """The declared types, and for other parameters the type that their place in the query suggests, or text."""
     types = [*declared, *[None] * (count - len(declared))]
-    for node in tree.find_all(exp.Parameter, exp.Placeholder):
+    # A comparison tells more than arithmetic: in `time - $1`, the parameter may be an interval or a time.
+    places = sorted(tree.find_all(exp.Parameter, exp.Placeholder), key=lambda node: isinstance(node.parent, exp.Sub))
+    for node in places:
         at = int(node.name) - 1
         if types[at] is None:
             types[at] = _expected_type(node, column_types)

@@ -20,6 +20,9 @@ _REFUSED_FUNCTIONS = frozenset({"json_serialize_plan", "write_log", "getenv", "c
 """These scalar functions bind a string as a statement, or reach outside the query."""
 
 
+_SERIALIZE = "SELECT json_serialize_sql(?, skip_null := true, skip_empty := true)"
+
+
 def cte_of(node: exp.Table) -> exp.CTE | None:
     """The WITH query that a table name refers to, if any."""
     if node.db or not isinstance(node.this, exp.Identifier):
@@ -84,7 +87,7 @@ def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collec
 
     So the rules hold even where sqlglot and DuckDB understand a text differently.
     """
-    ((text,),) = cursor.execute("SELECT json_serialize_sql(?)", [sql]).fetchall()
+    ((text,),) = cursor.execute(_SERIALIZE, [sql]).fetchall()
     parsed = json.loads(text)
     if parsed["error"]:
         raise PgError(SqlState.SYNTAX_ERROR, parsed["error_message"])
@@ -92,11 +95,12 @@ def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collec
         raise PgError(SqlState.SYNTAX_ERROR, "only one statement is possible here")
 
     nodes = list(_objects_in(parsed["statements"]))
-    ctes = {entry["key"].lower() for node in nodes if "cte_map" in node for entry in node["cte_map"]["map"]}
+    ctes = {entry["key"].lower() for node in nodes for entry in node.get("cte_map", {}).get("map", ())}
     for node in nodes:
         kind = node.get("type")
-        if kind == "BASE_TABLE" and node["table_name"] not in sources and node["table_name"].lower() not in ctes:
-            raise PgError(SqlState.UNDEFINED_TABLE, f'relation "{node["table_name"]}" does not exist')
+        name = node.get("table_name", "")
+        if kind == "BASE_TABLE" and name not in sources and name.lower() not in ctes:
+            raise PgError(SqlState.UNDEFINED_TABLE, f'relation "{name}" does not exist')
         if kind == "TABLE_FUNCTION" and node["function"].get("function_name", "").lower() not in _TABLE_FUNCTIONS:
             raise _function_refused(node["function"].get("function_name", ""))
         if kind == "FUNCTION" and node["function_name"].lower() in _REFUSED_FUNCTIONS:

@@ -37,6 +37,11 @@ def test_a_description_infers_the_types_of_parameters_and_reads_no_data(lab, mon
     assert pa.schema([("date_trunc", TIMESTAMPTZ), ("?column?", pa.float64()), ("int4", pa.int32())]) == schema
 
 
+def test_a_comparison_decides_the_type_of_a_parameter_that_is_also_subtracted(lab):
+    query = parse("SELECT time - $1 FROM probe WHERE time > $1")
+    assert (TIMESTAMPTZ,) == lab.engine.describe(query).parameters
+
+
 @pytest.mark.parametrize(
     ("condition", "parameter"),
     [
@@ -166,7 +171,7 @@ def test_an_interrupt_ends_only_the_running_call(lab):
     assert [(2,)] == lab.rows("SELECT count(v) FROM probe")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_large_sort_needs_the_spill_directory(node, tmp_path):
     sql = "SELECT max(n) FROM (SELECT row_number() OVER (ORDER BY -g) n FROM generate_series(1, 3000000) g) numbered"
     with opened(node, "lab", limits=Limits(memory_mb=32)) as database:

@@ -107,8 +107,8 @@ def _combination_for(node: exp.Expr, table: Table) -> _Combination | None:
         template = "CAST(sum(_0) AS HUGEINT)" if field.type == pa.int32() else "sum(_0)"
         return _Combination(template, (Partial("sum", field),))
     if isinstance(node, exp.Avg):
-        template = "CAST(sum(_0) AS DOUBLE) / CAST(sum(_1) AS DOUBLE)"
-        return _Combination(template, (Partial("sum", field), Partial("count", field)))
+        # The sum of the counts is numeric, so this is no integer division.
+        return _Combination("sum(_0) / sum(_1)", (Partial("sum", field), Partial("count", field)))
     if isinstance(node, exp.Min | exp.Max):
         return _Combination(f"{node.key}(_0)", (Partial(f"{node.key}_value", field),))
     return None
