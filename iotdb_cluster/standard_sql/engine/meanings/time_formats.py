@@ -31,7 +31,7 @@ _WORDS = {"FMMonth": "%B", "FMDay": "%A", "Mon": "%b", "Dy": "%a", "AM": "%p", "
 _CODES = _NUMBERS | {pattern.lower(): code for pattern, code in _NUMBERS.items()} | _WORDS | {"%": "%%"}
 
 _PART = re.compile(
-    r'"(?P<quoted>[^"\\]*)"|(?!SSSS|ssss|IDDD|iddd)(?P<pattern>{})|(?P<plain>[^A-Za-z"\\]|T(?=HH24:)|Z\Z)'.format(
+    r'"(?P<quoted>[^"\\]*)"|(?!SSSS|ssss|IDDD|iddd)(?P<pattern>{})|(?P<plain>[^A-Za-z"\\]|Z\Z)'.format(
         "|".join(sorted(_CODES, key=len, reverse=True))
     )
 )
@@ -43,8 +43,7 @@ def strftime_format(text: str) -> str:
     at = 0
     while at < len(text):
         found = _PART.match(text, at)
-        # After a number, TH asks for an ordinal suffix.
-        if found is None or (found["plain"] == "T" and parts and parts[-1].startswith("%")):
+        if found is None:
             raise PgError(
                 SqlState.FEATURE_NOT_SUPPORTED,
                 f'the format "{text}" is not supported at "{text[at:]}": put other letters in double quotes, '

@@ -105,7 +105,9 @@ def _field_of(field: exp.Expr, value: exp.Expr) -> exp.Expr:
         raise unsupported("the field of date_part must be a constant")
     if (micros := _SECONDS.get(_unit_named(name))) is not None:
         return filled(f"CAST(_0 AS DOUBLE) / {micros}", call("date_part", exp.Literal.string("microsecond"), value))
-    return cast(call("date_part", exp.Literal.string(name), value), "DOUBLE")
+    # As a double, the year would become the string '2024.0'.
+    result_type = "DOUBLE" if name.lower() in ("epoch", "julian") else "DECIMAL(38, 0)"
+    return cast(call("date_part", exp.Literal.string(name), value), result_type)
 
 
 def _extract(node: exp.Extract) -> exp.Expr:
