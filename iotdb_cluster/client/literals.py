@@ -21,7 +21,7 @@ _OPEN_END = re.compile(r"(?<!\\)(?:\\\\)*\\\Z", re.DOTALL)
 def literal_of(value: object, rules: Rules = V2020) -> str:
     """The SQL literal for a value; raises `ValueRefused` if there is none.
 
-    The dialect of 2020 cannot escape quotes. So it refuses a string with both kinds of quotes, or with a backslash at
+    The 2020 dialect cannot escape quotes. So it refuses a string with both kinds of quotes, or with a backslash at
     its end; tablets can contain it. Times without a zone are in the session's zone.
     """
     if isinstance(value, np.datetime64) and not np.isnat(value):

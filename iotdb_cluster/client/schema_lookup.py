@@ -80,7 +80,7 @@ class SchemaLookup:
         rules = dict(listed)
         for database in map(stored_path, self._column("SHOW DATABASES")):
             ttl_ms = rules.pop(database, listed.get(database + BELOW))
-            # The dialect of 2020 also lists the databases without a rule, with the time that they inherit.
+            # The 2020 dialect also lists the databases without a rule, with the time that they inherit.
             is_inherited = self.rules.needs_match and ttl_ms == rules.get(rule_for(database, rules), FOR_EVER)
             if ttl_ms is not None and not is_inherited:
                 rules[database] = rules[database + BELOW] = ttl_ms
@@ -104,7 +104,7 @@ class SchemaLookup:
         try:
             return self._column(f"SHOW CHILD PATHS {self.text(path)}")
         except StatusError:
-            return []  # The dialect of 2020 refuses this for a series.
+            return []  # The 2020 dialect refuses this for a series.
 
     def _column(self, statement: str) -> list[str]:
         with self._session.query(statement) as result:

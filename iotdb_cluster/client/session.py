@@ -80,7 +80,7 @@ class Session:
     - `direct`: send the rows and tablets of a device to the leader of its group, if its address is among `nodes`. No
       node has to forward them then. Without it, all calls go to one node.
     - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"`. `todays_sql=True` means `dialect="current"`.
-      Without either, the variable `IOTDB_DIALECT` counts. Without that, the dialect of 2020 applies, and `warning` says
+      Without either, the variable `IOTDB_DIALECT` counts. Without that, the 2020 dialect applies, and `warning` says
       if a statement would mean something else in the current one. docs/compatibility.md lists the differences.
     - `ca_file` turns TLS on: each node needs a certificate for its address from this authority. `tls=True` alone trusts
       the system's authorities. `cert_file` and `key_file` are a client certificate. Without any of these, the variables
@@ -455,7 +455,7 @@ class Session:
 
     @property
     def has_chosen_dialect(self) -> bool:
-        """False if the dialect of 2020 applies only because it is the default."""
+        """False if the 2020 dialect applies only because it is the default."""
         return self._account.dialect is not None
 
     @property

@@ -50,7 +50,7 @@ def name_text(node: str) -> str:
 
 
 def v2020_path_text(path: str) -> str:
-    """Write a full path or a measurement for the name of a column, in the dialect of 2020."""
+    """Write a full path or a measurement for the name of a column, in the 2020 dialect."""
     return path_text(path) if "." in path else name_text(path)
 
 

@@ -1,4 +1,4 @@
-"""The tokens of the dialect of 2020.
+"""The tokens of the 2020 dialect.
 
 Unlike in the current dialect, a path is one token, any quotes make a name in it, and a backslash escapes a quote.
 """

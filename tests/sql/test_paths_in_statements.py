@@ -1,4 +1,4 @@
-"""What can be a path in the dialect of 2020: names in all scripts, integers, keywords, and any name in quotes."""
+"""What can be a path in the 2020 dialect: names in all scripts, integers, keywords, and any name in quotes."""
 
 import re
 

@@ -1,6 +1,6 @@
 """The statements of `transcripts/` have the answers that stand below them, in both dialects.
 
-The format is that of `tests/nodes/recorded_sql.py`. Where the dialect of 2020 answers differently, its lines follow
+The format is that of `tests/nodes/recorded_sql.py`. Where the 2020 dialect answers differently, its lines follow
 with the prefix `2020: `. The session's zone is Europe/Berlin, and `root.db` is a database of the transcript's own.
 `python -m tests.sql.test_transcripts` writes the present answers into the files; review them as a diff.
 """

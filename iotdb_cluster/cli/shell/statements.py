@@ -33,7 +33,7 @@ A statement ends with ; or where it is complete; an empty line sends what is the
 
   \\dialect [current|2020]         show or switch the dialect of SQL; these examples work in both
   \\plot [FILE.png] [SELECT ...]   draw a query, or the last one, here or into a file
-  \\i FILE                         run the statements of a file; in the dialect of 2020, unless you chose one
+  \\i FILE                         run the statements of a file; in the 2020 dialect, unless you chose one
   help, \\h                        this page; docs/sql.md has every statement with an example
   exit, quit, \\q                  leave (so does Ctrl-D); Ctrl-C ends a query that runs
 """

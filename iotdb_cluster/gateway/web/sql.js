@@ -19,7 +19,7 @@ const EXAMPLES = ["SHOW DATABASES", "SHOW TIMESERIES root.** LIMIT 100", "SELECT
 
 // Only such a statement may run without a click, or a second time: a link must not change data.
 const onlyReads = (sql) => /^\s*(select|show|count|list|explain)\s/i.test(sql) && !/into\b/i.test(sql);
-// Earlier releases stored plain strings, all in the dialect of 2020.
+// Earlier releases stored plain strings, all in the 2020 dialect.
 const history = () => JSON.parse(localStorage.getItem("sql-history") ?? "[]").map((each) => (each.sql ? each : { sql: each, dialect: "2020" }));
 
 export function forgetStatements() {

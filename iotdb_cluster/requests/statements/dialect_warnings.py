@@ -69,7 +69,7 @@ class DialectComparison:
         return []
 
     def of_series(self, query: Query, series: Iterable[KnownSeries]) -> list[str]:
-        """Name a series of a bound query that only the dialect of 2020 reads."""
+        """Name a series of a bound query that only the 2020 dialect reads."""
         if not self._is_wanted:
             return []
         expressions = [item.expression for item in query.items]

@@ -54,7 +54,7 @@ class Source(NamedTuple):
 class Reader:
     """Reads the tokens of one statement from left to right.
 
-    There are three grammars in one. `accept_2020` marks the clauses that only the dialect of 2020 has. `accept_new`
+    There are three grammars in one. `accept_2020` marks the clauses that only the 2020 dialect has. `accept_new`
     marks those that came later: our own clients have them in both dialects, but a strict session of 2020 does not.
     """
 
