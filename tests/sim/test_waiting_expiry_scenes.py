@@ -13,6 +13,7 @@ from iotdb_cluster.metagroup.continuous_query import LossCause
 from iotdb_cluster.requests.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
 from iotdb_cluster.timeseries import state
+from iotdb_cluster.types.formats import FORMAT_4
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
 
 pytestmark = pytest.mark.slow
@@ -202,3 +203,20 @@ def test_a_query_does_not_look_done_right_after_history_was_written():
         assert scene.rows("SHOW CQS")[0][4] < done_until
         (report,) = scene.leader().node.report().continuous_queries
         assert report.busy_s < 20 < 29 * 60 < report.lag_s
+
+
+def test_before_format_5_nothing_waits_and_nothing_new_is_stored():
+    scene = QueryScene(3, old_format=FORMAT_4)
+    scene.sql(FINE)
+    scene.write("d", history(scene))
+    scene.run_ms(6_000)
+    scene.expire_before("root.raw", scene.start + 5 * COARSE_MS + 2_500)
+    scene.write("d", [scene.start + 5 * COARSE_MS + 9_000])
+    scene.run_ms(6_000)
+    assert {2} == set(scene.points("root.fine.d").values())
+    assert b"" == scene.queries.encode_upkeep()
+    assert "finish the upgrade" in scene.attempt("ALTER CQ fine CLEAR LOSSES", scene.nodes[0]).message
+    scene.restart_all()
+    scene.come_to_rest()
+    assert ["root.raw"] == [guard.database for guard in scene.queries.guarded]
+    assert {2} == set(scene.points("root.fine.d").values())

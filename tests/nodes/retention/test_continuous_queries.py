@@ -502,3 +502,20 @@ def test_a_query_with_many_paths_is_checked_before_it_is_proposed(db):
         db.execute(create(400, 300))
     run(db, "INSERT INTO root.p3.d(time, m7) VALUES (0, 1)", create(300, 10))
     becomes(db, "SELECT m7_avg FROM root.o.d", [(0, 1)])
+
+
+@pytest.mark.long
+def test_130_000_sources(db):
+    names, devices = [f"s{at}" for at in range(26)], [f"root.a.d{at}" for at in range(5_000)]
+    run(db, "CREATE DATABASE root.a")
+    db.insert_rows([(device, 0, names, [1.0] * len(names)) for device in devices])
+    # The second run finds the targets of the first one beside its sources.
+    db.insert_rows([(device, 48 * HOUR, names[-1:], [2.0]) for device in devices])
+    run(db, "CREATE CQ c BEGIN SELECT avg(**) INTO root.h.::(::) FROM root.a GROUP BY(1h) END")
+
+    def has_all_results():
+        time.sleep(5)
+        return [(15_000,)] == rows(db, "SELECT sum(s25) FROM root.h.* GROUP BY LEVEL = 1")
+
+    wait_for(has_all_results, "the results", timeout_s=600)
+    assert ([(130_000,)], None) == (rows(db, "COUNT TIMESERIES root.h.**"), last_error(db))
