@@ -17,13 +17,13 @@ from typing import Any, TypeVar
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.time_zones import normalised
 
 T = TypeVar("T", int, bool, str)
 Check = Callable[[Any], str | None]
 """Returns the rule that a value breaks, or None if the value is allowed."""
 
-MIB = 1024 * 1024
 
 SECRET_VARIABLE = "IOTDB_CLUSTER_SECRET"
 """This environment variable overrides `cluster_secret`."""

@@ -23,10 +23,10 @@ from iotdb_cluster.columns.arrow_arrays import (
 )
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
+from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.paths import name_of, node_of, split_series
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
 
 _EPOCH = date(1970, 1, 1)

@@ -19,9 +19,10 @@ from iotdb_cluster.backup.saved_rows import files_within, renamed_path, runs_in,
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, rows_by_device
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, fitting, native
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
+from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType, LogicalType, Measurement, TimeseriesSchema
 from iotdb_cluster.types.ttl_rules import expired_for
 

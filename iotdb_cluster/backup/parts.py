@@ -12,13 +12,13 @@ from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.transfer.pull import pull_file
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.precision import LEAST_TIME
 
 ALL_BUCKETS = frozenset(range(BUCKETS))
 

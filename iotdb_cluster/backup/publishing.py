@@ -22,8 +22,9 @@ from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.metagroup.continuous_queries import latest_expiry
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Span, spans_without
+from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.precision import LEAST_TIME
 
 WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""

@@ -22,12 +22,12 @@ from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.partition.placement import ALL_GROUPS
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.paths import check_database, is_prefix, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.plans import FOR_EVER
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import rule_for
 
 

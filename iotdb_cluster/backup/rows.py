@@ -6,7 +6,7 @@ from functools import partial
 from iotdb_cluster.backup.parts import ALL_BUCKETS
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.timeseries.jobs.compaction import pieces_of
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Deletion
+from iotdb_cluster.timeseries.memory.deletions import Deletion
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
@@ -16,6 +16,7 @@ from iotdb_cluster.timeseries.parquet.reader import load_index
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 
 def overlapping(files: Iterable[DataFile]) -> list[list[DataFile]]:

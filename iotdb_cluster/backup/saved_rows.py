@@ -14,12 +14,12 @@ from iotdb_cluster.backup.rows import final_rows, overlapping
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.errors import CommandRefused, Corruption, RequestError
 from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.schema.tree import SeriesRun
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.sizes import MIB
 
 CALL_BYTES = 768 * 1024
 """Fits the least `frame_max_mb`."""

@@ -31,12 +31,12 @@ from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.logins import Account
 from iotdb_cluster.errors import CommandRefused, Corruption, RemoteError
 from iotdb_cluster.metagroup.backups import BackupMade, encode_step
-from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
+from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.time_zones import zone_of
 from iotdb_cluster.types.wording import counted
 from iotdb_cluster.wire.codec import ApplicationError

@@ -9,10 +9,10 @@ from iotdb_cluster.client.schema_lookup import SchemaLookup, parsed
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.sql import statements as sql
-from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.paths import WILDCARD, split_series
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import rule_for
 from iotdb_cluster.types.wording import counted, duration_in_words, plural
 

@@ -11,13 +11,13 @@ from iotdb_cluster.client.logins import Login, Logins
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.columns.device_pages import Devices
-from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import MalformedInput, RemoteError, Unsupported, ValueRefused
 from iotdb_cluster.payloads.devices import decode_devices, decode_page
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, RowChoice
 from iotdb_cluster.types.formats import FIRST_RELEASES, Feature
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import ApplicationError
 
@@ -74,8 +74,8 @@ class DeviceCalls:
             request = structs.DeviceScan(
                 devices=[paths[at] for at in waiting[:offer].tolist()],
                 measurements=None if measurements is None else list(measurements),
-                first=FIRST_TIME if first is None else first,
-                last=LAST_TIME if last is None else last,
+                first=LEAST_TIME if first is None else first,
+                last=GREATEST_TIME if last is None else last,
                 rows=int(rows),
                 resume=resume,
             )

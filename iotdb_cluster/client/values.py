@@ -12,7 +12,7 @@ from iotdb_cluster.columns.values import PACKED
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.payloads.reader import blob
 from iotdb_cluster.types.datetimes import from_datetime
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType
 
 
@@ -56,7 +56,7 @@ def time_of(time: object, zone: tzinfo, precision: Precision = Precision.MS) -> 
         raise ValueRefused(
             f"the time {time!r} is a {type(time).__name__}: a datetime or a number of {precision} is needed"
         )
-    if not -(1 << 63) <= time < 1 << 63:
+    if not LEAST_TIME <= time <= GREATEST_TIME:
         unit = f": the cluster counts in {precision}, {precision.span}" if isinstance(given, datetime) else ""
         raise ValueRefused(f"the time {given} does not fit into 64 bits{unit}")
     return int(time)

@@ -17,9 +17,8 @@ from iotdb_cluster.columns.frames import Mask, Points
 from iotdb_cluster.columns.values import NATIVE, Values
 from iotdb_cluster.errors import Unsupported, ValueRefused
 from iotdb_cluster.types.filters import And, Compare, CompareOp, Filter, FilterKind, GroupByWindows, Not, Or, ValueClass
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-
-FIRST_TIME, LAST_TIME = -(1 << 63), (1 << 63) - 1
 
 _OPERATORS: dict[CompareOp, Callable[[Any, Any], Any]] = {
     CompareOp.EQ: operator.eq,
@@ -99,11 +98,11 @@ def may_match(
 def time_bounds(condition: Filter | None) -> tuple[int, int]:
     """The first and the last time that can match the filter, as i64. If no time can match, the first is greater."""
     if condition is None:
-        return FIRST_TIME, LAST_TIME
+        return LEAST_TIME, GREATEST_TIME
     first, last = _bounds(condition, negated=False)
-    if first > LAST_TIME or last < FIRST_TIME:
-        return LAST_TIME, FIRST_TIME
-    return max(first, FIRST_TIME), min(last, LAST_TIME)
+    if first > GREATEST_TIME or last < LEAST_TIME:
+        return GREATEST_TIME, LEAST_TIME
+    return max(first, LEAST_TIME), min(last, GREATEST_TIME)
 
 
 def is_time_range(condition: Filter) -> bool:
@@ -132,25 +131,25 @@ def _bounds(condition: Filter, *, negated: bool) -> tuple[int, int]:
             return start, end
         case Compare(op, FilterKind.TIME, constant):
             return _compare_bounds(_OPPOSITE[op] if negated else op, constant.value)
-    return FIRST_TIME, LAST_TIME
+    return LEAST_TIME, GREATEST_TIME
 
 
 def _compare_bounds(op: CompareOp, constant: float | bytes) -> tuple[int, int]:
     if isinstance(constant, bytes) or isinstance(constant, float) and not math.isfinite(constant):
-        return FIRST_TIME, LAST_TIME
+        return LEAST_TIME, GREATEST_TIME
     low, high = math.ceil(constant), math.floor(constant)
     match op:
         case CompareOp.EQ:
             return low, high
         case CompareOp.GT:
-            return high + 1, LAST_TIME
+            return high + 1, GREATEST_TIME
         case CompareOp.GTEQ:
-            return low, LAST_TIME
+            return low, GREATEST_TIME
         case CompareOp.LT:
-            return FIRST_TIME, low - 1
+            return LEAST_TIME, low - 1
         case CompareOp.LTEQ:
-            return FIRST_TIME, high
-    return FIRST_TIME, LAST_TIME
+            return LEAST_TIME, high
+    return LEAST_TIME, GREATEST_TIME
 
 
 def _check_compare(condition: Compare, data_type: DataType | None) -> None:

@@ -24,14 +24,13 @@ from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.raft.events import Propose
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.waiting import Proposal, ProposalBatch
-from iotdb_cluster.settings import MIB
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import LEAST_TIME, Precision
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.ttl_rules import expired_for
 
 log = structlog.get_logger()

@@ -9,7 +9,7 @@ from iotdb_cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllo
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.types.paths import is_prefix, nodes_of
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard
-from iotdb_cluster.types.plans import LEAST_TIME
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for
 
 

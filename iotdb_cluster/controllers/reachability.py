@@ -11,9 +11,9 @@ from typing import NamedTuple
 import structlog
 
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.links import Links
+from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -13,10 +13,10 @@ from iotdb_cluster.errors import Fault, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Compact, Event
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.jobs.flush import FlushJob, Job
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
+from iotdb_cluster.types.sizes import MIB
 
 AWAITED_FACTOR = 10
 """A leader keeps so many times `log_keep_entries` for a follower that is off."""

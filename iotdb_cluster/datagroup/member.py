@@ -40,7 +40,6 @@ from iotdb_cluster.raft.messages import AppendRequest
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, Proposal
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.jobs.flush import Job
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
@@ -52,6 +51,7 @@ from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import BlockPlan
+from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -15,10 +15,10 @@ from iotdb_cluster.payloads.moves import named_slots
 from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.messages import AppendRequest
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.plans import PlanKind
+from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -22,7 +22,6 @@ from iotdb_cluster.pending import Pending, backoff_ms
 from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.events import SnapshotSent
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot, decode_snapshot
 from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.timeseries.store import GroupStore
@@ -30,6 +29,7 @@ from iotdb_cluster.transfer.offers import Offer, OfferedFiles
 from iotdb_cluster.transfer.pull import PART_SUFFIX, PULL_BYTES, RateLimit, discard_if_damaged, pull_file
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, RemoteFile
 
 log = structlog.get_logger()

@@ -15,10 +15,11 @@ from iotdb_cluster.client.failover import parse_address, parse_addresses
 from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess
-from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, MIB, GatewaySettings
+from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, GatewaySettings
 from iotdb_cluster.text_log import text_renderers
 from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.sizes import MIB
 
 DEFAULT_NODE = "127.0.0.1:55560"
 

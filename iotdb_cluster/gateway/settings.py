@@ -4,8 +4,8 @@ from dataclasses import dataclass, field
 
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.sizes import MIB
 
-MIB = 1024 * 1024
 BODIES_MAX_BYTES = 256 * MIB
 
 

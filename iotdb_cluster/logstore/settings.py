@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.types.sizes import MIB
 
-MIB = 1024 * 1024
 SMALLEST_BYTES = 4096
 
 

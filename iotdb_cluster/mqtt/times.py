@@ -12,7 +12,7 @@ from iotdb_cluster.columns.values import Times
 from iotdb_cluster.import_export.importer.cells.times import TimeReader, unit_of
 from iotdb_cluster.import_export.importer.layout import shown
 from iotdb_cluster.mqtt.message import BadMessage
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import LEAST_TIME, Precision
 
 _LEAST_EPOCH = 10**8
 """A smaller number is before 1974 in any unit. It is rather the time since the sensor started."""
@@ -85,7 +85,7 @@ class ArrivalTimes:
     """Makes the arrival times of each series rise strictly, so that no point overwrites the one before it."""
 
     def __init__(self) -> None:
-        self._now = -(2**63)
+        self._now = LEAST_TIME
         """The latest arrival. It stands still while the clock of the machine is set back."""
         self._last: dict[Hashable, int] = {}
 

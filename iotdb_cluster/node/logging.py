@@ -11,8 +11,9 @@ import structlog
 from structlog.typing import Processor
 
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.text_log import text_renderers
+from iotdb_cluster.types.sizes import MIB
 
 
 def set_up_logging(settings: Settings, stream: TextIO = sys.stderr) -> None:

@@ -44,10 +44,11 @@ from iotdb_cluster.services.devices import DeviceService
 from iotdb_cluster.services.methods import client_service, current_client_service, data_service, meta_service
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.services.v2020.row_batches import node_codec
-from iotdb_cluster.settings import MIB, Settings, new_secret
+from iotdb_cluster.settings import Settings, new_secret
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.passwords import Hasher
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
 

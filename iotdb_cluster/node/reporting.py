@@ -29,7 +29,6 @@ from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
@@ -43,6 +42,7 @@ from iotdb_cluster.types.report import (
     Report,
     Sample,
 )
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.wording import counted
 from iotdb_cluster.version import VERSION
 

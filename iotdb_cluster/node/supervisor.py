@@ -8,8 +8,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from iotdb_cluster.settings import MIB, SECRET_VARIABLE
+from iotdb_cluster.settings import SECRET_VARIABLE
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.sizes import MIB
 
 LOG_MAX_BYTES = 16 * MIB
 """A process overwrites a larger log when it starts."""

@@ -11,7 +11,6 @@ from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.reader import PayloadReader, each, i32, i64, nullable_text, text
 from iotdb_cluster.types.paths import stored_node, stored_path
 from iotdb_cluster.types.plans import (
-    LEAST_TIME,
     BlockListPlan,
     BlockPlan,
     ChangePropertiesPlan,
@@ -30,6 +29,7 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
     TakeChangesPlan,
 )
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 
 _WHAT = "plan"

@@ -6,9 +6,10 @@ from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.old_wording import QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.sizes import MIB
 
 CONSISTENCY_STRONG = "strong"
 

@@ -13,9 +13,9 @@ from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.sizes import MIB
 
 T = TypeVar("T")
 Request = TypeVar("Request", bound=ReadRequest)

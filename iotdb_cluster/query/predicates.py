@@ -10,7 +10,7 @@ from operator import and_, or_
 
 import numpy as np
 
-from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME, fulfilled, time_bounds
+from iotdb_cluster.columns.filters import fulfilled, time_bounds
 from iotdb_cluster.columns.frames import Mask, Points
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.payloads.scalars import VALUE_CLASSES
@@ -18,6 +18,7 @@ from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.types import filters
 from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 MAX_PUSHED_DEPTH = 60
@@ -161,7 +162,7 @@ def _filters(condition: Predicate) -> dict[int | None, Filter]:
         case ValueTest(position, _, test):
             return {position: test}
         case Never():
-            return {None: _within(LAST_TIME, FIRST_TIME)}
+            return {None: _within(GREATEST_TIME, LEAST_TIME)}
     terms = [_filters(term) for term in condition.terms]
     for_others = [term for term in terms if None in term]
     parts: dict[int | None, list[Filter]] = {}

@@ -31,7 +31,8 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.patterns import BELOW
-from iotdb_cluster.types.plans import LEAST_TIME, CreateSeriesPlan, SetStorageGroupPlan, SetTtlPlan
+from iotdb_cluster.types.plans import CreateSeriesPlan, SetStorageGroupPlan, SetTtlPlan
+from iotdb_cluster.types.precision import LEAST_TIME
 
 
 class Databases:

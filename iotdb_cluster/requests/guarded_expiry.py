@@ -29,7 +29,8 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId
-from iotdb_cluster.types.plans import LEAST_TIME, CheckReportedPlan, CreateSeriesPlan, Plan
+from iotdb_cluster.types.plans import CheckReportedPlan, CreateSeriesPlan, Plan
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for
 
 log = structlog.get_logger()

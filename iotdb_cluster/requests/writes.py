@@ -24,11 +24,9 @@ from iotdb_cluster.requests.ingest.layout import RowBlocks
 from iotdb_cluster.requests.ingest.router import Router
 from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.requests.sessions import Session
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import (
-    LEAST_TIME,
     CreateSeriesPlan,
     DeletePlan,
     DeleteTimeseriesPlan,
@@ -37,7 +35,9 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TakeChangesPlan,
 )
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
+from iotdb_cluster.types.sizes import MIB
 
 _Delete = DeletePlan | DeleteTimeseriesPlan
 

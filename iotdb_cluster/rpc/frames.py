@@ -6,7 +6,8 @@ from math import inf
 
 from iotdb_cluster.errors import ClusterError, MalformedInput
 from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, LARGE_READ_BYTES, Stream
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire.header import Protocol as ThriftProtocol
 from iotdb_cluster.wire.limits import Limits
 from iotdb_cluster.wire.scanner import MessageScanner

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from iotdb_cluster.sql.expressions import Constant, Expression
-from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 

@@ -3,7 +3,7 @@
 from operator import add, mul, sub
 
 from iotdb_cluster.sql.expressions import MIRRORED, OPPOSITE, Call, Constant, Expression, Time
-from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 TIME_SPAN_ONLY = "can only bound the time, as in time >= 2024-03-05 AND time < 2024-03-06"
 

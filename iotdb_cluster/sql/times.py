@@ -7,10 +7,7 @@ from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import lru_cache
 
 from iotdb_cluster.types.datetimes import from_datetime, to_datetime
-from iotdb_cluster.types.precision import Precision
-
-LEAST_TIME = -(2**63)
-GREATEST_TIME = 2**63 - 1
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 
 _TIMESTAMP = re.compile(
     r"(\d{1,4})([-/.])(\d\d?)\2(\d\d?)"

@@ -4,8 +4,7 @@ from dataclasses import dataclass
 
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.precision import Precision
-
-MIB = 1024 * 1024
+from iotdb_cluster.types.sizes import MIB
 
 ROW_GROUP_CELLS = 1 << 19
 """The greatest number of cells in a row group, with the empty ones. A compaction has about ten row groups in memory."""

@@ -23,15 +23,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.jobs.move_content import TranslatedMove
-from iotdb_cluster.timeseries.memory.deletions import (
-    GREATEST_TIME,
-    LEAST_TIME,
-    NOTHING_DELETED,
-    Deletion,
-    DeletionList,
-    concerns,
-    without_deleted,
-)
+from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED, Deletion, DeletionList, concerns, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.read.database import Database, DatabaseView, Indexed, SeriesView
@@ -67,6 +59,7 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
     TakeChangesPlan,
 )
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import Measurement
 
 

@@ -28,11 +28,11 @@ from iotdb_cluster.timeseries.parquet.reader import load_index, verify_file
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.schema.file import runs_in
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
-from iotdb_cluster.timeseries.settings import MIB
 from iotdb_cluster.timeseries.state import StoreState
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.sizes import MIB
 
 
 @dataclass(frozen=True, slots=True)

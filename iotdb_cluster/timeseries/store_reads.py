@@ -10,7 +10,7 @@ from iotdb_cluster.columns.filters import check_filter
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED
+from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
@@ -26,6 +26,7 @@ from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockPlan, InsertPlan
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 _MATCHED_MAX = 64

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, RequestError
 from iotdb_cluster.pending import pause
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.sizes import MIB
 
 PULL_BYTES = MIB
 """The size of one read. It is small, so that a heartbeat never waits long for it."""

@@ -5,6 +5,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from iotdb_cluster.types.paths import WILDCARD, nodes_of
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 SPANS_MAX = 64
 """More spans are joined with their neighbours. So a backlog may cover too much, but never too little."""
@@ -18,7 +19,7 @@ class Span(NamedTuple):
     deleted: str = ""
 
 
-ALL_TIMES = Span(-(1 << 63), (1 << 63) - 1)
+ALL_TIMES = Span(LEAST_TIME, GREATEST_TIME)
 
 
 class Backlog(NamedTuple):

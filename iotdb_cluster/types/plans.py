@@ -8,9 +8,9 @@ from enum import IntEnum
 
 from iotdb_cluster.types.block import Block, Packed
 from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 
-LEAST_TIME = -(1 << 63)
 FOR_EVER = (1 << 63) - 1
 """The time to live INF. Unlike none at all, it overrides that of a wider pattern."""
 

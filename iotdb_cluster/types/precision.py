@@ -4,8 +4,12 @@ from enum import StrEnum
 
 from iotdb_cluster.errors import ValueRefused
 
+LEAST_TIME = -(1 << 63)
+GREATEST_TIME = (1 << 63) - 1
+"""A time is a signed 64-bit integer. A range that is open at one end has one of these two times there."""
+
 _DIGITS = {"ms": 3, "us": 6, "ns": 9}
-_LATEST = {"ms": 10**13, "us": 10**16, "ns": (1 << 63) - 1}
+_LATEST = {"ms": 10**13, "us": 10**16, "ns": GREATEST_TIME}
 _SPANS = {"ms": "all years", "us": "all years", "ns": "from September 1677 to April 2262"}
 
 
@@ -46,7 +50,7 @@ class Precision(StrEnum):
 
     def check(self, time: int) -> None:
         """Raise `ValueRefused` for a time in the wrong unit. It would stay the newest point of its series."""
-        if not -(1 << 63) <= time <= _LATEST[self]:
+        if not LEAST_TIME <= time <= _LATEST[self]:
             raise self.refusal(time)
 
     def refusal(self, time: int) -> ValueRefused:

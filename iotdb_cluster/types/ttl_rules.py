@@ -5,6 +5,7 @@ from collections.abc import Container, Mapping
 from iotdb_cluster.errors import PathIllegal
 from iotdb_cluster.types.paths import ROOT, check_database, nodes_of
 from iotdb_cluster.types.patterns import BELOW, is_wildcard
+from iotdb_cluster.types.precision import LEAST_TIME
 
 
 def check_rule(path: str) -> None:
@@ -25,4 +26,4 @@ def rule_for(device: str, rules: Container[str]) -> str:
 
 def expired_for(device: str, times: Mapping[str, int]) -> int:
     """The time of the most specific rule for a device, or else the least time."""
-    return times.get(rule_for(device, times), -(1 << 63))
+    return times.get(rule_for(device, times), LEAST_TIME)

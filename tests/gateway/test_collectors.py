@@ -11,9 +11,9 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.gateway.names import path_of, sql_path
-from iotdb_cluster.gateway.settings import MIB
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.sizes import MIB
 from tests.client.rig import client_ports, lost
 from tests.gateway.rig import ROOT, Http, gateway
 from tests.nodes.rig import RunningNode, free_ports

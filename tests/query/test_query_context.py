@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.query.context import QueryContext, QueryEnded, QueryTooLarge, QueryTooLong
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.sizes import MIB
 from tests.nodes.clocks import HandClock
 
 TIMEOUT_MS = 1_000

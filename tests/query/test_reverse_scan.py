@@ -5,10 +5,10 @@ import asyncio
 import numpy as np
 import pytest
 
-from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.reverse_scan import LastRow, ReverseScan
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.query.guards import Unguarded
 
@@ -42,7 +42,7 @@ class Series:
         return found[:count]
 
 
-@pytest.mark.parametrize("times", [[], [5], [FIRST_TIME, -1, LAST_TIME], [*range(3_000), 10**6, 10**15]])
+@pytest.mark.parametrize("times", [[], [5], [LEAST_TIME, -1, GREATEST_TIME], [*range(3_000), 10**6, 10**15]])
 def test_all_rows_come_once_whatever_their_gaps(times):
     assert times[::-1] == asyncio.run(Series(times).newest(10**6))
 

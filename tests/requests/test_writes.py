@@ -33,7 +33,6 @@ from iotdb_cluster.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.requests.writes import Writes, row_plan
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId
@@ -47,7 +46,7 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     SetTtlPlan,
 )
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import LEAST_TIME, Precision
 
 ME = Node("10.0.0.1", 9003, NodeId(1), 40010)
 LATER = "root.later"

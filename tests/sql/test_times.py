@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import RequestError, SqlError, SqlTreeRefused
-from iotdb_cluster.sql.times import GREATEST_TIME, UNITS_NS, BadTime, duration_of, time_text, timestamp_of
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.sql.times import UNITS_NS, BadTime, duration_of, time_text, timestamp_of
+from iotdb_cluster.types.precision import GREATEST_TIME, Precision
 from tests.sql.reading import GRAMMARS, NOW_MS, ZONE, read
 
 FEBRUARY = 1_580_673_906_000

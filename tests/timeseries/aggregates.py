@@ -9,8 +9,8 @@ from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.query.remote.calls import WindowsOfSeries
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.query.local_series import GUARD, path_of, within
 from tests.timeseries.timeseries_model import _ordered

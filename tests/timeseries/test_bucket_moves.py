@@ -14,7 +14,6 @@ from iotdb_cluster.errors import Busy
 from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.timeseries.schema.listing import Kind, Listing, total
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
@@ -22,6 +21,7 @@ from iotdb_cluster.types.buckets import BUCKETS, bucket_of, is_in
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.timeseries.aggregates import PLAIN, aggregated
 from tests.timeseries.timeseries_disk import Crash, MemoryDisk

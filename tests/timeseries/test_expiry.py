@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.errors import OutOfTtl, RowsNotWritten, StatusCode, StorageGroupUnknown
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.timeseries.content_hash import expired_until
 from tests.timeseries.timeseries_model import create, read_all, tablet

@@ -16,14 +16,8 @@ from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.pull import PART_SUFFIX, pull_file, pulled_bytes
 from iotdb_cluster.types.identity import EntryId
-from iotdb_cluster.types.plans import (
-    LEAST_TIME,
-    DeletePlan,
-    DeleteTimeseriesPlan,
-    ExpirePlan,
-    InsertPlan,
-    SetStorageGroupPlan,
-)
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.sim.disk import SimDisk, SimulatedCrash
 from tests.timeseries.content_hash import content_hash

@@ -8,7 +8,6 @@ from random import Random
 from typing import Any
 
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, GroupByWindows, Not, Or, Scalar, ValueClass
@@ -23,6 +22,7 @@ from iotdb_cluster.types.plans import (
     InsertPlan,
     SetStorageGroupPlan,
 )
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.timeseries.content_hash import content_hash
 from tests.timeseries.timeseries_disk import Crash, MemoryDisk

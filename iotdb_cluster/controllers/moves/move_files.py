@@ -11,13 +11,13 @@ from iotdb_cluster.clock import Clock
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.transfer.pull import PULL_BYTES, RateLimit, Read, pull_file, pulled_bytes
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
+from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -18,7 +18,7 @@ from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.log import RaftLog
 from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.replication.context import Context
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.disk import Disk
@@ -37,6 +37,7 @@ from iotdb_cluster.types.identity import (
     Slot,
 )
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.sizes import MIB
 
 BOOTSTRAP_ID = EntryId(0, 1)
 """The entry that bootstraps a data group. Every member derives the same one from the meta log."""

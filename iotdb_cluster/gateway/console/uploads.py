@@ -14,7 +14,7 @@ from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.gateway.requests import Call, HttpRefused
-from iotdb_cluster.gateway.settings import MIB
+from iotdb_cluster.types.sizes import MIB
 
 PIECE_BYTES = 4 * MIB
 UPLOADS_MAX_COUNT = 32

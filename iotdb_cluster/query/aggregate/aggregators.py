@@ -6,7 +6,7 @@ from typing import Protocol
 
 import numpy as np
 
-from iotdb_cluster.columns.filters import LAST_TIME, is_time_range, time_bounds
+from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.values import TIME, Value, array_of
 from iotdb_cluster.pending import gather
@@ -20,6 +20,7 @@ from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.timeseries.read.pieces import WholePart
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
 
 LAST_FUNCTIONS = frozenset({Function.LAST_VALUE, Function.MAX_TIME})
@@ -72,7 +73,7 @@ class SeriesAggregator:
                     continue
                 piece = piece.points()
             aggregates.add(piece.times, piece.values)
-            self._ready = piece.between(grid.last + 1, LAST_TIME) if int(piece.times[-1]) > grid.last else None
+            self._ready = piece.between(grid.last + 1, GREATEST_TIME) if int(piece.times[-1]) > grid.last else None
             if self._ready is not None:
                 break
         return {self._position: SeriesAggregates(aggregates)}

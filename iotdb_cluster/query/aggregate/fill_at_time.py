@@ -6,7 +6,6 @@ from typing import Any
 
 import numpy as np
 
-from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import TIME, array_of
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
@@ -18,6 +17,7 @@ from iotdb_cluster.query.scan.row_scan import scan_rows
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 
@@ -28,8 +28,8 @@ async def filled_row(series: Sequence[KnownSeries], fill: Fill, sources: Sources
     for data_type in dict.fromkeys(each.data_type for each in series):
         rule = rules.get(data_type, FillRule(data_type, FillMethod.PREVIOUS, 0))
         plan = AggregatePlan.of_each([each for each in series if each.data_type is data_type], Function.LAST_VALUE)
-        earliest = FIRST_TIME if rule.before is None else max(FIRST_TIME, at - rule.before)
-        latest = LAST_TIME if rule.after is None else min(LAST_TIME, at + rule.after)
+        earliest = LEAST_TIME if rule.before is None else max(LEAST_TIME, at - rule.before)
+        latest = GREATEST_TIME if rule.after is None else min(GREATEST_TIME, at + rule.after)
         for each, before in zip(plan.series, await last_points(sources, plan, time_range(earliest, at)), strict=True):
             value = None if before is None else before[1]
             if before is not None and before[0] < at and rule.method is FillMethod.LINEAR:

@@ -2,7 +2,6 @@
 
 import numpy as np
 
-from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.runs import Positions, Runs
 from iotdb_cluster.columns.values import Values
 from iotdb_cluster.query.functions.numbers import is_nan, subtract
@@ -11,6 +10,7 @@ from iotdb_cluster.query.functions.runs import best_places, farthest
 from iotdb_cluster.query.functions.series_functions import Results, Series, check_overflow
 from iotdb_cluster.query.functions.windows import Grid, Groups, Windows
 from iotdb_cluster.sql.expressions import Call
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 MAX_OVERLAPPING_WINDOWS = 1_000_000
 
@@ -24,13 +24,13 @@ def m4(call: Call, points: Series) -> Results:
         raise ExpressionRefused(f"{call.written} needs either 'windowSize' (points) or 'timeInterval'")
     unit = integer(call, "windowSize" if is_by_size else "timeInterval", 1)
     step = integer(call, "slidingStep", 1, default=unit)
-    first = integer(call, "displayWindowBegin", FIRST_TIME, default=FIRST_TIME)
-    end = integer(call, "displayWindowEnd", FIRST_TIME, default=LAST_TIME)
+    first = integer(call, "displayWindowBegin", LEAST_TIME, default=LEAST_TIME)
+    end = integer(call, "displayWindowEnd", LEAST_TIME, default=GREATEST_TIME)
     shown = points.between(first, end - 1 if call.option("displayWindowEnd") else end)
     if not len(shown):
         return shown.times, shown.values
     axis = np.arange(len(shown)) if is_by_size else shown.times
-    grid = Grid.of(Windows(int(axis[0]) if is_by_size or first == FIRST_TIME else first, int(axis[-1]), unit, step))
+    grid = Grid.of(Windows(int(axis[0]) if is_by_size or first == LEAST_TIME else first, int(axis[-1]), unit, step))
     if grid.overlaps and grid.count > MAX_OVERLAPPING_WINDOWS:
         raise ExpressionRefused(f"{call.written} has {grid.count} windows that overlap: choose a longer 'slidingStep'")
     _, begins, ends = (Groups.of(grid) if grid.overlaps else grid).runs(axis)

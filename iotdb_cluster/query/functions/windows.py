@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.columns.frames import ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 BLOCK_WINDOWS = 65_536
 BLOCK_CELLS = 1_048_576
@@ -68,12 +68,12 @@ class Grid:
     @property
     def first(self) -> int:
         """The first time that can lie in a window."""
-        return FIRST_TIME if self.windows is None else self.windows.start
+        return LEAST_TIME if self.windows is None else self.windows.start
 
     @property
     def last(self) -> int:
         """The last time that can lie in a window."""
-        return LAST_TIME if self.windows is None else self.windows.end
+        return GREATEST_TIME if self.windows is None else self.windows.end
 
     @property
     def phase(self) -> tuple[int, int, int] | None:
@@ -98,7 +98,7 @@ class Grid:
     def lasts(self) -> Times:
         """The last time of each window."""
         if self.windows is None:
-            return np.full(1, LAST_TIME, TIME)
+            return np.full(1, GREATEST_TIME, TIME)
         starts = self.starts()
         # The difference of two i64 may overflow. Read as u64, the result is correct.
         left = (np.int64(self.windows.end) - starts).view(np.uint64)
@@ -140,7 +140,7 @@ class Grid:
         numbers = np.arange(low, high + 1)
         starts = windows.start + numbers * windows.step
         begins = np.searchsorted(times, starts)
-        last = np.where(starts > LAST_TIME - windows.unit + 1, LAST_TIME, starts + (windows.unit - 1))
+        last = np.where(starts > GREATEST_TIME - windows.unit + 1, GREATEST_TIME, starts + (windows.unit - 1))
         ends = np.searchsorted(times, last, "right")
         filled = ends > begins
         return (numbers, begins, ends) if filled.all() else (numbers[filled], begins[filled], ends[filled])

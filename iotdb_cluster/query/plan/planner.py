@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
 
-from iotdb_cluster.columns.filters import LAST_TIME, time_bounds
+from iotdb_cluster.columns.filters import time_bounds
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregate_scan import aggregate_once
 from iotdb_cluster.query.aggregate.fill_at_time import filled_row
@@ -40,6 +40,7 @@ from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
 from iotdb_cluster.timeseries.memory.deletions import Span
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
 
 MayRead = Callable[[str], bool] | None
@@ -312,7 +313,7 @@ class _Plan:
 
     def _backwards(self, scope: Scope, scopes: Sequence[Scope], types: DataTypes) -> RowStream:
         async def last_until(time: int) -> LastRow | None:
-            if time < LAST_TIME:
+            if time < GREATEST_TIME:
                 return (await self._last_rows_of([scope], time))[scope]
             if scope not in self._last_rows:
                 first = scopes.index(scope)

@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.columns.filters import FIRST_TIME, LAST_TIME
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.operators.streams import RowStream
 from iotdb_cluster.query.rows import DataTypes, Rows, concat_rows, empty_rows
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 ROWS_AT_ONCE = 65_536
 _FACTOR = 8
@@ -47,19 +47,19 @@ class ReverseScan:
         self._last_until = last_until
         self._guard = guard
         self._wanted = min(ROWS_AT_ONCE, wanted or ROWS_AT_ONCE)
-        self._last = LAST_TIME
+        self._last = GREATEST_TIME
         self._length = 0
 
     async def next_rows(self) -> Rows:
         """The next rows; none at the end."""
         is_in_gap = not self._length
-        while self._last >= FIRST_TIME:
+        while self._last >= LEAST_TIME:
             self._guard.check()
             if is_in_gap:
                 if (found := await self._last_until(self._last)) is None:
                     break
                 self._last, self._length = found.time, self._length or found.step * self._wanted
-            first = max(FIRST_TIME, self._last - self._length + 1)
+            first = max(LEAST_TIME, self._last - self._length + 1)
             rows = await self._all_rows(first, self._last)
             is_in_gap = rows is not None and not len(rows)
             if rows is None:
@@ -76,7 +76,7 @@ class ReverseScan:
     def close(self) -> None:
         """Free the memory and return no more rows."""
         self._guard.track_memory(self, 0)
-        self._last = FIRST_TIME - 1
+        self._last = LEAST_TIME - 1
 
     async def _all_rows(self, first: int, last: int) -> Rows | None:
         """None if there are far too many."""

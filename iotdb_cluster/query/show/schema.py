@@ -21,13 +21,13 @@ from iotdb_cluster.query.show.server import show_regions
 from iotdb_cluster.sql.expressions import Call, Expression, Path
 from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowTarget, TimeFilter
-from iotdb_cluster.sql.times import LEAST_TIME
 from iotdb_cluster.sql.tree import Item, Query
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.paths import ROOT, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
 from iotdb_cluster.types.plans import FOR_EVER
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.ttl_rules import rule_for
 

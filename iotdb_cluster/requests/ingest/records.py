@@ -21,11 +21,11 @@ from iotdb_cluster.requests.ingest.layout import (
     layout_of,
     stored_device,
 )
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, WIDTH_BYTES, DataType, LogicalType
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 TYPES = {int(each): (each, ()) for each in DataType} | {

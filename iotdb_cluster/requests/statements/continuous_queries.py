@@ -44,7 +44,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
-from iotdb_cluster.types.plans import LEAST_TIME
+from iotdb_cluster.types.precision import LEAST_TIME
 
 USE_CQ = "USE_CQ"
 

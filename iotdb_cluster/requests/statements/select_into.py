@@ -22,11 +22,11 @@ from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.requests.statements.into_targets import Copy, copies_of
 from iotdb_cluster.requests.writes import Writes
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import check_series
 from iotdb_cluster.types.schema import DataType, Properties, properties_of
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.wording import plural
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, WriteRules
 

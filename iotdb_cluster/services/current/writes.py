@@ -15,8 +15,8 @@ from iotdb_cluster.services.current.encoded_tablets import plain_tablet
 from iotdb_cluster.services.current.record_batches import RecordBatch
 from iotdb_cluster.services.current.status import Statuses
 from iotdb_cluster.services.current.tablets import blocks_of_tablets
-from iotdb_cluster.settings import MIB
 from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire import structs_v3 as structs
 
 _OfAnyDevices = structs.TSInsertRecordsReq | structs.TSInsertStringRecordsReq

@@ -9,9 +9,10 @@ from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader, checked_node, rai
 from iotdb_cluster.sql.parser.select import condition
 from iotdb_cluster.sql.statements import DeleteData, InsertRows
 from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
-from iotdb_cluster.sql.times import GREATEST_TIME, is_timestamp
+from iotdb_cluster.sql.times import is_timestamp
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.types.paths import node_of
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.wording import counted
 
 _TIMES = ("TIME", "TIMESTAMP")

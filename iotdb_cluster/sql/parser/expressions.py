@@ -2,8 +2,9 @@
 
 from iotdb_cluster.sql.expressions import COMPARISONS, MAX_DEPTH, NULL, Call, Constant, Expression, Path, Time, depth_of
 from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader, raise_semantic_error
-from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME, is_timestamp
+from iotdb_cluster.sql.times import is_timestamp
 from iotdb_cluster.sql.tokens import Token
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 AND_PRIORITY = 2
 _BINARY_OPERATORS = {

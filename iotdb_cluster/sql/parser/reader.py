@@ -12,8 +12,6 @@ from iotdb_cluster.sql.names import name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.times import (
-    GREATEST_TIME,
-    LEAST_TIME,
     BadTime,
     CalendarDuration,
     add_duration,
@@ -25,7 +23,7 @@ from iotdb_cluster.sql.times import (
 from iotdb_cluster.sql.tokens import Token, split
 from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, node_of, nodes_of
 from iotdb_cluster.types.patterns import WILDCARDS
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 
 T = TypeVar("T")
 

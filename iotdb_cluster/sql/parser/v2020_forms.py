@@ -17,11 +17,12 @@ from iotdb_cluster.sql.parse_error import shown
 from iotdb_cluster.sql.parser.expressions import AND_PRIORITY, joined, parse_expression
 from iotdb_cluster.sql.parser.reader import NO_QUOTES, Reader
 from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
-from iotdb_cluster.sql.times import GREATEST_TIME, LEAST_TIME, is_timestamp
+from iotdb_cluster.sql.times import is_timestamp
 from iotdb_cluster.sql.tokens import Token
 from iotdb_cluster.sql.tree import Fill, FillMethod, FillRule, Item, Query
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of
 from iotdb_cluster.types.patterns import ANY_NODES, WILDCARDS
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 _PATH_OF_INTEGERS = re.compile(r"[0-9]+\.[0-9]+")

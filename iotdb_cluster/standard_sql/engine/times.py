@@ -6,7 +6,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 
 TIMESTAMPTZ = pa.timestamp("us", "UTC")
 
@@ -14,22 +14,19 @@ SECOND_US = 1_000_000
 HOUR_US = 3600 * SECOND_US
 DAY_US = 24 * HOUR_US
 
-_EARLIEST = -(1 << 63)
-_LATEST = (1 << 63) - 1
-
 
 @dataclass(frozen=True, slots=True)
 class TimeRange:
     """Times in the unit of the cluster. Both ends are included."""
 
-    first: int = _EARLIEST
-    last: int = _LATEST
+    first: int = LEAST_TIME
+    last: int = GREATEST_TIME
 
     @classmethod
     def of_micros(cls, micros: "TimeRange", precision: Precision) -> "TimeRange":
         """Exactly those times that `to_timestamps` puts into a range of microseconds."""
-        first = first_time_from(micros.first, precision) if micros.has_first else _EARLIEST
-        last = first_time_from(micros.last + 1, precision) - 1 if micros.has_last else _LATEST
+        first = first_time_from(micros.first, precision) if micros.has_first else LEAST_TIME
+        last = first_time_from(micros.last + 1, precision) - 1 if micros.has_last else GREATEST_TIME
         return cls(first, last) & cls()
 
     def __and__(self, other: "TimeRange") -> "TimeRange":
@@ -37,11 +34,11 @@ class TimeRange:
 
     @property
     def has_first(self) -> bool:
-        return self.first > _EARLIEST
+        return self.first > LEAST_TIME
 
     @property
     def has_last(self) -> bool:
-        return self.last < _LATEST
+        return self.last < GREATEST_TIME
 
     @property
     def is_empty(self) -> bool:

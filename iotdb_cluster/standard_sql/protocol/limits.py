@@ -11,8 +11,9 @@ from typing import NoReturn
 
 import structlog
 
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 import pyarrow as pa
 import structlog
 
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.catalog.casts import oid_parameters
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import TEXT, TYPES, pg_type_of
@@ -20,6 +20,7 @@ from iotdb_cluster.standard_sql.protocol.rows import data_rows, row_description
 from iotdb_cluster.standard_sql.protocol.session import SqlSession, query_in
 from iotdb_cluster.standard_sql.protocol.tokens import split_statements
 from iotdb_cluster.standard_sql.protocol.variables import REPORTED
+from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -10,11 +10,12 @@ from dataclasses import dataclass, field, replace
 from itertools import accumulate, groupby, takewhile
 
 from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, Span
+from iotdb_cluster.timeseries.memory.deletions import Deletion, Span
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.precision import LEAST_TIME
 
 _EDGE = 64
 """Devices are never quite in step. So while a partition is filled, an overlap with its last 64th may wait."""

@@ -38,10 +38,10 @@ from iotdb_cluster.timeseries.parquet.reader import verify_file
 from iotdb_cluster.timeseries.parquet.writer import FilePlan, row_groups, write_data_file
 from iotdb_cluster.timeseries.schema.file import runs_of, whole_schema, write_schema
 from iotdb_cluster.timeseries.schema.tree import SeriesRun, measurement_of
-from iotdb_cluster.timeseries.settings import MIB
 from iotdb_cluster.types.format_1 import old_nodes, old_pattern, respelled
 from iotdb_cluster.types.paths import WILDCARD, series_path, split_series, stored_node
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

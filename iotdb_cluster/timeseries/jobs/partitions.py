@@ -8,9 +8,10 @@ files are written, never what a reader gets.
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
+from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 Load = tuple[int, int, int]
 """The first and last time of a file or block, and its number of cells."""

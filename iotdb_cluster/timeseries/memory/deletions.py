@@ -16,8 +16,8 @@ from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of, is_in
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
-LEAST_TIME, GREATEST_TIME = -(1 << 63), (1 << 63) - 1
 NOTHING_DELETED = LEAST_TIME - 1
 
 Span = tuple[int, int]

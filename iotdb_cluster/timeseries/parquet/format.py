@@ -32,11 +32,11 @@ from iotdb_cluster.columns.arrow_arrays import ARROW, CELL_FIELDS, SCALED_FIELDS
 from iotdb_cluster.columns.compact_ints import CompactInts
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, buckets_of
+from iotdb_cluster.timeseries.memory.deletions import buckets_of
 from iotdb_cluster.timeseries.parquet.decimals import DECIMAL_TYPES
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.paths import name_of
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, Precision
 from iotdb_cluster.types.schema import DataType
 
 DATA_FILE_FORMAT = "iotdb-cluster sealed"

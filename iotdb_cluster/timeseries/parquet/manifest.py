@@ -16,7 +16,7 @@ from typing import Any
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
+from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
 from iotdb_cluster.timeseries.schema.tree import Series, SeriesRun, schema_of
 from iotdb_cluster.types.backlog import Backlog, Span
@@ -26,6 +26,7 @@ from iotdb_cluster.types.formats import FORMAT_2, Feature, release_too_old, supp
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.paths import check_database, check_pattern
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
 
 MANIFEST_FILE = "manifest"

@@ -8,12 +8,13 @@ import numpy as np
 from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, NOTHING_DELETED, Deletion
+from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable, Row, SeriesMemory
 from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 Indexed = tuple[DataFile, FileIndex]

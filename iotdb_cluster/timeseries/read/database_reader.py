@@ -12,7 +12,7 @@ from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.columns.frames import Mask, ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, without_deleted
+from iotdb_cluster.timeseries.memory.deletions import Deletion, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import arrays_of_rows
 from iotdb_cluster.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
@@ -38,6 +38,7 @@ from iotdb_cluster.timeseries.read.database import DatabaseView
 from iotdb_cluster.timeseries.read.deleted_rows import matches
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.precision import LEAST_TIME
 
 VALUE_BYTES = 8
 

@@ -9,12 +9,13 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, are_in, matching_devices, spans_left
+from iotdb_cluster.timeseries.memory.deletions import Deletion, are_in, matching_devices, spans_left
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.paths import WILDCARD, is_prefix, nodes_of
 from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.precision import LEAST_TIME
 
 _EXPIRED_WEIGHT = 1 / 3
 """Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.

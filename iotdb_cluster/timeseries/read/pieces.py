@@ -10,10 +10,11 @@ from iotdb_cluster.columns.filters import may_match
 from iotdb_cluster.columns.frames import Points, merged_points
 from iotdb_cluster.columns.runs import Runs, RunStatistics
 from iotdb_cluster.columns.values import Values
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, LEAST_TIME, Span
+from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.timeseries.parquet.format import Part
 from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 

@@ -9,12 +9,13 @@ import numpy as np
 from iotdb_cluster.columns.filters import fulfilled, is_time_range, time_bounds
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.columns.values import NATIVE, TIME, Times, Value, Values, python_value
-from iotdb_cluster.timeseries.memory.deletions import GREATEST_TIME, Span, spans_left, spans_without
+from iotdb_cluster.timeseries.memory.deletions import Span, spans_left, spans_without
 from iotdb_cluster.timeseries.parquet.format import FileIndex, Fill, Part
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.timeseries.read.database import SeriesView
 from iotdb_cluster.timeseries.read.pieces import Segment, WholePart, matching_spans, pieces_in_order
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
 
 Point = tuple[int, Value]

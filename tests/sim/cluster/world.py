@@ -18,9 +18,10 @@ from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services.v2020.row_batches import node_codec
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
 from tests.sim.cluster.calls import Caller

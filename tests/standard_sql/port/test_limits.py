@@ -6,9 +6,10 @@ import psycopg
 import pytest
 from psycopg.errors import QueryCanceled
 
-from iotdb_cluster.settings import MIB, Settings
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.protocol.limits import MEMORY_PATIENCE_S, QueryGuard, Watchdog
+from iotdb_cluster.types.sizes import MIB
 from tests.nodes.rig import wait_for
 from tests.standard_sql.port.rig import ENDLESS, Wire, sql_port
 

@@ -6,8 +6,8 @@ from iotdb_cluster.client.admin.health.problem import Finding, about_node, durat
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report, group_name
+from iotdb_cluster.types.sizes import MIB
 
-MIB = 1 << 20
 RENEW_DAYS = 30
 
 

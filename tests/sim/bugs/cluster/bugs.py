@@ -28,11 +28,12 @@ from iotdb_cluster.timeseries.jobs.choice import Choice, _Candidates
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
-from iotdb_cluster.timeseries.memory.deletions import LEAST_TIME, Deletion, DeletionList
+from iotdb_cluster.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId
+from iotdb_cluster.types.precision import LEAST_TIME
 from tests.sim.bugs.group.bugs import Bug
 
 BUGS: list[Bug] = []
