@@ -14,6 +14,7 @@ from iotdb_cluster.gateway.influx import calls as influx
 from iotdb_cluster.gateway.requests import Gateway, Handler
 from iotdb_cluster.gateway.rest import calls as rest
 from iotdb_cluster.gateway.rest import grafana
+from iotdb_cluster.gateway.series_metrics import series_metrics
 from iotdb_cluster.gateway.surveys import Surveyor
 
 
@@ -29,6 +30,7 @@ def application(gateway: Gateway) -> Starlette:
         "GET /readyz/{check}": watch.ready,
         "GET /health": watch.health,
         "GET /metrics": watch.metrics,
+        "GET /metrics/series": series_metrics,
         "GET /settings": influx.settings,
         "POST /write": collectors.write_v1,
         "POST /api/v2/write": collectors.write_v2,

@@ -40,7 +40,7 @@ class Http:
         self.url = url
         self.address: Address = (urlsplit(url).hostname or "", urlsplit(url).port or 0)
 
-    def get(self, path: str, *, headers: Mapping[str, str] = ROOT, **parameters: str) -> Answer:
+    def get(self, path: str, /, *, headers: Mapping[str, str] = ROOT, **parameters: str) -> Answer:
         return self.ask("GET", path, b"", headers, parameters)
 
     def post(self, path: str, body: Any = b"", *, headers: Mapping[str, str] = ROOT, **parameters: str) -> Answer:
