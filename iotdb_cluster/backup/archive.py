@@ -119,14 +119,15 @@ def _check(state: MetaState, databases: Mapping[str, Sequence[Part]]) -> None:
     if state.table is None or not state.is_bootstrapped:
         raise MalformedInput("it has no cluster")
     for path, parts in databases.items():
-        check_database(path)
         for part in parts:
             if type(part.node) is not int or not part.buckets or not part.buckets <= ALL_BUCKETS:
                 raise MalformedInput(f"a part of {path} has a wrong node or wrong buckets")
             if any(other != path for other in part.content.paths):
                 raise MalformedInput(f"a part of {path} has another database")
-    for path in state.databases:
+    for path in {*state.databases, *databases}:
         check_database(path)
+        if not all(0 <= slot < len(state.table.owners) for slot in state.slot_map.slots_of(path)):
+            raise MalformedInput(f"{path} has a slot that its cluster lacks")
 
 
 def _digest(body: bytes) -> str:

@@ -35,6 +35,12 @@ def decoded_bytes(path: Path, limit_bytes: int) -> int:
 
 def _row_group_bytes(file: Any, number: int, strings: list[int], limit_bytes: int) -> int:
     row_group = file.metadata.row_group(number)
+    least: int = max(row_group.total_byte_size, _VALUE_BYTES * row_group.num_rows * row_group.num_columns)
+    if least > limit_bytes:
+        return least
+    # `row_group.column` aborts the process for invalid metadata of a column. Reading a row raises instead.
+    if next(file.iter_batches(1, row_groups=[number], use_threads=False), None) is None:
+        raise MalformedInput(f"row group {number} has no rows")
     chunks = [row_group.column(at) for at in range(row_group.num_columns)]
     size: int = sum(
         max(0, chunk.total_uncompressed_size) + _VALUE_BYTES * max(0, chunk.num_values, row_group.num_rows)
