@@ -28,7 +28,7 @@ class GatewaySettings:
     bodies_max_bytes: int = BODIES_MAX_BYTES
     """All bodies in memory at one time, as they came and decompressed. Further requests are answered 503."""
     uploads_max_bytes: int = 2_048 * MIB
-    """All files that wait in the temporary directory for the console's import, and one of them unpacked."""
+    """The uploads of one user, and one of them unpacked. Those of all users may take twice as much."""
     connections_max_count: int = 8_000
     threads: int = 32
     """Requests that run at one time. The others wait in the queue."""

@@ -1,32 +1,77 @@
-"""Previews and imports an uploaded file, with the importer of `iotdb-cluster import`."""
+"""Previews and imports an uploaded file, with the importer of `iotdb-cluster import` in a process of its own."""
 
 import json
 import threading
 import time
-from collections.abc import Callable, Generator
-from concurrent.futures import CancelledError, ThreadPoolExecutor, wait
-from dataclasses import asdict
-from functools import partial
+from collections import Counter
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
 from http import HTTPStatus
-from pathlib import Path
-from typing import Any
 
 from starlette.responses import Response
 
-from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.gateway.console.uploads import Upload, Uploads
+from iotdb_cluster.client.cluster_secrets import tls_for
+from iotdb_cluster.errors import Busy
+from iotdb_cluster.gateway.console.import_process import PROGRESS_S, events_of
+from iotdb_cluster.gateway.console.import_task import Event, ImportTask
+from iotdb_cluster.gateway.console.uploads import Upload, Uploads, require_write_privilege
 from iotdb_cluster.gateway.requests import Call, HttpRefused, StreamedResponse
 from iotdb_cluster.gateway.rest.bodies import json_of
-from iotdb_cluster.import_export.importer.importer import Progress, open_import
-from iotdb_cluster.import_export.importer.layout import ImportOptions
-from iotdb_cluster.import_export.importer.loader import load
+from iotdb_cluster.gateway.settings import MIB
+from iotdb_cluster.types.gateway_proof import forwarded_for
+from iotdb_cluster.types.identity import address_text
 
-IMPORTS_AT_ONCE = 2
-"""Each takes about 200 MB of memory. Others wait."""
-PROGRESS_S = 0.25
+IMPORTS_AT_ONCE = 3
+"""An ordinary one takes about 200 MB of memory. Others wait."""
+IMPORTS_OF_USER_AT_ONCE = 2
+REQUESTS_OF_USER_MAX_COUNT = 4
+"""Running and waiting imports of one user. Each occupies a thread of the gateway."""
+OPTIONS_MAX_BYTES = 1 * MIB
 
-Event = dict[str, Any]
-Report = Callable[[str, Progress], None]
+MEMORY_MAX_MB = 1_024
+CPU_BASE_S = 60
+CPU_S_PER_MB = 20
+"""The slowest files are workbooks and archives, which stand for ten times their size or more."""
+CPU_MAX_S = 3_600
+
+
+class Places:
+    """Decides which imports run, so that one user cannot keep all others waiting. Any thread may use it."""
+
+    def __init__(self) -> None:
+        self._changed = threading.Condition()
+        self._requests: Counter[str] = Counter()
+        self._running: Counter[str] = Counter()
+
+    @contextmanager
+    def request_of(self, user: str) -> Iterator[None]:
+        """Count a request while it waits or runs; raises `Busy` if the user has too many."""
+        with self._changed:
+            if self._requests[user] >= REQUESTS_OF_USER_MAX_COUNT:
+                raise Busy(f"{user} has {REQUESTS_OF_USER_MAX_COUNT} other imports, which is the limit: wait for one")
+            self._requests[user] += 1
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._requests -= Counter([user])
+
+    def take(self, user: str, timeout_s: float) -> bool:
+        """Wait for a place. After True, the caller must `release` it."""
+
+        def has_room() -> bool:
+            return self._running.total() < IMPORTS_AT_ONCE and self._running[user] < IMPORTS_OF_USER_AT_ONCE
+
+        with self._changed:
+            if not self._changed.wait_for(has_room, timeout_s):
+                return False
+            self._running[user] += 1
+            return True
+
+    def release(self, user: str) -> None:
+        with self._changed:
+            self._running -= Counter([user])
+            self._changed.notify_all()
 
 
 class Imports:
@@ -34,7 +79,7 @@ class Imports:
 
     def __init__(self, uploads: Uploads) -> None:
         self._uploads = uploads
-        self._workers = ThreadPoolExecutor(IMPORTS_AT_ONCE, "import")
+        self._places = Places()
 
     def run(self, call: Call) -> Response:
         """POST `/api/uploads/{id}/import?dry_run=&skip_bad=`, with the importer's options as JSON.
@@ -42,54 +87,51 @@ class Imports:
         The response is JSON Lines: progress, then the outcome. The import stops when the client disconnects.
         """
         upload = self._uploads.find(call)
+        # The user may have lost the privilege since the upload began.
+        require_write_privilege(call)
         if upload.received < upload.size:
             raise HttpRefused(HTTPStatus.CONFLICT, f"only {upload.received} of {upload.size} bytes have arrived")
-        work = partial(_import, call, upload, json_of(call))
-        return StreamedResponse(call.gateway, self._lines(upload, work), "application/jsonl")
+        if len(call.body) > OPTIONS_MAX_BYTES:
+            text = f"the options have {len(call.body):,} bytes, the limit is {OPTIONS_MAX_BYTES:,}"
+            raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
+        return StreamedResponse(call.gateway, self._lines(upload, _task_of(call, upload)), "application/jsonl")
 
-    def _lines(self, upload: Upload, work: Callable[[Report], Event]) -> Generator[bytes, None, None]:
-        latest: Event = {"step": "waiting"}
-        abandoned = threading.Event()
+    def _lines(self, upload: Upload, task: ImportTask) -> Generator[bytes, None, None]:
+        with self._places.request_of(task.user), closing(self._events(task)) as events:
+            for event in events:
+                upload.used_at_s = time.monotonic()
+                yield json.dumps(event).encode() + b"\n"
 
-        def report(step: str, progress: Progress) -> None:
-            nonlocal latest
-            if abandoned.is_set():
-                raise CancelledError
-            latest = {"step": step, **asdict(progress)}
-            upload.used_at_s = time.monotonic()
-
-        outcome = self._workers.submit(work, report)
+    def _events(self, task: ImportTask) -> Generator[Event, None, None]:
+        while not self._places.take(task.user, PROGRESS_S):
+            yield {"step": "waiting"}
         try:
-            while not wait([outcome], PROGRESS_S).done:
-                yield json.dumps(latest).encode() + b"\n"
-            yield json.dumps(outcome.result()).encode() + b"\n"
+            yield from events_of(task)
         finally:
-            abandoned.set()
-            outcome.cancel()
+            self._places.release(task.user)
 
 
-def _import(call: Call, upload: Upload, given: dict[str, Any], report: Report) -> Event:
-    """The `layouts` as far as they were found, and an `error`, or unless this is a dry run the `result`."""
-    skip_bad, is_dry_run = (call.parameter(name) == "true" for name in ("skip_bad", "dry_run"))
-    outcome: Event = {"layouts": []}
-    try:
-        with (
-            call.session() as session,
-            open_import(
-                {upload.name: Path(upload.file.name)},
-                ImportOptions.from_json(given),
-                session.time_zone,
-                session,
-                skip_bad=skip_bad,
-                on_progress=partial(report, "reading"),
-                unpacked_max_bytes=call.gateway.settings.uploads_max_bytes,
-            ) as job,
-        ):
-            outcome["layouts"] = list(map(asdict, job.layouts))
-            if job.refusal is not None:
-                outcome["error"] = job.refusal.message
-            elif not is_dry_run:
-                outcome["result"] = asdict(load(job, session, on_progress=partial(report, "writing")))
-    except ClusterError as error:
-        outcome["error"] = str(error)
-    return outcome
+def _task_of(call: Call, upload: Upload) -> ImportTask:
+    settings, account = call.gateway.settings, call.account
+    tls_mode, tls_files = "off", list[str | None]([None, None, None])
+    if tls := tls_for(settings.nodes[0]):
+        tls_mode = "require" if tls.is_required else "allow"
+        tls_files = [str(file) if file else None for file in tls.certificates.files]
+    return ImportTask(
+        name=upload.name,
+        path=upload.file.name,
+        options=json_of(call),
+        skip_bad=call.parameter("skip_bad") == "true",
+        is_dry_run=call.parameter("dry_run") == "true",
+        nodes=[address_text(node) for node in settings.nodes],
+        user=account.user,
+        password=account.password,
+        time_zone=account.time_zone,
+        configuration=forwarded_for(call.client, settings.key) if settings.key else {},
+        tls_mode=tls_mode,
+        tls_files=tls_files,
+        timeout_ms=settings.query_timeout_ms,
+        unpacked_max_bytes=settings.uploads_max_bytes,
+        memory_max_mb=MEMORY_MAX_MB,
+        cpu_max_s=min(CPU_MAX_S, CPU_BASE_S + CPU_S_PER_MB * upload.size // MIB),
+    )

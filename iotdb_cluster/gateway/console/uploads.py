@@ -18,8 +18,12 @@ from iotdb_cluster.types.sizes import MIB
 
 PIECE_BYTES = 4 * MIB
 UPLOADS_MAX_COUNT = 32
+UPLOADS_OF_USER_MAX_COUNT = 8
 IDLE_S = 3_600
 """A new upload removes those that were not used for so long."""
+FREE_SPACE_PARTS = 4
+"""Uploads take at most one of so many parts of the free space. The node may use the same disk."""
+WRITE_PRIVILEGES = frozenset({"WRITE_DATA", "INSERT_TIMESERIES", "ALL"})
 
 
 @dataclass(slots=True)
@@ -44,21 +48,38 @@ class Uploads:
     def create(self, call: Call) -> Response:
         """POST `/api/uploads?name=&size=`: reserves the space, and returns the `id` and the size of a piece."""
         settings = call.gateway.settings
-        user, size = _user(call), call.number("size")
+        require_write_privilege(call)
+        user, size = call.account.user, call.number("size")
         with self._guard:
-            for key in [key for key, each in self._all.items() if time.monotonic() - each.used_at_s > IDLE_S]:
-                self._all.pop(key).file.close()
-            # The node may use the same disk, and must not run out of space.
-            limit = min(settings.uploads_max_bytes, shutil.disk_usage(tempfile.gettempdir()).free // 4)
-            if size > limit:
-                text = f"the file has {size:,} bytes, the limit is {limit:,}: run iotdb-cluster import instead"
-                raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
-            if len(self._all) >= UPLOADS_MAX_COUNT or size + sum(each.size for each in self._all.values()) > limit:
-                raise Busy("other uploads fill the gateway's space: try again when they are imported")
+            self._remove_idle()
+            self._check_room(user, size, settings.uploads_max_bytes)
             key = secrets.token_hex(16)
             file = tempfile.NamedTemporaryFile(prefix="iotdb-upload-")  # noqa: SIM115 - it outlives the request
             self._all[key] = Upload(user, call.parameter("name", "file"), size, file, time.monotonic())
         return JSONResponse({"id": key, "piece_bytes": min(PIECE_BYTES, settings.body_max_bytes)})
+
+    def _remove_idle(self) -> None:
+        for key, upload in list(self._all.items()):
+            if time.monotonic() - upload.used_at_s > IDLE_S:
+                del self._all[key]
+                upload.file.close()
+
+    def _check_room(self, user: str, size: int, user_max_bytes: int) -> None:
+        """One user gets at most half of the space, so that the others can still upload."""
+        free_bytes = shutil.disk_usage(tempfile.gettempdir()).free
+        total_limit = min(2 * user_max_bytes, free_bytes // FREE_SPACE_PARTS)
+        user_limit = total_limit // 2
+        if size > user_limit:
+            text = f"the file has {size:,} bytes, the limit is {user_limit:,}: run iotdb-cluster import instead"
+            raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
+        own_sizes = [each.size for each in self._all.values() if each.user == user]
+        if len(own_sizes) >= UPLOADS_OF_USER_MAX_COUNT or size + sum(own_sizes) > user_limit:
+            raise Busy(
+                f"one user may have {UPLOADS_OF_USER_MAX_COUNT} uploads with {user_limit:,} bytes in all, "
+                f"and {user} has {len(own_sizes)} with {sum(own_sizes):,}: close their pages, or wait for an hour"
+            )
+        if len(self._all) >= UPLOADS_MAX_COUNT or size + sum(each.size for each in self._all.values()) > total_limit:
+            raise Busy("other uploads fill the gateway's space: try again when they are imported")
 
     def append(self, call: Call) -> Response:
         """PUT `/api/uploads/{id}?offset=`: the next piece. A piece may be sent again."""
@@ -89,6 +110,20 @@ class Uploads:
             raise HttpRefused(HTTPStatus.NOT_FOUND, "the gateway no longer has this file: choose it again")
         upload.used_at_s = time.monotonic()
         return upload
+
+
+def require_write_privilege(call: Call) -> None:
+    """Raise `HttpRefused` 403 unless the user may write somewhere. The nodes check the paths of an import later."""
+    account = call.account._replace(todays_sql=True)
+    name = account.user.replace("`", "``")
+    with (
+        call.gateway.sessions.of(account, call.gateway.settings.query_timeout_ms, call.client) as session,
+        session.query(f"LIST PRIVILEGES OF USER `{name}`") as grants,
+    ):
+        privileges = {privilege for _role, _path, privilege, _may_grant in grants}
+    if privileges.isdisjoint(WRITE_PRIVILEGES):
+        text = f"an upload needs a privilege to write: as root, run GRANT WRITE_DATA ON root.PATH.** TO USER `{name}`"
+        raise HttpRefused(HTTPStatus.FORBIDDEN, text)
 
 
 def _user(call: Call) -> str:
