@@ -25,6 +25,13 @@ from iotdb_cluster.import_export.importer.time_columns import find_times, is_des
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import normalised
 
+_REPEATS_LEFT_MAX = 0.05
+"""Columns keep rows apart if, with them as the device, at most this share of the overwritten rows remains."""
+_MANY_REPEATS = 0.2
+"""If this share of all rows would be overwritten, the file has several devices rather than some corrections."""
+_NARROW_COLUMNS_MAX = 3
+"""A narrow file has one column of values, and perhaps a quality and a unit."""
+
 
 @dataclass(frozen=True, slots=True)
 class Progress:
@@ -51,6 +58,23 @@ class Plan:
     @property
     def rows(self) -> int:
         return sum(each.rows for each in self.surveys)
+
+    @property
+    def turns(self) -> int:
+        """How often the time of a device steps against the order of its file."""
+        return sum(each.turns for each in self.surveys)
+
+    @property
+    def has_several_devices(self) -> bool:
+        return len({key for each in self.surveys for key in each.reader.keys}) > 1
+
+
+@dataclass(frozen=True, slots=True)
+class _File:
+    table: Table
+    layout: Layout
+    is_descending: bool
+    """The newest row comes first."""
 
 
 @dataclass(slots=True)
@@ -92,7 +116,8 @@ def open_import(
         try:
             for name, path in sources.items():
                 for source in inputs_of(name, path, spool, options.member):
-                    job.layouts.append(layout := Layout.of(source.name, options))
+                    layout = Layout.of(source.name, options)
+                    job.layouts.append(layout)
                     planner.add(open_table(source, layout, spool), layout, zone)
             planner.finish(options)
         except (ValueRefused, PathIllegal, MalformedInput) as error:
@@ -112,7 +137,7 @@ class _Planner:
         self._precision = session.precision if session else Precision.MS
         self._on_progress = on_progress
         self._on_bad = ignore_row if skip_bad else None
-        self._files: list[tuple[Table, Layout, bool]] = []
+        self._files: list[_File] = []
         self._candidates: dict[tuple[str, ...], Candidate] = {}
 
     def add(self, table: Table | Path, layout: Layout, zone: str) -> None:
@@ -123,10 +148,10 @@ class _Planner:
             return
         sample = sample_of(table)
         find_times(layout, table, sample, zone)
-        for each in find_devices(layout, sample, layout.device_columns is None and not layout.series_column):
+        has_choice = layout.device_columns is None and not layout.series_column
+        for each in find_devices(layout, sample, has_choice):
             self._candidates.setdefault(each.names, each)
-        times = [sample[layout.place_of(name, "--time-column")] for name in layout.time_columns if sample]
-        self._files.append((table, layout, bool(times) and is_descending(layout, times)))
+        self._files.append(_File(table, layout, is_descending(layout, sample)))
 
     def finish(self, options: ImportOptions) -> None:
         """Set the plan of the job, and complete its layouts. Raises `ValueRefused` if the plan is in doubt."""
@@ -154,36 +179,41 @@ class _Planner:
 
     def _best_plan(self) -> tuple[Plan, Sequence[str]]:
         """The plan, and columns that would keep its rows apart but are not certain enough to be taken."""
-        devices = next((each.names for each in self._candidates.values() if each.is_likely), ())
-        plan = self._plan(self._readers(devices))
-        if devices and len({key for each in plan.surveys for key in each.reader.keys}) < 2:
-            self._files[0][1].notes.append(f"if '{devices[0]}' names the device, pass --device-column '{devices[0]}'")
-            plan = self._plan(self._readers(()))
-        turns = sum(each.turns for each in plan.surveys)
+        likely = next((each.names for each in self._candidates.values() if each.is_likely), ())
+        plan = self._first_plan(likely)
         suggestion: Sequence[str] = ()
         for candidate in self._candidates.values():
-            if candidate.names == devices or not (plan.repeats.rows or (turns and candidate.is_safe)):
+            is_worth_trying = plan.repeats.rows > 0 or (plan.turns > 0 and candidate.is_safe)
+            if candidate.names == likely or not is_worth_trying:
                 continue
             try:
                 other = self._plan(self._readers(candidate.names))
             except UnreadableRow:
+                continue  # Some row has no name in these columns, so they are not the device.
+            if not _keeps_rows_apart(other, plan):
                 continue
-            if other.rows < plan.rows or 20 * other.repeats.rows > plan.repeats.rows:
-                continue
-            # A file that is sorted by name starts again with each name.
-            is_sorted = turns and all(not each.turns and each.key_changes <= turns for each in other.surveys)
-            is_narrow = all(len(each.columns) <= 3 for each in other.surveys)
-            if candidate.is_safe and (5 * plan.repeats.rows >= plan.rows or (is_sorted and is_narrow)):
+            if candidate.is_safe and _is_clearly_better(other, plan):
                 return other, ()
-            suggestion = suggestion or (candidate.names if plan.repeats.rows else ())
+            if plan.repeats.rows and not suggestion:
+                suggestion = candidate.names
         return plan, suggestion
 
+    def _first_plan(self, likely: Sequence[str]) -> Plan:
+        """The plan with the columns whose headings suggest a device, unless they name only one."""
+        plan = self._plan(self._readers(likely))
+        if not likely or plan.has_several_devices:
+            return plan
+        self._files[0].layout.notes.append(f"if '{likely[0]}' names the device, pass --device-column '{likely[0]}'")
+        return self._plan(self._readers(()))
+
     def _readers(self, devices: Sequence[str]) -> list[Reader]:
+        """A reader for each file, with these further columns as the device."""
         readers = []
-        for table, layout, descends in self._files:
+        for file in self._files:
+            layout = file.layout
             more = [name for name in devices if name in layout.headings and name not in layout.time_columns]
             tried = replace(layout, device_columns=[*(layout.device_columns or ()), *more])
-            readers.append(Reader(table, tried, self._precision, is_descending=descends))
+            readers.append(Reader(file.table, tried, self._precision, is_descending=file.is_descending))
         return readers
 
     def _plan(self, readers: Sequence[Reader]) -> Plan:
@@ -206,3 +236,18 @@ class _Planner:
         self._job.layouts[:] = [*map(summarise, plan.surveys), *(each.layout for each in self._job.line_files)]
         if plan.types.problems:
             raise ValueRefused(plan.types.problems[0])
+
+
+def _keeps_rows_apart(with_devices: Plan, plan: Plan) -> bool:
+    """True if further device columns lose no row, and save nearly all that `plan` would overwrite."""
+    return with_devices.rows >= plan.rows and with_devices.repeats.rows <= _REPEATS_LEFT_MAX * plan.repeats.rows
+
+
+def _is_clearly_better(with_devices: Plan, plan: Plan) -> bool:
+    """True if further device columns that keep the rows apart may be taken without asking."""
+    if plan.repeats.rows >= _MANY_REPEATS * plan.rows:
+        return True
+    # In a file that is sorted by name, the time turns back only where the next name begins.
+    surveys = with_devices.surveys
+    is_sorted_by_name = plan.turns > 0 and all(not each.turns and each.key_changes <= plan.turns for each in surveys)
+    return is_sorted_by_name and all(len(each.columns) <= _NARROW_COLUMNS_MAX for each in surveys)

@@ -95,8 +95,11 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
         raise ValueRefused(f"{layout.file}, column '{shown(heading)}': {error.message}") from error
 
 
-def is_descending(layout: Layout, columns: list[pa.Array]) -> bool:
-    """True if these first times of a file mostly go back."""
+def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
+    """True if the first times of a file mostly go back."""
+    if not sample:
+        return False
+    columns = [sample[layout.place_of(name, "--time-column")] for name in layout.time_columns]
     times, bad = TimeReader(UTC, layout.time_format).read_columns(columns)
     steps = np.diff(times[~bad])
     return (int(np.sign(steps).sum()), int(steps.sum())) < (0, 0)
