@@ -38,6 +38,8 @@ def import_(
         str, _option("FORMAT", "dmy, mdy, ymd; s, ms, us, ns, excel; or as in '%d/%m/%Y %H:%M'.")
     ] = "",
     time_zone: ZoneOption = None,
+    start_time: Annotated[str, _option("TIME", "The time column counts seconds, or another unit, from then.")] = "",
+    year: Annotated[int, _option("YEAR", "The year of the first row, if --time-format has none.")] = 0,
     device_column: Annotated[Texts, _option("COLUMN", "Names the device of each row; repeatable; '' for none.")] = None,
     series_column: Annotated[str, _option("COLUMN", "Names the measurement of each row.")] = "",
     types: Annotated[str, _option("NAME=TYPE,...", "Types of columns or series.")] = "",
@@ -49,7 +51,7 @@ def import_(
     names: Annotated[str, _option("NAME,...", "Names for the columns, instead of those in the file.")] = "",
     skip_lines: Annotated[str, _option("LINES", "A number of lines at the top, or ranges as in 3-4,90-.")] = "",
     skip_column: Annotated[Texts, _option("COLUMN", "Leave a column out; repeatable.")] = None,
-    member: Annotated[str, _option("NAME", "A sheet, or a pattern of files in a zip.", "--sheet", "--member")] = "",
+    member: Annotated[str, _option("NAME", "A sheet, files in a zip, or a list in JSON.", "--sheet", "--member")] = "",
     form: Annotated[str, _option("|".join(FORMS), "CSV of IoTDB 0.10's tool (tool) or of later ones (iotdb).")] = "",
     guard: Annotated[bool, typer.Option(help="Read '=1+1 as =1+1, the counterpart of export's guard.")] = True,
     keep_last: Annotated[
@@ -87,6 +89,8 @@ def import_(
         time_columns=time_column or [],
         time_format=time_format,
         time_zone=time_zone or "",
+        start_time=start_time,
+        year=year,
         device_columns=[name for name in device_column if name] if device_column else None,
         series_column=series_column,
         types=parse_types(types),

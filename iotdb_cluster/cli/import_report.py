@@ -47,6 +47,8 @@ def _form(layout: Layout) -> Iterator[str]:
         parts += [f"names in line {layout.header_line}", f"data from line {layout.data_line}"]
     yield ", ".join(filter(None, parts))
     times = [_quoted(layout.time_columns), layout.time_format and f"format {layout.time_format}"]
+    if layout.start_time:
+        times.append(f"since {layout.start_time}")
     yield "time: " + ", ".join(filter(None, [*times, f"times in {layout.time_zone}" * layout.has_local_times]))
     for label, names in (
         ("device", layout.device_columns),

@@ -134,6 +134,11 @@ def test_a_file_that_cannot_be_read_is_named(read, content, message):
         read(content)
 
 
+def test_a_date_beyond_the_year_9999_is_a_bad_value(read):
+    with pytest.raises(RequestError, match="row 2, column 'day': '.*' is not of type DATE"):
+        read(parquet(time=MOMENTS, day=pa.array([0, 4_000_000], pa.date32())))
+
+
 def test_a_date_and_a_clock_of_parquet_belong_together(read):
     store = read(parquet(date=[date(2024, 3, 14)] * 2, time=[time(10), time(10, 10)], x=[1, 2]))
     assert ms("2024-03-14 10:00", "2024-03-14 10:10") == store.times

@@ -68,8 +68,11 @@ def test_rows_that_repeat_or_complete_each_other_lose_nothing(read):
     assert ({"x": [1, 3], "y": [2, 4]}, "repeated with the same value: 2 points") == (store.values, store.notes)
 
 
-def test_a_few_corrections_are_stored_with_a_note(read):
-    store = read(lines("time,x", *((T + n, n) for n in range(9)), (T + 3, 33)))
+def test_even_one_correction_needs_the_option(read):
+    text = lines("time,x", *((T + n, n) for n in range(9)), (T + 3, 33))
+    with pytest.raises(ValueRefused, match="1 of 10 rows would be overwritten"):
+        read(text)
+    store = read(text, keep_last=True)
     assert 33 == store.values["x"][3]
     assert "a later row overwrites 1 row, such as root.p.x at 2023-11-14T22:13:23.000Z" in store.notes
 
@@ -87,7 +90,9 @@ def test_files_of_one_import_are_checked_against_each_other(tmp_path):
     first, second = tmp_path / "first.csv", tmp_path / "second.csv"
     first.write_text(lines("time,x,y", (T, 1, 1), (T + 1, 2, 2)))
     second.write_text(lines("time,x,y", (T + 1, 2, ""), (T + 2, 2.5, "off")))
-    assert {"x": [1, 2, 2.5], "y": ["1", "2", "off"]} == imported(first, second).values
+    with pytest.raises(ValueRefused, match="second.csv, column 'y': 'off' among its values"):
+        imported(first, second)
+    assert {"x": [1, 2, 2.5], "y": [1, 2]} == imported(first, second, no_value=["off"]).values
     second.write_text(lines("time,x", (T, 5), (T + 1, 6)))
     store = Store()
     with pytest.raises(ValueRefused, match="first.csv and others: 2 of 4 rows would be overwritten"):

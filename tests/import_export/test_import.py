@@ -141,9 +141,9 @@ def test_a_type_that_is_too_narrow_is_answered_with_the_one_that_fits(run: Run) 
 
 
 def test_what_looks_odd_is_said(run: Run) -> None:
-    Path("x.csv").write_text("time,x\n1,1\n2,n.v.\n3,3\n")
+    Path("x.csv").write_text("time,x\n1,1\n2,007\n3,3\n")
     said = run("import", "x.csv", "--prefix", "root.odd.d").stderr
-    assert "note: 'x' is TEXT because of 'n.v.' in line 3. If that is not a value, pass --null 'n.v.'" in said
+    assert "note: 'x' is TEXT because of leading zeros or very long numbers; --types 'x=DOUBLE'" in said
     assert "note: there are times in 1970" in said
 
 

@@ -1,14 +1,14 @@
-"""Each file in `samples` with the points that it must give."""
+"""Each file in `samples` with the points that it must give. Those that are refused at first are in `test_advice.py`."""
 
 from dataclasses import asdict
 
 import pytest
 
-from iotdb_cluster.errors import ValueRefused
 from tests.import_export.rig import SAMPLES, imported, ms, steps
 
 TWO, THREE = steps("2024-03-14 10:00", 2), steps("2024-03-14 10:00", 3)
 AUTUMN = steps("2024-10-26 23:30", 6, 30)
+DAY_74 = ms(*(f"2024-03-14 {clock}" for clock in ("00:00", "00:30", "01:30", "13:30")))
 TEMP, X = {"temp": [20.5, 20.75]}, {"x": [1.5, 2, 2.5]}
 BERLIN, PATHS = {"zone": "Europe/Berlin"}, {"prefix": ""}
 HOBO = "(LGR S/N: 10000001"
@@ -17,6 +17,7 @@ FIELD = "MADE UP FIELD, XX"
 # The file, its options, all of its times, and all of its series with their values.
 RIGHT = [
     ("autumn_newest_first.csv", BERLIN, AUTUMN, {"temp": [1, 2, 3, 4, 5, 6]}),
+    ("autumn_sorted_by_clock.csv", BERLIN, AUTUMN, {"kWh": [1.5, 2.5, 3.5, 4.5, 5.5, 6.5]}),
     ("compact_days.csv", {}, steps("2024-03-14", 3, 1440), {"rain": [1.2, 0, 7.5]}),
     ("compact_minutes.csv", {}, THREE, {"level": [1.25, 1.5, 1.75]}),
     ("compact_seconds.csv", {}, THREE, {"level": [1.25, 1.5, 1.75]}),
@@ -25,6 +26,9 @@ RIGHT = [
     ("date_and_time.csv", {}, TWO, TEMP),
     ("date_and_time_other_names.csv", {}, THREE, {"temp": [20.5, 20.75, 21]}),
     ("date_and_timestamp.csv", {}, TWO, {"date": ["2024-03-14"] * 2, **TEMP}),
+    ("day_of_year.csv", {}, DAY_74, {"temp": [1.5, 2.5, 3.5, 4.5]}),
+    ("day_of_year.csv", {"time_columns": ["Year", "DOY", "HHMM"], "time_format": "%Y %j %H%M"}, DAY_74,
+     {"temp": [1.5, 2.5, 3.5, 4.5]}),
     ("duckdb_decimal.parquet", {}, TWO, TEMP),
     ("dwd_hourly.txt", {"no_value": ["-999"]}, steps("2024-03-14", 4, 60),
      {"STATIONS_ID": [9901] * 4, "QN_9": [3] * 4, "TT_TU": [4.1, 3.7, 2.9], "RF_TU": [88, 90, 93], "eor": ["eor"] * 4}),
@@ -62,6 +66,7 @@ RIGHT = [
     ("narrow_by_tag.csv", {}, TWO, {"FIC101.PV.Value": [61.5, 62], "TI205.PV.Value": [18.25, 18.5]}),
     ("narrow_mixed.csv", {}, TWO,
      {"Flow.Value": [61.5, 62], "Level.Value": [1.25, 1.5], "Pump.Value": ["Running", "Stopped"]}),
+    ("nested.json", {}, steps("2024-03-14 10:00", 2, 60), {"value": [410.5, 620]}),
     ("no_header.csv", {"names": ["time", "temp", "rh"]}, THREE, {"temp": [20.5, 20.75, 21], "rh": [44, 45, 46]}),
     ("noaa_daily.csv", {}, steps("2024-03-14", 2, 1440),
      {"STATION": ["XXW00099901"] * 2, "NAME": [FIELD] * 2, "PRCP": [0.12, 0], "TMAX": [54, 57], "TMIN": [38, 41]}),
@@ -74,6 +79,9 @@ RIGHT = [
     ("pandas_row_numbers.csv", {}, TWO, TEMP),
     ("pandas_second_time.parquet", {}, THREE, {**X, "received": [at + 1000 for at in THREE]}),
     ("pandas_text_time.parquet", {}, THREE, X),
+    ("periods.csv", {}, steps("2024-03-14 10:00", 2, 15), {"irradiation": [101.5, 110.5]}),
+    ("serial_number_rows.csv", {}, steps("2024-03-14 10:00", 3, 30),
+     {"1": [18.25, 18.5, 18.75], "2": [47.5, 47, 46.5]}),
     ("soil_ts.csv", {}, THREE, {"Ta": [4.25, 4.5, 4.75], "Ts": [6.5, 6.25, 7.75]}),
     ("spark.parquet", {}, THREE, X),
     ("spring_gap.csv", {"time_zone": "+01:00"}, steps("2024-03-31 00:30", 5, 30), {"temp": [1, 2, 3, 4, 5]}),
@@ -82,6 +90,9 @@ RIGHT = [
     ("toa5.dat", {}, THREE,
      {"RECORD": [0, 1, 2], "BattV_Min": [12.81, 12.8, 12.79], "AirTC_Avg": [4.25, 4.75], "RH": [88.1, 87.5, 86]}),
     ("trailing_separator.csv", {}, TWO, TEMP),
+    ("twin_headings.csv", {}, steps("2024-03-14 10:00", 2, 5),
+     {"Yield": [5000, 5170], "DC power": [1200, 1250], "DC power_2": [900, 910], "DC voltage": [410.5, 411.5],
+      "DC voltage_2": [388.5, 389.5]}),
     ("units_row.csv", {}, TWO, {**TEMP, "rh": [44, 45]}),
     ("us_short_year.csv", {}, steps("2024-03-14 10:00", 2, 1440), TEMP),
     ("utc_suffix.csv", BERLIN, TWO, {"entry_id": [1, 2], "field1": [20.5, 20.75]}),
@@ -90,25 +101,11 @@ RIGHT = [
     ("zone_in_heading.csv", BERLIN, TWO, TEMP),
 ]  # fmt: skip
 
-REFUSED = [
-    ("nan_time.csv", {}, "line 2, column 'time': 'NaN' is not a time"),
-    ("no_header.csv", {}, "the names of its 3 columns are missing above line 1. Pass them as --names"),
-    ("spring_gap.csv", BERLIN, r"2 of 5 rows would be overwritten, .* no summer time, pass --time-zone=\+01:00"),
-    ("iotdb_by_device.csv", {}, "2 of 4 rows would be overwritten, .* pass --device-column 'Device'"),
-    ("narrow_by_tag.csv", {"device_columns": []}, "2 of 4 rows would be overwritten, .* pass --device-column"),
-]
-
 
 @pytest.mark.parametrize(("name", "options", "times", "values"), RIGHT, ids=[each[0] for each in RIGHT])
 def test_a_sample_gives_its_points(name, options, times, values):
     store = imported(SAMPLES / name, **options)
     assert (times, values) == (store.times, store.values)
-
-
-@pytest.mark.parametrize(("name", "options", "message"), REFUSED, ids=[each[0] for each in REFUSED])
-def test_a_sample_in_doubt_is_refused(name, options, message):
-    with pytest.raises(ValueRefused, match=message):
-        imported(SAMPLES / name, **options)
 
 
 def test_the_types_in_the_headings_of_iotdb_are_kept():

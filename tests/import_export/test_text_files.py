@@ -22,6 +22,8 @@ SAME_TABLE = {
     "a quote in the title": f'Pipe 5"\n{PLAIN}',
     "comments": f"# made by a logger\n{PLAIN.replace(B, f'# battery changed, 2 cells{chr(10)}{B}')}// end\n",
     "names in a comment": f"# time,temp,rh\n{ROWS}",
+    "names in a comment between blanks": f"# date time temp rh\n{ROWS.replace(',', ' ')}",
+    "a comment below the names": f"time,temp,rh\n# hall 1, north wall, logger B\n{ROWS}",
     "units": f"time,temp,rh\nyyyy-mm-dd hh:mm,[°C],[%]\n{ROWS}",
     "units without a word for time": f"When,temp,rh\nUTC,°C,%RH\n{ROWS}",
     "a rule below the names": f"time,temp,rh\n----,----,--\n{ROWS}",
@@ -70,6 +72,32 @@ def test_a_date_above_the_names_may_stand_in_the_column_of_the_times(read):
     assert {"temp": [20.5]} == read(f"Serial,4711\nExported,{B}\ntemp,time\n20.5,{A}\n").values
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"# hall 1, north wall, logger B\n{ROWS}",
+        f"Exported,by anna,2024-03-15\n{ROWS}",
+        f"Logger:,hall,north\n{ROWS}",
+        f"Serial,A4711\n{ROWS}",
+        *(
+            f"{title}\n{ROWS.replace(',', ' ')}"
+            for title in ("[Data of channel one]", "*** Measured values ***", "Range = twenty m", "# made by a logger")
+        ),
+    ],
+)
+def test_a_comment_or_a_title_never_becomes_the_names(read, text):
+    with pytest.raises(ValueRefused, match="columns are missing above line 2"):
+        read(text)
+
+
+def test_equal_headings_are_numbered_with_names_that_are_free(read):
+    text = f"time,a,a,a_2,a\n{A},1,2,3,4\n"
+    store = read(text)
+    assert {"a": [1], "a_3": [2], "a_2": [3], "a_4": [4]} == store.values
+    assert "equal headings are numbered: a_3, a_4" in store.notes
+    assert {"a": [1], "a_2": [3], "a_4": [4]} == read(text, skip_columns=["a_3"]).values
+
+
 def test_a_buoy_has_its_time_in_five_columns_and_its_units_in_a_comment(read):
     store = read("#YY  MM DD hh mm WSPD\n#yr  mo dy hr mn m/s\n2024 03 14 10 00  5.0\n2024 03 14 10 10  5.5\n")
     assert (steps(A, 2), {"WSPD": [5, 5.5]}) == (store.times, store.values)
@@ -94,6 +122,10 @@ def test_quoted_strings_may_hold_separators_quotes_and_lines(read, monkeypatch):
     for size in (7, 64, 1_000_000):
         monkeypatch.setattr(csv_table, "PIECE_BYTES", size)
         assert {"x": texts * 3} == read(text).values
+
+
+def test_a_long_string_may_consist_of_other_separators(read):
+    assert {"x": [";" * 200_000]} == read(f'time,x\n{A},"{";" * 200_000}"\n').values
 
 
 def test_backslashes_are_escapes_only_in_the_files_of_iotdb(read):
@@ -129,7 +161,7 @@ def test_options_from_json_are_checked(given):
         ("time\n", {}, "a line must name the time and at least one series: 'time'"),
         ("time,a\n", {"prefix": ""}, "column 'a' is not the path of a series, such as .*. Pass --prefix"),
         ("time,root.x..a\n", {}, "column 'root.x..a' cannot be the name of a series: "),
-        ("time,a,a\n", {}, "two columns are the series 'root.p.a'; pass --skip-column 3"),
+        ("time,root.p.a,root.p.a\n", {}, "two columns are the series 'root.p.a'; pass --skip-column 3"),
         ("time,a,root.p.a\n", {}, "two columns are the series 'root.p.a'"),
         ("time,a\n", {"prefix": "plant"}, "does not begin with 'root'"),
         ("time,m,a\n1,root.x.d,1\n1,d,1\n", {"device_columns": ["m"], "prefix": ""}, "line 3: 'd' .* Pass --prefix"),
@@ -148,6 +180,7 @@ def test_options_from_json_are_checked(given):
         (f'time,a\n{A},"a\n{B},b\n', {}, "line 2: a text in quotes begins here and does not end"),
         (f"{PLAIN}\x1b[2J,3,4\n", {}, r"'\\x1b\[2J' is not a time"),
         (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0\1\0", {}, "is none of CSV, JSON, line protocol"),
+        pytest.param("time" + "," * 100_000, {}, "has more than 100,000 columns", id="too wide"),
         (PLAIN, {"encoding": "nothing"}, "--encoding nothing: there is none of that name"),
         (PLAIN, {"skip_lines": "some"}, "--skip-lines some: pass a number"),
     ],

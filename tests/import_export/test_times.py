@@ -1,6 +1,7 @@
 """Times as people and machines write them."""
 
 from datetime import UTC, datetime, tzinfo
+from random import Random
 from zoneinfo import ZoneInfo
 
 import pyarrow as pa
@@ -160,6 +161,14 @@ def file_of(heading, *times):
             "20240314T100000Z", "20240314_1000", "20240314100000000", "2024年3月14日 10:00", "2024-03-14 11:00:00 CET",
             "2024-03-14 11:00:00 +0100 CET", "2024-03-14 05:00 UTC-5", "2024/3/14 10:0:0", "1710410400",
         )),
+        *(("period", text) for text in (
+            "2024-03-14T10:00Z/2024-03-14T10:15Z", "2024-03-14T11:00+01:00/PT15M",
+            "14.03.2024 10:00 - 14.03.2024 10:15", "03/14/2024 10:00/03/14/2024 10:15", "14.03.2024 10:00 - 10:15",
+        )),
+        ("Date;Time", "14.03.2024;10:00 - 10:15"),
+        ("Year;DOY;Hour", "2024;74;10"),
+        ("Year;Julian day;Time", "2024;074;10:00"),
+        ("Year;Day;Hour_Minute", "2024;74;1000"),
         ("Date", "45365,4166667"),
         ("Time [GMT+1]", "2024-03-14 11:00"),
         ("time (America/New_York)", "2024-03-14 06:00"),
@@ -229,3 +238,97 @@ def test_both_clock_changes_are_read_in_either_order_for_each_tag(read, monkeypa
     rows = [f"{tag},{datetime.fromtimestamp(at / 1000, BERLIN):%d.%m.%Y %H:%M},{at}\n" for at in times for tag in "ab"]
     store = read("tag,time,value\n" + "".join(rows[::step]), zone="Europe/Berlin")
     assert {f"{tag}.value": {at: at for at in times} for tag in "ab"} == store.points
+
+
+AUTUMN = steps("2024-10-26 23:00", 16, 15)
+
+
+def clock_of(at):
+    return f"{datetime.fromtimestamp(at / 1000, BERLIN):%Y-%m-%d %H:%M}"
+
+
+def read_in_berlin(read, times):
+    """Imports a file whose values are its true times."""
+    return read("time,x\n" + "".join(f"{clock_of(at)},{at}\n" for at in times), zone="Europe/Berlin")
+
+
+@pytest.mark.parametrize("piece_bytes", [70, 10_000])
+@pytest.mark.parametrize(
+    ("times", "has_note"),
+    [
+        (AUTUMN, False),
+        (AUTUMN[::-1], False),
+        (AUTUMN[::4], False),
+        ([AUTUMN[at] for at in (0, 5, 7, 8, 10, 13)], False),
+        (sorted(AUTUMN, key=clock_of), True),
+        (sorted(AUTUMN, key=clock_of)[::-1], True),
+        (sorted(AUTUMN[:9] + AUTUMN[10:], key=clock_of), True),
+        ([at for at in AUTUMN for _ in range(2)], False),
+        (AUTUMN * 2, True),
+        ([AUTUMN[at] for at in (0, 6, 4, 8, 10, 13, 14)], True),
+    ],
+    ids=["oldest first", "newest first", "hourly", "irregular", "by clock", "by clock, newest first",
+         "by clock with a gap", "each row twice", "the file twice", "mixed"],
+)  # fmt: skip
+def test_the_repeated_hour_is_right_in_any_order_of_rows(read, monkeypatch, piece_bytes, times, has_note):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", piece_bytes)
+    store = read_in_berlin(read, times)
+    assert {at: at for at in times} == store.points["x"]
+    assert has_note == ("not in the order of time" in store.notes)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_shuffled_rows_of_the_repeated_hour_lose_no_value(read, seed):
+    store = read_in_berlin(read, Random(seed).sample(AUTUMN, len(AUTUMN)))
+    assert (AUTUMN, AUTUMN) == (store.times, sorted(store.values["x"]))
+    assert all(clock_of(at) == clock_of(value) for at, value in store.points["x"].items())
+    assert "not in the order of time" in store.notes
+
+
+@pytest.mark.parametrize(
+    ("heading", "day"),
+    [("Year;DOY;HHMM", "2024;5"), ("Year;DOY;Time", "2024;5"), ("Date;hhmm", "2024-01-05")],
+)
+def test_a_compact_clock_may_lack_its_leading_zeros(read, heading, day):
+    store = read(file_of(heading, *(f"{day};{clock}" for clock in (0, 5, 30, 130, 2400))))
+    assert ms("2024-01-05", "2024-01-05 00:05", "2024-01-05 00:30", "2024-01-05 01:30", "2024-01-06") == store.times
+
+
+@pytest.mark.parametrize(
+    ("heading", "number", "options"),
+    [
+        ("X", "9.03E+1", {}),
+        ("Time (ms)", "90300", {}),
+        ("elapsed_min", "1,505", {}),
+        ("Time (ms)", "90.3", {"time_format": "s"}),
+    ],
+)
+def test_numbers_may_count_from_a_start(read, heading, number, options):
+    store = read(file_of(heading, "0", number), start_time="14.03.2024 11:00", zone="Europe/Berlin", **options)
+    assert ms("2024-03-14 10:00", "2024-03-14 10:01:30.300") == store.times
+
+
+@pytest.mark.parametrize(("step", "year"), [(1, 2023), (-1, 2024)])
+def test_times_without_a_year_go_on_over_new_year(read, monkeypatch, step, year):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 30)
+    times = ["30 Dec 10:00", "31 Dec 10:00", "01 Jan 10:00", "02 Jan 10:00", "29 Feb 10:00"]
+    store = read(file_of("time", *times[::step]), time_format="%d %b %H:%M", year=year)
+    assert [*steps("2023-12-30 10:00", 4, 1440), *ms("2024-02-29 10:00")] == store.times
+
+
+@pytest.mark.parametrize(
+    ("time", "options", "message"),
+    [
+        ("14 Mar 10:00", {}, "'14 Mar 10:00' is not a time"),
+        ("10:00", {"time_format": "%H:%M"}, "has no date"),
+        ("29 Feb", {"time_format": "%d %b", "year": 2023}, "'29 Feb' is not a time"),
+        ("2024-03-14", {"year": 2024}, "--year is for times without a year"),
+        ("1", {"year": 24}, "pass a year with four digits"),
+        ("1", {"start_time": "10:00"}, "--start-time '10:00': pass a time such as"),
+        ("1", {"start_time": "2024-03-14", "time_format": "dmy"}, "with --start-time, pass one of h, min, s"),
+        ("1e99", {"start_time": "2024-03-14"}, "'1e99' is not a number of s"),
+    ],
+)
+def test_an_incomplete_time_is_never_completed_by_a_guess(read, time, options, message):
+    with pytest.raises(ValueRefused, match=message):
+        read(file_of("time", time), **options)

@@ -40,7 +40,8 @@ def table(separator=";", **columns):
                 ["007", "12"],
                 ["1" * 20, "2"],
                 ["12A", "3rd"],
-                ["0x1F", "2"],
+                ["0x1F", "0x20", "2"],
+                ["007", "A12"],
                 ["5 kg", "6"],
                 ["1,5", "2.5"],
                 ["192.168.100.101", "192.168.100.102"],
@@ -56,15 +57,42 @@ def test_the_cells_of_a_column_decide_its_type(read, cells, kind, values):
 
 def test_a_type_follows_from_the_whole_file(read, monkeypatch):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 200)
-    store = read(table(late=[*["1"] * 60, "1.5"], odd=[*["1.5"] * 60, "later"], unit=[*["1.5 V"] * 60, "2.5"]))
+    store = read(
+        table(late=[*["1"] * 60, "1.5"], odd=[*["1.5"] * 57, "a", "b", "c", "d"], unit=[*["1.5 V"] * 60, "2.5"])
+    )
     assert {"late": "DOUBLE", "odd": "TEXT", "unit": "TEXT"} == store.types
-    assert "'odd' is TEXT because of 'later' in line 62. If that is not a value, pass --null 'later'" in store.notes
+    assert "'odd' is TEXT because of strings such as 'a' in line 59" in store.notes
     assert "'unit' is TEXT because of its different units: V and none" in store.notes
 
 
 @pytest.mark.parametrize("mark", ["", "n/a", "NA", "#N/A", "null", "NULL", "None", "-", "--", "NaN", "nan", " ", "?"])
 def test_a_mark_for_no_value_is_a_gap_among_numbers(read, mark):
     assert {"x": [1, 3], "y": [1.5]} == read(table(",", x=["1", mark, "3"], y=["1.5", mark, ""])).values
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        ["1.5"] * 60 + ["MM"],
+        ["MM"] * 60 + ["1.5"],
+        ["true", "MM", "false"],
+        ["5 V", " MM"],
+        ["1", "2", "MM", "3", "<0.5"],
+    ],
+)
+def test_a_word_that_would_make_text_of_values_is_refused(read, monkeypatch, cells):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 200)
+    store = Store()
+    with pytest.raises(ValueRefused, match="column 'x'.*: 'MM' among its values .* pass --null 'MM'"):
+        read(table(x=cells), store=store)
+    assert {} == store.points
+    assert cells == read(table(x=cells), types={"x": "TEXT"}).values["x"]
+    assert cells == read(table(x=cells), store=Store({"x": "TEXT"})).values["x"]
+
+
+def test_a_mark_for_no_value_is_not_stored_in_a_series_that_has_become_text(read):
+    with pytest.raises(ValueRefused, match="is TEXT in the cluster, where --null has no effect.*DELETE TIMESERIES"):
+        read(table(x=["1", "MM"]), no_value=["MM"], store=Store({"x": "TEXT"}))
 
 
 def test_a_column_with_only_such_marks_makes_no_series(read):

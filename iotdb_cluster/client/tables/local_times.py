@@ -1,6 +1,5 @@
 """Converts local times to UTC. When the clocks are set back, local times of an hour come twice."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
 
@@ -42,48 +41,126 @@ def _offsets_s(local_s: NDArray[np.int64], zone: tzinfo, fold: int) -> NDArray[n
     return np.array([(moment.utcoffset() or timedelta()) // _SECOND for moment in moments], np.int64)
 
 
+@dataclass(frozen=True, slots=True)
+class _RepeatedRows:
+    """Rows whose local times exist twice, in the order in which they came."""
+
+    local: NDArray[np.int64]
+    devices: NDArray[np.int64]
+    nights: NDArray[np.int64]
+    """Equal for the rows of one change of the clocks."""
+
+
 @dataclass(slots=True)
 class RepeatedHours:
-    """Tells two equal hours apart in rows whose times ascend or descend. The rows may come in pieces."""
+    """Tells two equal hours apart by the order of each device's rows in that night.
 
-    are_hourly: bool = True
-    """Equal times are two hours. Otherwise, a device may have several rows at the same time."""
+    The rows may come in pieces, and then each piece is first judged by itself. If `settle` finds that the whole says
+    something else, the caller reads the same pieces again after `rewind`.
+    """
+
     is_descending: bool = False
-    _last: dict[str | None, int] = field(default_factory=dict)
-    """For each device, the last local time that exists twice."""
-    _in_second_hour: set[str | None] = field(default_factory=set)
+    splits_equal_times: bool = True
+    """Two rows with the same time belong to different hours. Otherwise, only a step back begins the second hour."""
+    is_guessed: bool = False
+    """Set by `settle`: the rows of some night are not in the order in which they happened."""
+    _pieces: list[_RepeatedRows] = field(default_factory=list)
+    _answers: list[NDArray[np.bool_]] = field(default_factory=list)
+    _settled: NDArray[np.bool_] | None = None
+    """For all rows of all pieces whose times exist twice: whether they are in the second hour."""
+    _position: int = 0
 
     def utc_times(
         self, local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: pa.Array | pa.ChunkedArray | None
     ) -> NDArray[np.int64]:
-        """Local times as times since 1970 UTC. `devices` has the device of each row; None means the same for all."""
+        """Local times as times since 1970 UTC.
+
+        `devices` has the device of each row; None means the same for all. Across pieces, devices must be integers.
+        """
         times = utc_times(local, zone, precision)
         later = utc_times(local, zone, precision, fold=1)
         rows = np.flatnonzero(later > times)
-        names: Sequence[str | None] = [None] * len(rows)
-        if devices is not None:
-            # Arrow can't take rows of string views, the texts of Polars. It can take their codes.
-            names = devices.dictionary_encode().take(pa.array(rows)).to_pylist()
-        # With the newest row first, the hour that comes second in the file is the earlier one.
-        in_order = -local[rows] if self.is_descending else local[rows]
-        second = rows[self._is_second(in_order, names, precision) != self.is_descending]
+        if not len(rows):
+            return times
+        if self._settled is None:
+            # A night is counted from noon to noon, because some zones change their clocks at midnight.
+            nights = (local[rows] + precision.per_day // 2) // precision.per_day
+            piece = _RepeatedRows(local[rows], _device_numbers(devices, rows), nights)
+            is_second, _ = self._judged(piece)
+            self._pieces.append(piece)
+            self._answers.append(is_second)
+        else:
+            is_second = self._settled[self._position : self._position + len(rows)]
+            self._position += len(rows)
+        second = rows[np.flatnonzero(is_second)]
         times[second] = later[second]
         return times
 
-    def _is_second(
-        self, local: NDArray[np.int64], names: Sequence[str | None], precision: Precision
-    ) -> NDArray[np.bool_]:
-        """A mask of the times in the second of two equal hours: those after a step back of the same device."""
-        found = np.zeros(len(local), np.bool_)
-        for row, (at, name) in enumerate(zip(local.tolist(), names, strict=True)):
-            before = self._last.get(name)
-            if before is None or at - before > precision.per_day:
-                self._in_second_hour.discard(name)
-            elif at < before or (at == before and self.are_hourly):
-                self._in_second_hour.add(name)
-            self._last[name] = at
-            found[row] = name in self._in_second_hour
-        return found
+    def rewind(self) -> None:
+        """The next piece is the first one again."""
+        self._pieces, self._answers, self._position = [], [], 0
+
+    def settle(self) -> bool:
+        """Judge all pieces together, after the last one. Returns True if that changes a time that was returned."""
+        if not self._pieces:
+            return False
+        whole = _RepeatedRows(
+            np.concatenate([each.local for each in self._pieces]),
+            np.concatenate([each.devices for each in self._pieces]),
+            np.concatenate([each.nights for each in self._pieces]),
+        )
+        self._settled, self.is_guessed = self._judged(whole)
+        has_changed = not np.array_equal(self._settled, np.concatenate(self._answers))
+        self.rewind()
+        return has_changed
+
+    def _judged(self, rows: _RepeatedRows) -> tuple[NDArray[np.bool_], bool]:
+        """A mask of the rows in the second hour, and whether the order of some night is not that of time."""
+        is_second, is_guessed = np.zeros(len(rows.local), np.bool_), False
+        order = np.lexsort((rows.nights, rows.devices))
+        is_next = (np.diff(rows.nights[order]) != 0) | (np.diff(rows.devices[order]) != 0)
+        for night in np.split(order, np.flatnonzero(is_next) + 1):
+            oldest_first = night[::-1] if self.is_descending else night
+            local = rows.local[oldest_first]
+            found = _in_second_hour(local) if self.splits_equal_times else _after_step_back(local)
+            is_second[oldest_first] = found
+            is_guessed |= bool((np.diff(local + found * np.ptp(local)) < 0).any())
+        return is_second, is_guessed
+
+
+def _device_numbers(devices: pa.Array | pa.ChunkedArray | None, rows: NDArray[np.intp]) -> NDArray[np.int64]:
+    if devices is None:
+        return np.zeros(len(rows), np.int64)
+    if not pa.types.is_integer(devices.type):
+        # Arrow can't take rows of string views, the texts of Polars. It can take their codes.
+        encoded = devices.dictionary_encode()
+        devices = (encoded.combine_chunks() if isinstance(encoded, pa.ChunkedArray) else encoded).indices
+    return np.asarray(devices.take(rows).cast(pa.int64()).fill_null(-1), np.int64)
+
+
+def _in_second_hour(local: NDArray[np.int64]) -> NDArray[np.bool_]:
+    """A mask of the second hour among the repeated times of one device and night.
+
+    In the order of time, the clock steps back once. In any other order, such as 02:00, 02:00, 02:15, 02:15, the second
+    of two equal times is the later one.
+    """
+    steps = np.diff(local)
+    order = np.argsort(local, kind="stable")
+    _, counts = np.unique(local, return_counts=True)
+    # If each time comes twice, both hours are complete, even if a mixed order happens to have just one step back.
+    # But if all those pairs are neighbours around a step back, each moment has two rows.
+    has_both_hours = (counts == 2).all() and np.count_nonzero(steps == 0) < len(counts)
+    if np.count_nonzero(steps < 0) == 1 and not has_both_hours:
+        return _after_step_back(local)
+    equal_before = np.arange(len(local)) - np.searchsorted(local[order], local[order])
+    is_second = np.zeros(len(local), np.bool_)
+    is_second[order] = equal_before % 2 == 1
+    return is_second
+
+
+def _after_step_back(local: NDArray[np.int64]) -> NDArray[np.bool_]:
+    found: NDArray[np.bool_] = np.logical_or.accumulate(np.diff(local, prepend=local[0]) < 0)
+    return found
 
 
 def utc_times_in_order(
@@ -97,4 +174,4 @@ def utc_times_in_order(
         return times
     twice = local[utc_times(local, zone, precision, fold=1) > times]
     are_hourly = len(np.unique(twice % (precision.per_day // 24))) <= 1
-    return RepeatedHours(are_hourly).utc_times(local, zone, precision, devices)
+    return RepeatedHours(splits_equal_times=are_hourly).utc_times(local, zone, precision, devices)

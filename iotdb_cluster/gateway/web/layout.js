@@ -20,7 +20,9 @@ const MORE = {
   skip_lines: { label: "Skip lines", example: "2, or 3-4,90-" },
   names: { label: "Column names", example: "time, level, state", read: list },
   no_value: { label: "No value", example: "-9999, error", read: list },
-  member: { label: "Sheet or file in a zip" },
+  start_time: { label: "Times count from", example: "2024-03-14 10:00" },
+  year: { label: "Year of the first row", type: "number", read: Number },
+  member: { label: "Sheet, file in a zip or list in JSON" },
   skip_bad: { label: "Leave out rows that cannot be read", type: "checkbox" },
   keep_last: { label: "Keep the last of rows with the same time", type: "checkbox" },
 };
@@ -95,7 +97,14 @@ export class LayoutForm {
   // The importer names a column by its heading if that is unique, otherwise by its number.
   nameOf(at) {
     const { headings } = this.layout;
-    return headings[at] && headings.indexOf(headings[at]) === headings.lastIndexOf(headings[at]) ? headings[at] : String(at + 1);
+    return headings[at] && headings.indexOf(headings[at]) === headings.lastIndexOf(headings[at]) ? headings[at] : this.numberOf(at);
+  }
+
+  // A number that is also a heading gets # in front.
+  numberOf(at) {
+    let number = String(at + 1);
+    while (this.layout.headings.includes(number)) number = `#${number}`;
+    return number;
   }
 
   roleOf(at) {
@@ -145,7 +154,7 @@ export class LayoutForm {
 
   columnAction(flag, value = "") {
     const [, name, role] = flag === "types" ? /^(?:(.*)=(\w+))?/s.exec(value) : [null, value, ROLE_OF_FLAG[flag]];
-    const at = this.layout?.headings.findIndex((_, place) => name === this.nameOf(place) || name === String(place + 1)) ?? -1;
+    const at = this.layout?.headings.findIndex((_, place) => name === this.nameOf(place) || name === this.numberOf(place)) ?? -1;
     const select = () => this.columns.querySelectorAll("select")[Math.max(0, at)];
     if (at < 0) return [`Column: ${ROLES[ROLE_OF_FLAG[flag]] ?? "Value of type"}`, () => select()?.focus()];
     return [`${this.layout.headings[at] || name}: ${ROLES[role] ?? role}`, () => { select().value = role; this.setRole(at, role); }];

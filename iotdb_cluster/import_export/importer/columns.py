@@ -27,7 +27,7 @@ WHOLE = f"{ROOT}."
 _TYPES = "|".join(STORED_AS)
 _TYPED = re.compile(rf"(.*?)(?:\(({_TYPES})\)|:({_TYPES}))", re.DOTALL)
 """A heading with a type: `root.a.b(FLOAT)` or `root.a.b:FLOAT`."""
-_TAG = re.compile(r"(?:^|,)(?:[^,=\\]|\\.)+=((?:[^,\\]|\\.)*)")
+_TAG = re.compile(r"(?:^|,)(?:[^,=\\]++|\\.)++=((?:[^,\\]++|\\.)*+)")
 """One of the tags that InfluxDB 1 writes into one cell: `host=a,room=hall`."""
 
 
@@ -101,8 +101,8 @@ class Columns:
         if count > 1:
             last = [each for each, other in zip(measured, names, strict=True) if other == name][-1]
             raise ValueRefused(
-                f"{layout.file}: two columns are the series '{shown(name[0].lstrip('.'))}'; pass --skip-column "
-                f"{last.place + 1}, or other --names"
+                f"{layout.file}: two columns are the series '{shown(name[0].lstrip('.'))}'; pass "
+                f"{layout.skipping(last.place)}, or other --names"
             )
         tag_list = next((at for at, place in enumerate(devices) if at and layout.headings[place] == "tags"), None)
         return cls(times, devices, series, measured, tuple(at for at in rest if not rest[at]), prefix, tag_list)
@@ -162,7 +162,7 @@ def _measured(layout: Layout, place: int, declared: str, prefix: str, *, has_dev
         raise PathIllegal(f"{column} cannot be the name of a series: {error.message}") from error
     if declared and declared not in STORED_AS:
         raise ValueRefused(
-            f"{column} has values of type {shown(declared)}, which no series holds; pass --skip-column {place + 1}"
+            f"{column} has values of type {shown(declared)}, which no series holds; pass {layout.skipping(place)}"
         )
     aliases = (name_of(measurement), name, heading, series_path(device, measurement))
     for alias in aliases:

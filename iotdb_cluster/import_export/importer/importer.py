@@ -19,9 +19,10 @@ from iotdb_cluster.import_export.importer.series_types import SeriesTypes
 from iotdb_cluster.import_export.importer.sources.containers import UNPACKED_MAX_BYTES, Spool, inputs_of
 from iotdb_cluster.import_export.importer.sources.open_table import open_table
 from iotdb_cluster.import_export.importer.sources.table import BadRow, Table, UnreadableRow, ignore_row, sample_of
+from iotdb_cluster.import_export.importer.stray_words import check_words
 from iotdb_cluster.import_export.importer.summary import note_on_repeats, summarise
 from iotdb_cluster.import_export.importer.survey import Survey
-from iotdb_cluster.import_export.importer.time_columns import find_times, is_descending
+from iotdb_cluster.import_export.importer.time_formats import find_times, is_descending
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import normalised
 
@@ -164,6 +165,7 @@ class _Planner:
             self._show(plan)
         for survey in plan.surveys:
             check_times(survey, options)
+        check_words(plan.surveys, plan.types.existing)
         if not options.keep_last:
             check_repeats(plan.surveys, plan.repeats, suggestion)
         if plan.repeats.points:
@@ -222,6 +224,10 @@ class _Planner:
         for reader, rows in self._all_rows(readers, self._on_bad):
             surveys[reader].take(rows)
             overlaps.take(reader, rows)
+        # A repeated hour may reach over several batches. Only now is it certain which rows belong to its second half.
+        corrected = [each for each in readers if each.times.hours.settle()]
+        if corrected:
+            return self._plan(readers)
         types = SeriesTypes(list(surveys.values()), self._session)
         repeats = overlaps.count(starmap(overlaps.points_of, self._all_rows(readers, ignore_row)), self._job.directory)
         return Plan(list(surveys.values()), types, overlaps, repeats)

@@ -1,5 +1,7 @@
 """How a file is read: what the user has said about it, and what the import has found."""
 
+import re
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Self
@@ -14,13 +16,15 @@ PLAIN, TOOL, IOTDB = FORMS = ("plain", "tool", "iotdb")
 """Dialects of CSV: the usual one, that of IoTDB 0.10's CSV tool, and that of later ones, which has backslashes."""
 
 _SEPARATOR_NAMES = {"tab": "\t", "\\t": "\t", "space": " "}
+_COLUMN_NUMBER = re.compile(r"#*([0-9]{1,8})")
 
 
 @dataclass(slots=True, kw_only=True)
 class ImportOptions:
     """What the user has said about a file. Whatever is empty is detected.
 
-    A column is given by its heading or by its number, which counts from 1.
+    A column is given by its heading or by its number, which counts from 1. `#3` is the third column even if
+    another one has the heading `3`.
     """
 
     prefix: str = ""
@@ -40,6 +44,10 @@ class ImportOptions:
     """Several columns are joined by a space, such as a date and a time of day."""
     time_format: str = ""
     time_zone: str = ""
+    start_time: str = ""
+    """The time column counts from this moment, in the unit that `time_format` names."""
+    year: int = 0
+    """The year of the first row, for a `time_format` that has none."""
     device_columns: Sequence[str] | None = None
     """Their values are the nodes of the device below `prefix`. None means detect them; empty means there are none."""
     series_column: str = ""
@@ -60,6 +68,8 @@ class ImportOptions:
             raise ValueRefused(f"--decimal '{shown(self.decimal)}': pass '.' or ','")
         if self.form not in ("", *FORMS):
             raise ValueRefused(f"--form {shown(self.form)}: one of {', '.join(FORMS)} is needed")
+        if not 0 <= self.year <= 9999 or 0 < self.year < 1000:
+            raise ValueRefused(f"--year {self.year}: pass a year with four digits, such as 2024")
         for name, kind in self.types.items():
             if not name or kind.upper() not in STORED_AS:
                 raise _not_a_type(f"{name}={kind}")
@@ -89,6 +99,8 @@ class Layout(ImportOptions):
     headings: Sequence[str] = ()
     data_line: int = 0
     """The first line after the headings and their units."""
+    time_above: str = ""
+    """A time that the lines above the headings state. It may be the start of a measurement."""
     rows: int = 0
     first: str = ""
     """The earliest time."""
@@ -113,22 +125,39 @@ class Layout(ImportOptions):
         """The position of a column that an option names; raises `ValueRefused`."""
         if name in self.headings:
             return self.headings.index(name)
-        if name.isascii() and name.isdecimal() and len(name) < 9 and 0 < int(name) <= len(self.headings):
-            return int(name) - 1
+        number = _COLUMN_NUMBER.fullmatch(name)
+        if number and 0 < int(number[1]) <= len(self.headings):
+            return int(number[1]) - 1
         raise ValueRefused(f"{option}: {self.file} has no column '{shown(name)}'; it has {listed(self.headings)}")
 
     def name_of(self, place: int) -> str:
         """The counterpart of `place_of`: the heading if it is unique, otherwise the number."""
         heading = self.headings[place]
-        return heading if heading and self.headings.count(heading) == 1 else str(place + 1)
+        return heading if heading and self.headings.count(heading) == 1 else self.number_of(place)
+
+    def number_of(self, place: int) -> str:
+        """The number of a column, written so that `place_of` does not take it for a heading."""
+        number = str(place + 1)
+        while number in self.headings:
+            number = f"#{number}"
+        return number
+
+    def skipping(self, place: int) -> str:
+        """The option that leaves a column out, for a message."""
+        return f"--skip-column {shlex.quote(self.number_of(place))}"
 
 
 def parse_types(text: str) -> dict[str, str]:
-    """The types in `name=TYPE,...`; raises `ValueRefused`."""
-    parts = [part.strip() for part in text.split(",") if part.strip()]
-    if wrong := [part for part in parts if "=" not in part]:
-        raise _not_a_type(wrong[0])
-    return {name: kind for name, _, kind in (part.rpartition("=") for part in parts)}
+    """The types in `name=TYPE,...`; raises `ValueRefused`. A name may contain commas."""
+    types, part = {}, ""
+    for piece in text.split(","):
+        part = f"{part},{piece}" if part.strip() else piece
+        if "=" in piece:
+            name, _, kind = part.strip().rpartition("=")
+            types[name], part = kind, ""
+    if part.strip():
+        raise _not_a_type(part.strip())
+    return types
 
 
 def _not_a_type(part: str) -> ValueRefused:
@@ -143,6 +172,11 @@ def printable(text: str) -> str:
 def shown(text: str) -> str:
     """The beginning of a user's text, for a message."""
     return printable(text[:60])
+
+
+def quoted(text: str) -> str:
+    """The value of an option in a message, so that it can be pasted into a shell."""
+    return "'" + printable(text).replace("'", "'\\''") + "'"
 
 
 def listed(names: Sequence[str]) -> str:

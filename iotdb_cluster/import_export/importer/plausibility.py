@@ -1,7 +1,7 @@
 """Refuses an import whose times or repeated rows suggest that the file is misunderstood."""
 
 from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.import_export.importer.cells.times import UNITS
@@ -9,8 +9,9 @@ from iotdb_cluster.import_export.importer.columns import WHOLE
 from iotdb_cluster.import_export.importer.layout import TOOL, ImportOptions, shown
 from iotdb_cluster.import_export.importer.overlaps import Repeats
 from iotdb_cluster.import_export.importer.survey import Survey
-from iotdb_cluster.import_export.importer.time_columns import TIME_NAMES, YEAR_S
+from iotdb_cluster.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.time_zones import zone_of
 from iotdb_cluster.types.wording import plural
 
 _NUMBER_YEARS, _DATE_YEARS = range(1850, 2100), range(1700, 2200)
@@ -19,6 +20,8 @@ _COUNTER_YEARS = range(1969, 1973)
 """Row numbers and seconds since a start give these years."""
 _EXAMPLE_MAX_MS = 20_000
 """Larger numbers may be the days of a spreadsheet."""
+_ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
+"""One zone for each common rule of setting the clocks back."""
 
 
 def check_times(survey: Survey, options: ImportOptions) -> None:
@@ -29,12 +32,14 @@ def check_times(survey: Survey, options: ImportOptions) -> None:
     # So do 1, 2, 3 under the heading "time", as in IoTDB's examples. Seconds since a start would begin with 0.
     is_named = bool(options.time_columns) or layout.time_columns[0].lower() in TIME_NAMES
     is_example = is_named and 0 < survey.first <= survey.last < _EXAMPLE_MAX_MS * reader.precision.per_ms
-    if options.time_format or has_paths or is_example or not survey.rows:
+    if options.time_format or options.start_time or has_paths or is_example or not survey.rows:
         return
     for time in (survey.first, survey.last):
         year = 1970 + time // (reader.precision.per_second * YEAR_S)
         if reader.times.has_numbers and (year in _COUNTER_YEARS or year not in _NUMBER_YEARS):
-            remedy = f"For numbers, pass --time-format {', '.join(UNITS)} (since 1970) or excel"
+            remedy = (
+                f"For numbers, pass --time-format {', '.join(UNITS)} (since 1970) or excel. {advice_on_start(layout)}"
+            )
         elif year not in _DATE_YEARS:
             remedy = f"If that is right, pass --time-format {layout.time_format or 'ymd'}"
         else:
@@ -46,20 +51,21 @@ def check_times(survey: Survey, options: ImportOptions) -> None:
 
 
 def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Sequence[str]) -> None:
-    """Raise `ValueRefused` if rows overwrite each other, unless they are a few corrections.
+    """Raise `ValueRefused` if rows overwrite each other with other values, however few they are.
 
     `suggestion` has the columns that would keep them apart.
     """
     if not repeats.rows:
         return
     reader, rows = surveys[0].reader, sum(each.rows for each in surveys)
-    winter = _offset_before_gap(repeats.time // reader.precision.per_second, surveys[0])
+    time_s = repeats.time // reader.precision.per_second
+    winter, zone = _offset_before_gap(time_s, surveys[0]), _zone_that_repeats(time_s, surveys[0])
     if winter:
         remedy = f"The clocks skip an hour there. If the logger has no summer time, pass --time-zone={winter}"
     elif suggestion:
         remedy = "To keep them apart, pass " + " ".join(f"--device-column '{shown(name)}'" for name in suggestion)
-    elif repeats.rows <= max(rows // 100, rows >= 5):
-        return
+    elif zone:
+        remedy = f"Some clocks repeat an hour there. Pass the zone of the logger, such as --time-zone={zone}"
     else:
         remedy = (
             "If a column names the device, pass --device-column; if one has the rest of the time, pass --time-column "
@@ -84,3 +90,18 @@ def _offset_before_gap(time_s: int, survey: Survey) -> str:
     moment = datetime.fromtimestamp(time_s, UTC)
     before, after = ((moment - timedelta(hours=hours)).astimezone(survey.reader.times.zone) for hours in (1, 0))
     return before.isoformat()[-6:] if (before.utcoffset() or timedelta()) < (after.utcoffset() or timedelta()) else ""
+
+
+def _zone_that_repeats(time_s: int, survey: Survey) -> str:
+    """A zone in which this local time exists twice, if it does not in the zone of the import; otherwise empty."""
+    if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
+        return ""
+    local = datetime.fromtimestamp(time_s, survey.reader.times.zone)
+
+    def exists_twice(zone: tzinfo) -> bool:
+        first, second = (local.replace(tzinfo=zone, fold=fold).timestamp() for fold in (0, 1))
+        return first < second
+
+    if exists_twice(survey.reader.times.zone):
+        return ""
+    return next((name for name in _ZONES_WITH_SUMMER_TIME if exists_twice(zone_of(name))), "")

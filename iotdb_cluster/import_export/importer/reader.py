@@ -8,7 +8,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.columns.frames import Mask
@@ -21,6 +20,7 @@ from iotdb_cluster.import_export.importer.cells.values import MARK, Reading, cas
 from iotdb_cluster.import_export.importer.columns import Columns, Key, ValueColumn
 from iotdb_cluster.import_export.importer.layout import STORED_AS, TOOL, Layout, shown
 from iotdb_cluster.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
+from iotdb_cluster.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.import_export.tool_form import unquoted
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
@@ -80,10 +80,9 @@ class Reader:
         self.columns = Columns.of(layout, table)
         self.keys: list[Key] = [] if self.columns.devices or self.columns.series else [Key()]
         self.readings: dict[ValueColumn, Readings] = {}
-        self.times = TimeReader(zone_of(layout.time_zone), layout.time_format, precision)
+        self.times = time_reader(layout, zone_of(layout.time_zone), precision, is_descending=is_descending)
         self.fillers = 0
         """The number of comments and repeated headings in the last pass."""
-        self._is_descending = is_descending
         self._key_places: dict[Key, int] = {}
         self._named: dict[str, int | str] = {}
         """By the cells that name a device: the position of its key, or why there is none."""
@@ -93,7 +92,7 @@ class Reader:
 
     def rows(self, on_bad: BadRow | None) -> Iterator[Rows]:
         """All rows in file order. One that cannot be read goes to `on_bad`, or raises `UnreadableRow`."""
-        self.times.hours = RepeatedHours(is_descending=self._is_descending)
+        self.times.rewind()
         self.fillers = 0
 
         def report(number: int, cells: Sequence[str], reason: str) -> None:
@@ -114,7 +113,7 @@ class Reader:
                 filled = (
                     pc.not_equal(pc.utf8_trim_whitespace(cells), "") if cells.type == pa.string() else cells.is_valid()
                 )
-                advice = f"column {place + 1} has a value but no name; pass --names or --skip-column {place + 1}"
+                advice = f"column {place + 1} has a value but no name; pass --names or {self.layout.skipping(place)}"
                 faults = dict.fromkeys(np.flatnonzero(mask_of(filled)).tolist(), advice) | faults
             values = [each for column in self.readings for each in self._values(column, batch, keys, faults)]
             for row in sorted(faults):
@@ -155,15 +154,18 @@ class Reader:
         return self._named[name]
 
     def _times(self, batch: Batch, keys: NDArray[np.intp], faults: dict[int, str]) -> Times:
-        columns = [batch.columns[place] for place in self.columns.times]
+        columns = time_cells(self.layout, batch.columns)
         times, bad = self.times.read_columns(columns, pa.array(keys))
         if len(columns) > 1:
             # A date alone would be midnight.
             bad |= mask_of(columns[1].is_null())
         rows = np.flatnonzero(bad)
         heading = shown(" ".join(self.layout.time_columns))
+        problem = (
+            f"is not a number of {self.layout.time_format}" if self.layout.start_time else not_a_time(self.precision)
+        )
         for row, text in zip(rows.tolist(), as_texts([each.take(rows) for each in columns]).to_pylist(), strict=True):
-            fault = f"column '{heading}': '{shown(text.strip())}' {not_a_time(self.precision)} (see --time-format)"
+            fault = f"column '{heading}': '{shown(text.strip())}' {problem} (see --time-format)"
             faults[row] = fault if text.strip() and all(each[row].is_valid for each in columns) else "it has no time"
         return times
 
@@ -180,7 +182,7 @@ class Reader:
             array, bad = self._converted(cells, reading)
             for row in np.flatnonzero(bad).tolist():
                 if row not in faults:
-                    problem = f"'{shown(str(cells[row]))}' is not of type {reading.type_name}"
+                    problem = f"'{shown(_cell_text(cells, row))}' is not of type {reading.type_name}"
                     faults[row] = f"column '{shown(column.heading)}': {problem}{readings.remedies.get(keys[row], '')}"
             if array.null_count < len(array):
                 yield Values(column, reading.type_name, array)
@@ -206,6 +208,12 @@ class Reader:
             return from_digits(cells)
         cells = unquoted(cells) if self.layout.form == TOOL else unguarded(cells) if self.layout.guard else cells
         return cells, np.zeros(len(cells), np.bool_)
+
+
+def _cell_text(cells: pa.Array, row: int) -> str:
+    """A cell for a message. Arrow writes dates itself, because those of Python end with the year 9999."""
+    cell = cells[row : row + 1]
+    return str((cell.cast(pa.string()) if pa.types.is_temporal(cell.type) else cell)[0])
 
 
 def all_rows(readers: Sequence[Reader], on_bad: BadRow | None) -> Iterator[tuple[Reader, Rows, int, int]]:

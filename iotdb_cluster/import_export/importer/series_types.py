@@ -76,9 +76,8 @@ class SeriesTypes:
 
     def _type_of(self, survey: Survey, column: ValueColumn, key: int, kinds: int, own: str) -> tuple[str, str]:
         """The type of a series, empty if nothing shows it; and the remedy for a value that does not fit."""
-        types, row = survey.reader.layout.types, survey.reader.keys[key]
-        series = column.series_of(row)
-        given = types.get(series) or types.get(name_of(row.measurement)) or column.given
+        series = column.series_of(survey.reader.keys[key])
+        given = given_type(survey, column, key)
         there = self.existing.get(series)
         if there is None:
             wider = (
@@ -94,6 +93,12 @@ class SeriesTypes:
             self.problems.append(
                 f"column '{shown(column.heading)}': {path_text(series)} is {there.name} and would round its integers "
                 f"beyond 2^53; --types '{shown(column.heading)}={there.name}' accepts that. {_removal_of(series)}"
+            )
+        has_gaps_in_numbers = own in ("DOUBLE", "INT64") and kinds & kind.MARK
+        if there is DataType.TEXT and has_gaps_in_numbers and survey.reader.layout.no_value and not given:
+            self.problems.append(
+                f"column '{shown(column.heading)}': {path_text(series)} is TEXT in the cluster, where --null has no "
+                f"effect; --types '{shown(column.heading)}=TEXT' accepts that. {_removal_of(series)}"
             )
         is_same = column.declared and STORED_AS[column.declared] is there
         name = given or (column.declared if is_same else there.name)
@@ -116,6 +121,12 @@ class SeriesTypes:
                 f"mark or separate thousands: pass --decimal '{mark}' or --decimal '{_OTHER[mark]}'"
             )
         return mark
+
+
+def given_type(survey: Survey, column: ValueColumn, key: int) -> str:
+    """The type that an option or the heading gives to a series; empty for none."""
+    types, row = survey.reader.layout.types, survey.reader.keys[key]
+    return types.get(column.series_of(row)) or types.get(name_of(row.measurement)) or column.given
 
 
 def _detected_types(survey: Survey, column: ValueColumn) -> list[str]:
@@ -173,7 +184,8 @@ def _marks_in(survey: Survey) -> set[str]:
 def _holds(name: str, detected: str, *, is_declared: bool) -> bool:
     """True if all values of a detected type certainly fit a type."""
     if name in ("BLOB", "DATE", "TIMESTAMP") or is_declared:
-        return is_declared and name == detected
+        # A date of Parquet may lie beyond the year 9999, where a DATE ends.
+        return is_declared and name == detected and name != "DATE"
     return (
         detected in ("", name)
         or STORED_AS[name] is DataType.TEXT

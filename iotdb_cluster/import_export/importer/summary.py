@@ -43,6 +43,12 @@ def summarise(survey: Survey) -> Layout:
     layout.decimal = layout.decimal or "."
     if reader.fillers:
         layout.notes.append(f"left out: {counted(reader.fillers, 'line')} with a comment, a title or headings")
+    if reader.times.hours.is_guessed:
+        earlier = "second" if reader.times.hours.is_descending else "first"
+        layout.notes.append(
+            "the rows of the hour that the clocks repeat are not in the order of time. Of two equal times, the "
+            f"{earlier} is taken as summer time, and so is a single one"
+        )
     if survey.rows:
         layout.first, layout.last = reader.time_text(survey.first), reader.time_text(survey.last)
         devices = {reader.keys[key].device for key in survey.used_keys} - {""}
@@ -70,8 +76,9 @@ def _notes(survey: Survey, column: ValueColumn, cases: set[tuple[Reading | None,
     because = f"'{name}' is TEXT{' for some devices' if len(texts) < len(cases) else ''} because of"
     if found.odd and texts:
         yield (
-            f"{because} '{found.odd[1]}' in {survey.reader.table.unit} {found.odd[0]}. If that is not a value, "
-            f"pass --null '{found.odd[1]}'; to set such rows aside, pass --types '{name}=DOUBLE' --bad-rows FILE"
+            f"{because} strings such as '{found.odd[1]}' in {survey.reader.table.unit} {found.odd[0]}. "
+            f"A series keeps its type, so for numbers, its first import needs --null for each of them, or "
+            f"--types '{name}=DOUBLE' --bad-rows FILE"
         )
     if any(unit_count(kinds) > 1 for kinds in numbers):
         yield f"{because} its different units: {listed(found.units)}{' and none' if len(found.units) < 2 else ''}"

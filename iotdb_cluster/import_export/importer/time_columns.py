@@ -1,9 +1,8 @@
-"""Finds the columns that have the time, their format and their zone. The content decides; headings break ties."""
+"""Finds the columns that have the time. The content decides; headings break ties."""
 
 import re
-import zoneinfo
 from collections.abc import Callable, Iterator, Sequence
-from datetime import UTC, datetime
+from datetime import UTC
 from enum import Enum, auto
 from functools import cache
 
@@ -13,39 +12,49 @@ import pyarrow as pa
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.import_export.importer.cells.dates import (
     ORDERS,
-    ZONE_HOURS,
     has_clock,
     local_times,
     moments_of,
-    order_of,
 )
-from iotdb_cluster.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, as_texts, is_pattern, unit_of
+from iotdb_cluster.import_export.importer.cells.time_patterns import LEAP_YEAR
+from iotdb_cluster.import_export.importer.cells.times import (
+    EXCEL,
+    UNITS,
+    TimeReader,
+    as_texts,
+    is_pattern,
+    parse_time,
+    unit_of,
+)
 from iotdb_cluster.import_export.importer.columns import is_series_heading
-from iotdb_cluster.import_export.importer.layout import Layout, listed, shown
-from iotdb_cluster.import_export.importer.sources.table import Table, ignore_row
+from iotdb_cluster.import_export.importer.layout import Layout, listed, quoted
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import normalised, zone_of
 
 TIME_WORD = re.compile(r"time|date|datum|zeit|stamp|epoch|unix|heure|hora|fecha|tijd|时间|日期|日時", re.IGNORECASE)
 TIME_NAMES = ("time", "timestamp", "datetime", "date time", "zeit", "zeitstempel", "ts")
 _CLOCK_NAME = re.compile(
     r"(?:time|time of day|uhrzeit|zeit|heure|hora|ora|tijd|时间|時刻)(?: *[(\[].*)?", re.IGNORECASE
 )
-_CLOCK = re.compile(r"\d\d?:\d\d?(?::\d\d?(?:[.,:]\d+)?)? ?(?:[AaPp]\.?[Mm]\.?)? ?(?:Z|UTC|[-+][\d:]+)?")
+_CLOCK = re.compile(
+    r"\d\d?:\d\d?(?::\d\d?(?:[.,:]\d+)?)? ?(?:[AaPp]\.?[Mm]\.?)? ?(?:Z|UTC|[-+][\d:]+|[-–] \d\d?:\d\d(?::\d\d)?)?"
+)
 _CLOCK_PARTS = (
     ("(?:h+|hr|hour|heure|stunde|uur)s?", 24),
     ("mm|mi|mn|min|minutes?", 59),
     ("s+|sec|seconds?|sekunde", 59),
 )
+_CLOCK_CODES = ("%H", "%M", "%S")
+_YEAR_NAME = re.compile(r"#?(?:y|j|a[nñ])", re.IGNORECASE)
+_DAY_OF_YEAR_NAME = re.compile(r"doy|day\W?_?of|jul|[jy]_?day|jd$|tag.?(?:des|im).?jahr", re.IGNORECASE)
+COMPACT_CLOCK_NAME = re.compile(
+    r"(?<![a-z])(?:hh?mm(?P<seconds>ss)?|h(?:ou)?r[ _/]?mi?n(?:ute)?)(?![a-z])", re.IGNORECASE
+)
 _NUMBER = re.compile(r"[-+]?\d{1,19}(?:[.,]\d+)?", re.ASCII)
-_WRITTEN_ORDER = {"dmy": r"dd\W?mm\W?(yy|jj)", "mdy": r"mm\W?dd\W?yy", "ymd": r"yy\W?mm\W?dd"}
-_OFFSET = re.compile(r"(?<![a-z])(?:UTC|GMT)(?![a-z])(?: ?([-+−]) ?(\d\d?)(?::?(\d\d))?)?", re.IGNORECASE)
-_UNCLEAR_ZONES = ("CST", "IST", "BST", "AST")
 
 _EXCEL_DAYS = range(32_874, 55_000)
 """1990 to 2050."""
 YEAR_S = 31_557_600
-_LOOKED_AT = 50
+LOOKED_AT = 50
 
 
 class Content(Enum):
@@ -60,52 +69,22 @@ class Content(Enum):
     OTHER = auto()
 
 
-def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: str) -> None:
-    """Fill in the columns, format and zone of the times. `zone` is the default. Raises `ValueRefused` if in doubt."""
-    given = [layout.place_of(name, "--time-column") for name in layout.time_columns]
-    places = given or _time_places(layout, sample)
-    layout.time_columns = [layout.name_of(place) for place in places]
-    heading = " ".join(layout.headings[place] for place in places)
-    layout.time_zone = normalised(layout.time_zone or _zone_in(heading, zone, layout.file))
-    if is_pattern(layout.time_format) and "%" not in layout.time_format:
-        known = ", ".join([*ORDERS, *UNITS, EXCEL])
-        raise ValueRefused(f"--time-format {shown(layout.time_format)}: pass one of {known}, or codes such as %d.%m.%Y")
-    if any(
-        pa.types.is_nested(sample[place].type) or pa.types.is_binary(sample[place].type) for place in places if sample
-    ):
-        raise ValueRefused(f"{layout.file}, column '{shown(heading)}': has no times; pass another --time-column")
-    if layout.time_format or not sample or (len(places) == 1 and pa.types.is_temporal(sample[places[0]].type)):
-        return
-    texts = as_texts([sample[place] for place in places])
-    numbers = _numbers_in(_first_texts(texts))
-    content = _content(texts, heading)
-    if content is Content.CLOCK:
-        raise ValueRefused(
-            f"{layout.file}, column '{shown(heading)}': has times of day but no date. If another column has the date, "
-            "pass --time-column twice"
-        )
-    if numbers and content not in (Content.MOMENT, Content.DATE):
-        layout.time_format = EXCEL if _are_excel_days(numbers, heading) else unit_of(numbers[0])
-        return
-    pieces = (as_texts([batch.columns[place] for place in places]) for batch in table.batches(ignore_row))
-    written = (order for order, pattern in _WRITTEN_ORDER.items() if re.search(pattern, heading, re.IGNORECASE))
+def is_time_name(heading: str) -> bool:
+    """True for a heading that means nothing but the time or the date, perhaps with a unit."""
+    return heading.lower().strip("_@ ") in (*TIME_NAMES, "date", "datum") or bool(_CLOCK_NAME.fullmatch(heading))
+
+
+def advice_on_start(layout: Layout) -> str:
+    """What to do if the numbers of a file count from the start of a measurement."""
+    advice = "If the numbers count from a start, pass --start-time"
     try:
-        layout.time_format = next(written, "") or order_of(pieces)
-    except ValueRefused as error:
-        raise ValueRefused(f"{layout.file}, column '{shown(heading)}': {error.message}") from error
+        parse_time(layout.time_above, UTC)
+    except ValueError:
+        return f"{advice} with that time"
+    return f"{advice} {quoted(layout.time_above)} (the time above the table) or another one"
 
 
-def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
-    """True if the first times of a file mostly go back."""
-    if not sample:
-        return False
-    columns = [sample[layout.place_of(name, "--time-column")] for name in layout.time_columns]
-    times, bad = TimeReader(UTC, layout.time_format).read_columns(columns)
-    steps = np.diff(times[~bad])
-    return (int(np.sign(steps).sum()), int(steps.sum())) < (0, 0)
-
-
-def _time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
+def time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
     headings = layout.headings
     taken = [layout.place_of(name, "--skip-column") for name in layout.skip_columns]
     taken += [layout.place_of(name, "--device-column") for name in layout.device_columns or ()]
@@ -115,10 +94,14 @@ def _time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
 
     @cache
     def content(place: int) -> Content:
-        return _content(sample[place], headings[place]) if sample else Content.OTHER
+        return content_of(sample[place], headings[place]) if sample else Content.OTHER
 
-    if is_pattern(layout.time_format) and sample:
+    if layout.start_time:
+        counting = (at for at in [*named, *worded] if content(at) is Content.NUMBER)
+        found = [*counting, *free][:1]
+    elif is_pattern(layout.time_format) and sample:
         choices = [*([at] for at in [*named, *free[:20]]), *([a, b] for a in free[:20] for b in free[:20] if a != b)]
+        choices += [free[at : at + count] for count in range(3, 7) for at in range(len(free[:20]) - count + 1)]
         found = next((each for each in choices if _fit(layout.time_format, [sample[at] for at in each])), [])
     elif layout.time_format in (*UNITS, EXCEL):
         found = [at for at in [*named, *worded, *free] if content(at) in (Content.EPOCH, Content.NUMBER)][:1]
@@ -128,8 +111,10 @@ def _time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
     is_first = bool(layout.time_format) or not sample or any(map(is_series_heading, headings))
     found = found or [*named, *worded, *free[:is_first]][:1]
     if not found:
+        start = f". {advice_on_start(layout)}" if free and content(free[0]) is Content.NUMBER else ""
         raise ValueRefused(
             f"{layout.file}: no column has times. Pass one of {listed(headings)} as --time-column with --time-format"
+            f"{start}"
         )
     return found
 
@@ -176,22 +161,66 @@ def _with_clock(
     yield from ([date, at] for at in clocks if _CLOCK_NAME.fullmatch(headings[at]))
     yield from ([date, at] for at in clocks if abs(at - date) == 1 and (repeats or not headings[at]))
     if date + 1 in free:
-        texts = _first_texts(sample[date + 1])
+        texts = first_texts(sample[date + 1])
         is_compact = all(re.fullmatch(r"[0-2]\d[0-5]\d(?:[0-5]\d)?", text) for text in texts)
         if parts := _clock_columns(date + 1, headings, sample, free):
             yield [date, *parts]
-        elif texts and is_compact and re.search("time|hhmm|zeit", headings[date + 1], re.IGNORECASE):
+        elif (
+            texts
+            and is_compact
+            and re.search("time|hhmm|zeit", headings[date + 1], re.IGNORECASE)
+            or COMPACT_CLOCK_NAME.search(headings[date + 1])
+            and texts
+            and all(map(str.isdecimal, texts))
+        ):
             yield [date, date + 1]
 
 
 def _calendar_columns(headings: Sequence[str], sample: Sequence[pa.Array], free: list[int]) -> list[int]:
-    """Neighbouring columns with year, month and day, and those with the time of day that follow them."""
+    """Neighbouring columns with year, month and day, or year and day of the year, and the time of day after them."""
     for at in free[:20]:
+        if at + 1 in free and _is_day_of_year(at, at + 1, headings, sample):
+            has_one_clock = at + 2 in free and _clock_pattern(headings[at + 2], sample[at + 2])
+            return [at, at + 1, *([at + 2] if has_one_clock else _clock_columns(at + 2, headings, sample, free))]
         bounds = ((at, 1800, 2100), (at + 1, 1, 12), (at + 2, 1, 31))
-        is_named = re.match(r"#?(?:y|j|a[nñ])", headings[at], re.IGNORECASE)
+        is_named = _YEAR_NAME.match(headings[at])
         if is_named and all(place in free and _are_within(sample[place], low, high) for place, low, high in bounds):
             return [at, at + 1, at + 2, *_clock_columns(at + 3, headings, sample, free)]
     return []
+
+
+def _is_day_of_year(year: int, day: int, headings: Sequence[str], sample: Sequence[pa.Array]) -> bool:
+    """True if two columns have a year and its day. A plain `day` is one only before a clock such as `hhmm`."""
+    is_before_clock = any(map(COMPACT_CLOCK_NAME.search, headings[day + 1 : day + 2]))
+    is_plain_day = day == year + 1 and headings[day].lower().startswith("day") and is_before_clock
+    if not _YEAR_NAME.match(headings[year]) or not (_DAY_OF_YEAR_NAME.match(headings[day]) or is_plain_day):
+        return False
+    return _are_within(sample[year], 1800, 2100) and _are_within(sample[day], 1, 366)
+
+
+def day_of_year_pattern(places: Sequence[int], headings: Sequence[str], sample: Sequence[pa.Array]) -> str:
+    """The format of time columns that begin with a year and its day; empty for others."""
+    if len(places) < 2 or not _is_day_of_year(places[0], places[1], headings, sample):
+        return ""
+    clocks = places[2:]
+    whole_clock = _clock_pattern(headings[clocks[0]], sample[clocks[0]]) if len(clocks) == 1 else ""
+    return " ".join(["%Y %j", *([whole_clock] if whole_clock else _CLOCK_CODES[: len(clocks)])])
+
+
+def _clock_pattern(heading: str, column: pa.Array) -> str:
+    """The format of a column that has the whole time of day, as 13:30 or as 1330; empty for others."""
+    texts = first_texts(column)
+    for pattern, form in ((r"\d\d?:\d\d", "%H:%M"), (r"\d\d?:\d\d:\d\d", "%H:%M:%S")):
+        if texts and all(re.fullmatch(pattern, text) for text in texts):
+            return form
+    if compact := COMPACT_CLOCK_NAME.search(heading):
+        return "%H%M%S" if compact["seconds"] else "%H%M"
+    # Under another heading, small numbers could be hours. 0, 30, 100, 130 cannot.
+    is_named = _CLOCK_NAME.fullmatch(heading) or re.fullmatch(_CLOCK_PARTS[0][0], heading, re.IGNORECASE)
+    if not is_named or not _are_within(column, 0, 2400):
+        return ""
+    numbers = list(map(int, texts))
+    return "%H%M" if max(numbers) >= 100 and all(number % 100 < 60 for number in numbers) else ""
 
 
 def _clock_columns(first: int, headings: Sequence[str], sample: Sequence[pa.Array], free: list[int]) -> list[int]:
@@ -205,14 +234,14 @@ def _clock_columns(first: int, headings: Sequence[str], sample: Sequence[pa.Arra
     return places
 
 
-def _content(column: pa.Array, heading: str) -> Content:
+def content_of(column: pa.Array, heading: str) -> Content:
     if pa.types.is_timestamp(column.type) or pa.types.is_date(column.type):
         return Content.MOMENT if pa.types.is_timestamp(column.type) else Content.DATE
-    texts = _first_texts(column)
+    texts = first_texts(column)
     half = max(1, len(texts) / 2)
     if sum(_CLOCK.fullmatch(text) is not None for text in texts) >= half:
         return Content.CLOCK
-    numbers = _numbers_in(texts)
+    numbers = numbers_in(texts)
     if len(numbers) < half or all(re.match(r"(?:19|20)\d{6}", text) for text in texts if _NUMBER.fullmatch(text)):
         parts = moments_of(pa.array([text for text in texts if re.search(r"\d\d", text)], pa.string()))
         exists = np.logical_or.reduce([local_times(parts, order, Precision.MS, range(1, 9999))[1] for order in ORDERS])
@@ -224,52 +253,35 @@ def _content(column: pa.Array, heading: str) -> Content:
     years = abs(numbers[0]) / UNITS[unit_of(numbers[0])] / YEAR_S
     is_named = heading.lower() in TIME_NAMES or TIME_WORD.search(heading)
     return (
-        Content.EPOCH if (3 if is_named else 20) <= years < 130 or _are_excel_days(numbers, heading) else Content.NUMBER
+        Content.EPOCH if (3 if is_named else 20) <= years < 130 or are_excel_days(numbers, heading) else Content.NUMBER
     )
 
 
-def _are_excel_days(numbers: Sequence[float], heading: str) -> bool:
+def are_excel_days(numbers: Sequence[float], heading: str) -> bool:
     """Such numbers could also be seconds since midnight or since a start, which are whole or have short fractions."""
     has_long_fractions = any(round(number, 3) != number for number in numbers)
     is_likely = re.search("dat(e|um)", heading, re.IGNORECASE) or (has_long_fractions and TIME_WORD.search(heading))
     return bool(is_likely) and all(int(number) in _EXCEL_DAYS for number in numbers)
 
 
-def _first_texts(column: pa.Array) -> list[str]:
+def first_texts(column: pa.Array) -> list[str]:
     if pa.types.is_nested(column.type) or pa.types.is_binary(column.type):
         return []
-    return [text.strip() for text in as_texts([column.drop_null()[:_LOOKED_AT]]).to_pylist() if text.strip()]
+    return [text.strip() for text in as_texts([column.drop_null()[:LOOKED_AT]]).to_pylist() if text.strip()]
 
 
-def _numbers_in(texts: Sequence[str]) -> list[float]:
+def numbers_in(texts: Sequence[str]) -> list[float]:
     return [float(text.replace(",", ".")) for text in texts if _NUMBER.fullmatch(text)]
 
 
 def _are_within(column: pa.Array, low: int, high: int) -> bool:
-    texts = _first_texts(column)
+    texts = first_texts(column)
     return bool(texts) and all(re.fullmatch("[0-9]{1,4}", text) and low <= int(text) <= high for text in texts)
 
 
 def _fit(pattern: str, columns: list[pa.Array]) -> bool:
     """True if some of the first rows have this format of `strptime`."""
     return (
-        all(map(_first_texts, columns))
-        and not TimeReader(UTC, pattern).read(as_texts([c[:5] for c in columns]))[1].all()
+        all(map(first_texts, columns))
+        and not TimeReader(UTC, pattern, year=LEAP_YEAR).read(as_texts([c[:5] for c in columns]))[1].all()
     )
-
-
-def _zone_in(heading: str, default: str, file: str) -> str:
-    """The zone that a heading names, as in `Time (UTC)` or `Date Time, GMT-05:00`."""
-    if found := _OFFSET.search(heading):
-        return f"{'+' if found[1] == '+' else '-'}{int(found[2]):02}:{found[3] or '00'}" if found[1] else "UTC"
-    for name in re.findall(r"[A-Z][a-z]+/[A-Za-z_/]+", heading):
-        if name in zoneinfo.available_timezones():
-            return str(name)
-    own = {datetime(datetime.now(UTC).year, month, 1, tzinfo=zone_of(default)).tzname() for month in (1, 7)}
-    names = re.findall(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z])", heading)
-    names = [name for name in names if name in ZONE_HOURS or name in _UNCLEAR_ZONES]
-    if not names or names[0] in own:
-        return default
-    if len(names) > 1 or names[0] in _UNCLEAR_ZONES:
-        raise ValueRefused(f"{file}: '{shown(heading)}' does not say exactly which zone it means; pass --time-zone")
-    return f"{ZONE_HOURS[names[0]]:+03}:00"

@@ -38,11 +38,22 @@ _MOMENT = (
 )
 _DAY = r"(\d\d?)(?:st|nd|rd|th)?"
 _DATE = r"^(\s*\d+[-./]\w+[-./]\d+[T ]+)"
+_WHOLE_DAY = r"\d{4}-\d\d-\d\d|\d\d?\.\d\d?\.\d{4}"
+_UNTIL = r"(?:/| [-–] )"
+_DURATION = r"PT?\d\w*"
+PERIODS = (
+    rf"^(.*?\d:\d\d[^/]*?){_UNTIL}(?:\d[-\d./:T ,+Z]*|{_DURATION})\s*$",
+    rf"^\s*({_WHOLE_DAY}){_UNTIL}(?:{_WHOLE_DAY}|{_DURATION})\s*$",
+)
+"""`START/END`, `START - END` and `START/PT15M`, with the start as the only group."""
 _REWRITES = (
+    *((pattern, r"\1") for pattern in PERIODS),
     (r"^\s*((?:19|20)\d\d)([01]\d)([0-3]\d)[T_ -]*(\d|$)", r"\1-\2-\3 \4"),  # 20240314
     (r"^\s*(\d{4})(?: +|年)(\d\d?)(?: +|月)(\d\d?)日? *", r"\1-\2-\3 "),  # three columns
     (r"(?i)^\s*(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*\.?,?\s+", ""),
-    (rf"^\s*{_DAY}[-./ ]*([A-Za-zäéû]{{3,9}})[-./ ,]*(\d{{4}}|\d\d)(?:[ ,:]+|$)", r"\1.\2.\3 "),  # 4 Mar 2024
+    (rf"^\s*{_DAY}[-./ ]*([A-Za-zäéû]{{3,9}})[-./ ,]*(\d{{4}}|\d\d)(?:[ ,]+|$)", r"\1.\2.\3 "),  # 4 Mar 2024
+    # 04MAR24:10:00. After a blank, two digits before a colon are the hour of a time without a year.
+    (rf"^\s*{_DAY}[-./ ]*([A-Za-zäéû]{{3,9}})(?:[-./ ,]*(\d{{4}})|[-./]?(\d\d)):", r"\1.\2.\3\4 "),
     (r"^([A-Za-zäéû]{3}) +(\d\d?) (\d\d:\d\d:\d\d(?: [A-Z]+)?) (\d{4})$", r"\2.\1.\4 \3"),  # Mar 4 10:00:00 2024
     (
         rf"^\s*([A-Za-zäéû]{{3,9}})[-./ ]+{_DAY}[-/, ]+(\d{{4}}|\d\d)(?:[ ,]+(?:at |@ )?|$)",

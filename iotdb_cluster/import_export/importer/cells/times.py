@@ -3,7 +3,6 @@
 Whole columns are read at once. The result is times since 1970 UTC, in the unit of the cluster.
 """
 
-import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Any
@@ -18,12 +17,16 @@ from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.import_export.importer.cells.dates import ORDERS, local_times, moments_of, offsets_s
+from iotdb_cluster.import_export.importer.cells.time_patterns import PatternReader
 from iotdb_cluster.import_export.importer.cells.values import cast_or_none, mask_of
 from iotdb_cluster.types.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
 
 UNITS = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
 """Units of numbers, and how many of them a second has."""
+
+ELAPSED_UNITS_NS = {"h": 3_600 * 10**9, "min": 60 * 10**9, **{unit: 10**9 // count for unit, count in UNITS.items()}}
+"""Units of numbers that count from a start, in nanoseconds."""
 
 EXCEL = "excel"
 """The format of spreadsheets: local days since 30 December 1899."""
@@ -46,6 +49,7 @@ _GREATEST = 2**63 - 1
 _DAY_FIRST = r"^(\d\d)\.(\d\d)\.(\d{4})", r"\3-\2-\1"
 """Converts the most common other form to ISO 8601."""
 _NUMBER = r"^\s*(?P<sign>[+-]?)(?P<whole>\d{1,19})(?:[.,](?P<fraction>\d+))?\s*$"
+_DECIMAL = r"^[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d{1,2})?$"
 
 
 def not_a_time(precision: Precision) -> str:
@@ -86,10 +90,21 @@ class TimeReader:
     form: str = ""
     precision: Precision = Precision.MS
     hours: RepeatedHours = field(default_factory=RepeatedHours)
+    start: int | None = None
+    """If set, the times are numbers that count from this one, and `form` is one of `ELAPSED_UNITS_NS`."""
+    year: int = 0
+    """The year of the first row, for a format of `strptime` that has none."""
     is_local: bool = False
     """True once a time without an offset was read."""
     has_numbers: bool = False
     """True once a number since 1970 was read."""
+
+    _patterns: PatternReader | None = None
+
+    def rewind(self) -> None:
+        """The next piece is the first one of the file again."""
+        self.hours.rewind()
+        self._patterns = None
 
     def read_columns(self, columns: list[pa.Array], devices: pa.Array | None = None) -> tuple[Times, Mask]:
         """As `read`, for one or more columns of any type."""
@@ -103,6 +118,8 @@ class TimeReader:
 
     def read(self, texts: pa.Array, devices: pa.Array | None = None) -> tuple[Times, Mask]:
         """The time of each text, and a mask of the texts that are no times."""
+        if self.start is not None:
+            return self._since(self.start, texts)
         if self.form == EXCEL:
             return self._excel_days(texts, devices)
         if is_pattern(self.form):
@@ -130,11 +147,11 @@ class TimeReader:
         """Read times in a format that the user has given. This is slow."""
         local, offsets, bad = np.zeros(len(texts), np.int64), np.zeros(len(texts), np.int64), _none(texts)
         has_offset = _none(texts)
+        if self._patterns is None:
+            self._patterns = PatternReader(self.form, self.year, is_descending=self.hours.is_descending)
+        names = [None] * len(texts) if devices is None else devices.to_pylist()
         for row, text in enumerate(texts.to_pylist()):
-            try:
-                moment = datetime.strptime((text or "").strip(), self.form)  # noqa: DTZ007 - it may have no zone
-            except (ValueError, re.error):
-                moment = None
+            moment = self._patterns.moment_of(text or "", names[row])
             if moment is None or moment.year not in self.years:
                 bad[row] = True
                 continue
@@ -144,6 +161,16 @@ class TimeReader:
                 has_offset[row], offsets[row] = True, offset // timedelta(seconds=1) * self.precision.per_second
         self.is_local |= not (has_offset | bad).all()
         return np.where(has_offset, local - offsets, self._utc(local, devices)), bad
+
+    def _since(self, start: int, texts: pa.Array) -> tuple[Times, Mask]:
+        """Read numbers that count from a start. They are rounded, because 0.3 is a little less as a binary number."""
+        texts = pc.replace_substring(pc.utf8_trim_whitespace(texts), ",", ".")
+        numbers = pc.if_else(pc.match_substring_regex(texts, _DECIMAL), texts, "nan").cast(pa.float64())
+        steps_per_unit = ELAPSED_UNITS_NS[self.form] * self.precision.per_second / 10**9
+        with np.errstate(over="ignore"):
+            steps = np.round(numbers.to_numpy(zero_copy_only=False) * steps_per_unit)
+        fits = abs(steps) < (_GREATEST - abs(start)) // 2
+        return start + np.where(fits, steps, 0).astype(np.int64), ~fits
 
     def _excel_days(self, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
         """Few decimals cannot hold a time exactly: 45365.416667 is the whole minute or second that rounds to it."""

@@ -22,7 +22,7 @@ RECORD_MAX_BYTES = 16 * 1024 * 1024
 
 csv.field_size_limit(2 * RECORD_MAX_BYTES)
 
-NO_END = "a text in quotes begins here and does not end"
+NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD_MAX_BYTES // 2**20} MiB)"
 
 
 class CsvTable:
@@ -121,21 +121,22 @@ class CsvTable:
         if not self._has_quotes or data.count(b'"', 0, end) % 2 == 0:
             return end
         # Either the last line ends inside a quoted text, or a text contains a single quote as a plain character.
-        lines = [line.decode("latin-1") for line in data[:end].splitlines(keepends=True)]
-        asked = 0
+        lines = io.TextIOWrapper(io.BytesIO(data[:end]), encoding="latin-1", newline="")
+        taken = whole = 0
+        is_exhausted = False
 
-        def feed() -> Iterator[str]:
-            nonlocal asked
-            for asked, each in enumerate(lines, start=1):  # noqa: B007 - counts what the reader took
-                yield each
-            asked = len(lines) + 1
+        def counted_lines() -> Iterator[str]:
+            nonlocal taken, is_exhausted
+            for line in lines:
+                taken += len(line)
+                yield line
+            is_exhausted = True
 
-        whole = 0
-        for _ in csv.reader(feed(), delimiter=self._header.separator):
-            if asked > len(lines):
-                break
-            whole = asked
-        return sum(map(len, lines[:whole]))
+        for _ in csv.reader(counted_lines(), delimiter=self._header.separator):
+            # The reader asks for a line beyond the last one only if a record is still open.
+            if not is_exhausted:
+                whole = taken
+        return whole
 
 
 def _is_text(cell: str) -> bool:

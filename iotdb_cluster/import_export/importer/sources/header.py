@@ -10,11 +10,13 @@ from typing import NamedTuple
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.import_export.importer.layout import TOOL, Layout, shown
 from iotdb_cluster.import_export.importer.time_columns import TIME_WORD
+from iotdb_cluster.types.wording import counted
 
 SEPARATORS = ",;\t|"
+COLUMNS_MAX = 100_000
 
 _DATE = re.compile(
-    r"\d{1,4}[-./](?:\d\d?|[A-Za-z]{3})[-./]\d{1,4}(?![.\d])[^;|\t]*|(?:[^;|\t]{5,20}[ T])?\d\d?:\d\d(?:[.,]?[^,;|\t])*"
+    r"\d{1,4}[-./](?:\d\d?|[A-Za-z]{3})[-./]\d{1,4}(?![.\d])[^;|\t]*|(?:[^;|\t]{5,20}[ T])?\d\d?:\d\d(?:,?[^,;|\t]++)*+"
 )
 """Loose on purpose: a row with a wrong date is a row of data, too."""
 _NUMBER = re.compile(r"[-+]?[.,]?\d[\d.,]*(?:[eE][-+]?\d+)?")
@@ -23,8 +25,22 @@ _UNIT = re.compile(r"\[.*\]|\(.*\)|°.?|%.{0,3}|\w{1,3}/\w{1,2}")
 _COMMENT = re.compile(r"//|#(?!N/?[AV]$|\S*[!?]$|#{3,}$)")
 """Error values of spreadsheets begin with `#`, too."""
 _SEPARATED_NUMBER = re.compile(r"\d[,;|\t]|[,;|\t]\s*-?\d")
-_UNIT_LINES_MAX = 5
+_FULL_DATE = re.compile(r"(?<![\d.])(?:\d{4}[-./]\d\d?[-./]\d\d?|\d\d?[-./]\d\d?[-./]\d{4})(?!\d)")
+_TIME_OF_DAY = re.compile(r"(?<![\d:+-])\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AP]M)?(?: ?(?:Z|UTC|[-+]\d\d:?\d\d))?")
+_SECTION_TITLE = re.compile(r"\[[^\[\]]*\]|([-=*#])\1.*\1\1")
+"""Such as `[Channel 1]` or `*** Data ***`."""
+_SHORT_TIME_NAME = re.compile(
+    r"[#/ ]*(?:t|ts|utc|yy+(?:\W?mm\W?dd\w*)?|yr|year|jahr|day|doy|(?:observation )?period|interval)(?:[\W_].*)?",
+    re.IGNORECASE,
+)
+_HEADING_CHARACTERS_MAX = 40
+"""A longer cell that mentions the time is a sentence."""
+_UNIT_LINES_MAX = 20
 _DATES_ABOVE_MAX = 4
+
+
+class _TooWide(Exception):
+    """A line has more than `COLUMNS_MAX` cells."""
 
 
 class Line(NamedTuple):
@@ -50,6 +66,9 @@ class Header:
     above: frozenset[tuple[str, ...]] = field(default_factory=frozenset)
     """The lines above the data. Loggers write them again after a restart."""
 
+    is_too_wide: bool = False
+    """The separator gives a line more than `COLUMNS_MAX` cells, so nothing was looked for."""
+
     def is_filler(self, cells: Sequence[str]) -> bool:
         """True for an empty line, a comment, a title, or a line of the header."""
         found = _trimmed([cell.strip(' \t\ufeff\x1a\0"') for cell in cells])
@@ -66,6 +85,8 @@ def find_header(head: Sequence[str], layout: Layout) -> Header:
     if not given and all(len(header.headings) < 2 for _, header in guesses):
         guesses.append(_guess(head, " ", layout))
     _, header = max(guesses, key=lambda guess: guess[0])
+    if len(header.headings) < 2 and any(each.is_too_wide for _, each in guesses):
+        raise ValueRefused(f"{layout.file}: has more than {COLUMNS_MAX:,} columns; divide it into several files")
     if len(header.headings) < 2:
         found = f"'{shown(next(line.strip() for line in head if line.strip()))}'" if "".join(head).strip() else ""
         raise ValueRefused(
@@ -75,16 +96,40 @@ def find_header(head: Sequence[str], layout: Layout) -> Header:
     if not header.line and not layout.names:
         raise ValueRefused(
             f"{layout.file}: the names of its {len(header.headings)} columns are missing above line "
-            f"{header.data_line}. Pass them as --names time,temperature,... or pass --header-line"
+            f"{header.data_line}{_other_width(head, header, layout)}. Pass them as --names time,temperature,... "
+            "or pass --header-line"
         )
     return header
 
 
+def _other_width(head: Sequence[str], header: Header, layout: Layout) -> str:
+    """A remark for a file whose first line looks like names, but for another number of columns."""
+    above = list(_lines(head[: header.data_line - 1], header.separator, quotes=layout.form != TOOL))
+    if len(above) != 1 or len(above[0].cells) == len(header.headings):
+        return ""
+    return f"; line {above[0].number} has {counted(len(above[0].cells), 'cell')}"
+
+
+def time_above(lines: Sequence[str]) -> str:
+    """The first date in the lines above a table, with the time of day in its line or the next; empty for none."""
+    starts = [at for at, line in enumerate(lines) if "start" in line.lower()]
+    for at in [*starts, *range(len(lines))]:
+        date = _FULL_DATE.search(lines[at])
+        if date:
+            clock = _TIME_OF_DAY.search("".join([lines[at][date.end() :], *lines[at + 1 : at + 2]]))
+            return shown(f"{date[0]} {clock[0]}") if clock else ""
+    return ""
+
+
 def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[int, ...], Header]:
     """The header if this is the separator, and a score for that."""
-    lines = list(_lines(head, separator, quotes=layout.form != TOOL))
+    try:
+        lines = list(_lines(head, separator, quotes=layout.form != TOOL))
+    except _TooWide:
+        return (), Header(separator, is_too_wide=True)
     anchor, rows = _data_rows([line for line in lines if line.number > layout.header_line])
-    width = Counter(len(row.cells) for row in rows).most_common(1)[0][0] if rows else 0
+    width = _usual_width(rows)
+    candidates = _possible_names(lines, rows, anchor, separator)
     rows = [row for row in rows if len(row.cells) == width]
     used = max((len(_trimmed(row.cells)) for row in rows), default=0)
     if layout.header_line:
@@ -94,7 +139,8 @@ def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[i
         fewest = min(_data_count(row.cells) for row in rows[len(rows) // 2 :])
         firsts = [row for row in rows if _data_count(row.cells) >= fewest][:_DATES_ABOVE_MAX]
         found = (
-            _names_among([line for line in lines if line.number < row.number], anchor, used, width) for row in firsts
+            _names_among([line for line in candidates if line.number < row.number], anchor, used, width)
+            for row in firsts
         )
         names = next(filter(None, found), None)
         rows = [row for row in rows if not names or row.number > names.number]
@@ -102,7 +148,7 @@ def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[i
         names = next((line for line in lines if len(line.cells) > 1), None)
     data_line = names.last_number + 1 if names else rows[0].number if rows else 1
     for line in [line for line in lines if line.number >= data_line][:_UNIT_LINES_MAX] if rows else ():
-        if line.number >= rows[0].number or not _has_units(line.cells, anchor):
+        if line.number >= rows[0].number or not _describes_columns(line.cells, rows[0].cells, anchor):
             break
         data_line = line.last_number + 1
     headings = [re.sub(r"^#\s+", "", names.cells[0]), *names.cells[1:]] if names else [""] * width
@@ -127,6 +173,8 @@ def _lines(head: Sequence[str], separator: str, *, quotes: bool) -> Iterator[Lin
     reader = csv.reader(texts, delimiter=separator, quotechar='"' if quotes else None, skipinitialspace=True)
     number = 1
     for cells in reader:
+        if len(cells) > COLUMNS_MAX:
+            raise _TooWide
         if any(cell.strip() for cell in cells):
             is_padded = texts[number - 1].count(f"{separator} ") >= len(cells) - 1 > 0
             yield Line(number, [cell.strip() for cell in cells], reader.line_num, is_padded)
@@ -135,17 +183,73 @@ def _lines(head: Sequence[str], separator: str, *, quotes: bool) -> Iterator[Lin
 
 def _data_rows(lines: Sequence[Line]) -> tuple[int, list[Line]]:
     """The column that most often has a date, or else a number, and the lines that have one there."""
-    best: tuple[int, list[Line]] = (0, [])
-    for pattern, weight in ((_DATE, 1), (_NUMBER, 2)):
-        found: dict[int, list[Line]] = {}
-        for line in lines:
-            for place, cell in enumerate(line.cells):
-                if pattern.fullmatch(cell):
-                    found.setdefault(place, []).append(line)
-        column = max(found.items(), key=lambda each: (len(each[1]), each[1][-1].number, -each[0]), default=best)
-        if len(column[1]) > weight * len(best[1]):
-            best = column
-    return best
+    date_column, dated = _fullest_column(lines, _DATE)
+    number_column, numbered = _fullest_column(lines, _NUMBER)
+    # A short table of numbers may follow settings such as `Date,2024-03-14`, which are narrower.
+    is_below_settings = (
+        len(numbered) >= len(dated) > 0
+        and dated[-1].number < numbered[-len(dated)].number
+        and len(dated[-1].cells) < len(numbered[-1].cells)
+    )
+    if len(numbered) > 2 * len(dated) or is_below_settings:
+        return number_column, numbered
+    return date_column, dated
+
+
+def _fullest_column(lines: Sequence[Line], pattern: re.Pattern[str]) -> tuple[int, list[Line]]:
+    """The column whose cells match most often, and the lines in which they do."""
+    found: dict[int, list[Line]] = {}
+    for line in lines:
+        for place, cell in enumerate(line.cells):
+            if pattern.fullmatch(cell):
+                found.setdefault(place, []).append(line)
+    return max(found.items(), key=lambda each: (len(each[1]), each[1][-1].number, -each[0]), default=(0, []))
+
+
+def _usual_width(rows: Sequence[Line]) -> int:
+    """The most common number of cells. Of two blocks with equally many lines, the later one is the table."""
+    counts = Counter(len(row.cells) for row in rows)
+    last_lines = {len(row.cells): row.number for row in rows}
+    return max(counts, key=lambda width: (counts[width], last_lines[width] if counts[width] > 1 else 0), default=0)
+
+
+def _possible_names(lines: Sequence[Line], rows: Sequence[Line], anchor: int, separator: str) -> list[Line]:
+    """The lines that could be headings: some later row has a cell for each, and they are no remark about the file."""
+    # For each shape of the rows, as the cells up to the last value and all cells: the last line that has it.
+    last_lines = {(len(_trimmed(row.cells)), len(row.cells)): row.number for row in rows}
+    # Rows of one cell are cut off or have another separator. Their own message says more than one about names.
+    are_rows_undivided = all(len(row.cells) == 1 for row in rows)
+    found = []
+    for line in lines:
+        if len(line.cells) < 2 or _data_count(line.cells[anchor : anchor + 1]):
+            continue
+        if separator == " " and line.cells[0] == "#" and len(line.cells) > 2:
+            line = line._replace(cells=[f"# {line.cells[1]}", *line.cells[2:]])
+        named = len(_trimmed(line.cells))
+        fits = any(
+            named <= width and used <= len(line.cells) and line.number < last
+            for (used, width), last in last_lines.items()
+        )
+        if (fits or are_rows_undivided) and not _is_remark(line.cells, separator):
+            found.append(line)
+    return found
+
+
+def _is_remark(cells: Sequence[str], separator: str) -> bool:
+    """True for a section title, a setting such as `Range = 20 m` or `Created:,2024-03-14`, or a comment."""
+    if any(map(_FULL_DATE.match, cells)) or _SECTION_TITLE.fullmatch(" ".join(cells).strip()):
+        return True
+    if separator == " " and any(cell.startswith("=") or cell == ":" for cell in cells[1:]):
+        return True
+    if cells[0].endswith(":") and not cells[1].endswith(":") and not _mentions_time(cells[0]):
+        return True
+    # Many programs write the names as a comment, and then one of them is that of the time. `#` alone heads row numbers.
+    is_comment = cells[0] != "#" and _COMMENT.match(cells[0]) is not None
+    return is_comment and not any(_mentions_time(cell) or _SHORT_TIME_NAME.fullmatch(cell) for cell in cells)
+
+
+def _mentions_time(cell: str) -> bool:
+    return len(cell) < _HEADING_CHARACTERS_MAX and TIME_WORD.search(cell) is not None
 
 
 def _names_among(above: Sequence[Line], anchor: int, used: int, width: int) -> Line | None:
@@ -154,18 +258,23 @@ def _names_among(above: Sequence[Line], anchor: int, used: int, width: int) -> L
     def score(line: Line) -> tuple[int, ...]:
         words = {cell for cell in line.cells if cell and not _DATA.search(cell)}
         fits = len(_trimmed(line.cells)) <= width and len(line.cells) >= used
-        has_time = any(TIME_WORD.search(cell) and len(cell) < 40 for cell in line.cells[anchor : anchor + 1])
+        has_time = any(map(_mentions_time, line.cells[anchor : anchor + 1]))
         is_full = 2 * sum(map(bool, line.cells)) >= used and len(_trimmed(line.cells)) > 1
         is_varied = 4 * len(set(line.cells) - {""}) >= 3 * sum(map(bool, line.cells))
         return fits, is_full, is_varied, has_time, not any(map(_UNIT.fullmatch, line.cells)), len(words), line.number
 
-    named = [line for line in above if len(line.cells) > 1 and not _data_count(line.cells[anchor : anchor + 1])]
-    return max(named, key=score, default=None)
+    return max(above, key=score, default=None)
 
 
-def _has_units(cells: Sequence[str], anchor: int) -> bool:
-    """True for a line below the headings that describes the columns."""
-    return not _data_count(cells[anchor : anchor + 1]) and 2 * _data_count(cells) < sum(map(bool, cells))
+def _describes_columns(cells: Sequence[str], first_row: Sequence[str], anchor: int) -> bool:
+    """True for a line below the headings with units, types or serial numbers."""
+    if _data_count(cells[anchor : anchor + 1]):
+        return False
+    # `S/N,,812345,812345` has mostly numbers, but no time, and a label where the rows have their number.
+    has_label = cells[0] != "" and not _data_count(cells[:1]) and first_row[0].isdecimal()
+    if has_label and not any(cells[anchor : anchor + 1]):
+        return True
+    return 2 * _data_count(cells) < sum(map(bool, cells))
 
 
 def _data_count(cells: Sequence[str]) -> int:

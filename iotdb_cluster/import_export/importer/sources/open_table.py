@@ -1,6 +1,7 @@
 """Opens a file as the table that its content calls for, and fills in that part of its layout."""
 
 import re
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -8,15 +9,17 @@ import pyarrow as pa
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.import_export.guard import unguarded
+from iotdb_cluster.import_export.importer.columns import is_series_heading
 from iotdb_cluster.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed
 from iotdb_cluster.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool, chunks_of
 from iotdb_cluster.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
 from iotdb_cluster.import_export.importer.sources.documents import sheet_as_csv
-from iotdb_cluster.import_export.importer.sources.header import Header, find_header
+from iotdb_cluster.import_export.importer.sources.header import Header, find_header, time_above
 from iotdb_cluster.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
 from iotdb_cluster.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.import_export.importer.sources.table import Table
 from iotdb_cluster.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
+from iotdb_cluster.import_export.importer.time_columns import is_time_name
 
 CSV, JSON = "CSV", "JSON"
 HEAD_LINES = 400
@@ -52,7 +55,7 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
         return path
     declared: dict[int, str] = {}
     if is_json := bool(JSON_BEGIN.match("".join(head[:10]))):
-        path, declared = json_as_csv(source.name, path, spool)
+        path, declared = json_as_csv(path, "" if "zip" in source.archives else layout.member, layout, spool)
         head, layout.separator, layout.header_line, layout.guard = _head_of(path), ",", 1, False
     found(JSON if is_json else WORKBOOK if source.kind == WORKBOOK else CSV)
     if layout.format.startswith(CSV):
@@ -66,6 +69,7 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
     if is_json:
         header = Header(",", 1, header.headings, 2, has_comments=False)
     layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line - is_json
+    layout.time_above = time_above(head[: max(0, header.line - 1)])
     if header.separator == " ":
         path = rewritten(
             path, spool, lambda lines: _BLANKS.sub(lambda found: found[1] or b"\t" * bool(found[2]), lines)
@@ -79,11 +83,34 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
 
 
 def _name_columns(layout: Layout, headings: list[str]) -> None:
-    layout.headings = headings
+    layout.headings = _numbered(headings, layout)
     if layout.names:
         if len(layout.names) > len(headings) or any(headings[len(layout.names) :]):
             raise ValueRefused(f"--names: {layout.file} has {len(headings)} columns, not these: {listed(layout.names)}")
         layout.headings = [*layout.names, *headings[len(layout.names) :]]
+
+
+def _numbered(headings: Sequence[str], layout: Layout) -> list[str]:
+    """Make equal headings different: `power`, `power_2`, `power_3`.
+
+    Whole paths and headings with a type name exactly one series, and each of several time columns may belong to other
+    values. Those stay equal, and are refused later.
+    """
+    taken, numbered = set(headings), []
+    last_numbers: dict[str, int] = {}
+    for heading in headings:
+        name = heading
+        if heading in last_numbers and heading and not is_series_heading(heading) and not is_time_name(heading):
+            while name in taken:
+                last_numbers[heading] += 1
+                name = f"{heading}_{last_numbers[heading]}"
+            taken.add(name)
+        last_numbers.setdefault(heading, 1)
+        numbered.append(name)
+    new = [name for name, heading in zip(numbered, headings, strict=True) if name != heading]
+    if new and not layout.names:
+        layout.notes.append(f"equal headings are numbered: {listed(new)}")
+    return numbered
 
 
 def _head_of(path: Path) -> list[str]:

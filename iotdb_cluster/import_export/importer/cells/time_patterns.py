@@ -1,0 +1,77 @@
+"""Reads times in a format of `strptime`, and mends what that function would get wrong without a word."""
+
+import re
+from collections.abc import Hashable
+from datetime import datetime, timedelta
+
+_COMPACT_CLOCKS = {"%H%M": 4, "%H%M%S": 6}
+"""Loggers write these as numbers without leading zeros, so that 130 is 01:30. `strptime` would make 13:00 of it."""
+_END_OF_DAY = re.compile(r"24[0:.]*")
+LEAP_YEAR = 2000
+"""Every day and month exists in this year."""
+_HALF_YEAR_MONTHS = 6
+
+
+def has_year(pattern: str) -> bool:
+    return bool(_codes(pattern) & set("YyGcx"))
+
+
+def has_day(pattern: str) -> bool:
+    return bool(_codes(pattern) & set("djUWVcx"))
+
+
+def _codes(pattern: str) -> set[str]:
+    return set(re.findall("%(.)", pattern))
+
+
+class PatternReader:
+    """Reads the times of one file in its order.
+
+    If the pattern has no year, the first row of each device is in `year`, and later rows follow it over New Year.
+    Without a `year`, such a pattern matches nothing.
+    """
+
+    def __init__(self, pattern: str, year: int, *, is_descending: bool) -> None:
+        self._pattern = pattern
+        self._parts = pattern.split()
+        self._clock_place = next((at for at, part in enumerate(self._parts) if part.startswith("%H")), None)
+        self._has_year = has_year(pattern)
+        self._year = year
+        self._direction = -1 if is_descending else 1
+        self._last: dict[Hashable, datetime] = {}
+
+    def moment_of(self, text: str, device: Hashable) -> datetime | None:
+        """None if the text is no time of this pattern. The result has a zone only if the text has one."""
+        text, days_later = self._with_usual_clock(text.strip())
+        try:
+            if self._has_year:
+                moment = datetime.strptime(text, self._pattern)  # noqa: DTZ007
+            else:
+                moment = self._last[device] = self._in_year(text, self._year_of(text, device))
+            return moment + timedelta(days=days_later)
+        except (ValueError, OverflowError, re.error):
+            return None
+
+    def _with_usual_clock(self, text: str) -> tuple[str, int]:
+        """The text with the leading zeros of a compact clock and 00:00 for 24:00, and the days to add for that."""
+        parts = text.split()
+        if self._clock_place is None or len(parts) != len(self._parts):
+            return text, 0
+        clock = parts[self._clock_place].zfill(_COMPACT_CLOCKS.get(self._parts[self._clock_place], 0))
+        ends_day = _END_OF_DAY.fullmatch(clock) is not None
+        parts[self._clock_place] = f"00{clock[2:]}" if ends_day else clock
+        return " ".join(parts), int(ends_day)
+
+    def _year_of(self, text: str, device: Hashable) -> int:
+        before = self._last.get(device)
+        if before is None:
+            return self._year
+        months_on = (self._in_year(text, LEAP_YEAR).month - before.month) * self._direction
+        if months_on < -_HALF_YEAR_MONTHS:
+            return before.year + self._direction
+        # Just after New Year, a late row of the old year may follow.
+        is_late = months_on == 11 and before.year != self._year
+        return before.year - self._direction if is_late else before.year
+
+    def _in_year(self, text: str, year: int) -> datetime:
+        return datetime.strptime(f"{year:04} {text}", f"%Y {self._pattern}")  # noqa: DTZ007
