@@ -423,3 +423,11 @@ class ReleaseTooOld(StartRefused):
 
 class CommandRefused(ClusterError):
     """The user must fix something before the command can run: a bad argument, a node that does not answer."""
+
+
+class NodeEnded(CommandRefused):
+    """The process of a node has ended too early; `status` is its exit status."""
+
+    def __init__(self, last_message: str, status: int) -> None:
+        super().__init__(f"the node has exited: {last_message}")
+        self.status = status if status > 0 else 1

@@ -29,6 +29,8 @@ class Cluster(System):
     """Node processes with default settings and up to three copies. Only the limit on a query's time is raised."""
 
     protocols = frozenset({Protocol.CURRENT, Protocol.V2020, Protocol.LINES})
+    source_directory = Path(__file__).parents[2]
+    """It holds the package that the nodes run."""
     local: LocalCluster
     session: Session
     """In the current dialect."""
@@ -149,11 +151,11 @@ class EarlierRelease(Cluster):
             raise SystemExit(f"release:{storage_format} cannot be measured: choose a format from 2 to {max(COMMITS)}")
         super().__init__(directory / "cluster", nodes)
         self.name = f"{'release' if nodes == 1 else self.name} of format {storage_format}"
-        self._tree = Release.unpacked(storage_format, directory).tree
+        self.source_directory = Release.unpacked(storage_format, directory).tree
 
     def _start_nodes(self) -> None:
         for file in self.directory.glob("node*/conf/iotdb-cluster.yaml"):
             # An earlier release refuses a setting that it does not know.
             file.write_text(re.sub(r"(?m)^pg_port: .*\n", "", file.read_text()))
-        with chdir(self._tree), patch.dict(os.environ, PYTHONPATH=str(self._tree)):
+        with chdir(self.source_directory), patch.dict(os.environ, PYTHONPATH=str(self.source_directory)):
             self.local.start()

@@ -4,7 +4,19 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from bench.run import Run
-from bench.workloads import cardinality, files, fleets, history, membership, mqtt, queries, spread, standard, writes
+from bench.workloads import (
+    cardinality,
+    commands,
+    files,
+    fleets,
+    history,
+    membership,
+    mqtt,
+    queries,
+    spread,
+    standard,
+    writes,
+)
 
 
 class Workload(NamedTuple):
@@ -39,6 +51,7 @@ WORKLOADS = {
     "fleet": Workload(fleets.fleet),
     "polled": Workload(fleets.polled, (3,)),
     "databases": Workload(cardinality.databases),
+    "commands": Workload(commands.commands),
     "failover": Workload(membership.failover, (3,), ()),
     "moves": Workload(membership.moves, (3,), ()),
     "scaling": Workload(spread.scaling, (6, 3), release_nodes=3),

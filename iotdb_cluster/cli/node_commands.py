@@ -12,7 +12,6 @@ import typer
 
 from iotdb_cluster.cli.local.background_node import BackgroundNode
 from iotdb_cluster.cli.local.foreground import run_local
-from iotdb_cluster.cli.local.joining_configuration import write_joining_configurations
 from iotdb_cluster.cli.local.new_configuration import write_configurations
 from iotdb_cluster.cli.local.running_clusters import check_ports
 from iotdb_cluster.cli.local.single_node import CONFIGURED, conf_to_start, single_conf
@@ -77,6 +76,9 @@ def init(
     """
     authority = authority or (directory / "authority" if tls else None)
     if join:
+        # It imports the client, with numpy and Arrow.
+        from iotdb_cluster.cli.local.joining_configuration import write_joining_configurations
+
         if password is not None:
             raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
         existing = conf or _existing_conf()

@@ -6,18 +6,17 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.cli.local.running_clusters import running_nodes
 from iotdb_cluster.cli.local.single_node import single_conf
 from iotdb_cluster.cli.options import complain
-from iotdb_cluster.cli.text import NO_QUORUM
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
+from iotdb_cluster.client.admin.health.cluster_checks import WAY_OUT
 from iotdb_cluster.client.admin.status import first_responding
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address, parse_address, parse_addresses
-from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import had_no_effect
 from iotdb_cluster.errors import (
     CommandRefused,
@@ -34,12 +33,16 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.wire.codec import ApplicationError
 
+if TYPE_CHECKING:
+    from iotdb_cluster.client.session import Session
+
 CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), Path("conf"))
 """Where this machine's node may have its configuration. The systemd unit uses the first one."""
 
 LOGIN_MS = 3_000
 """How long a person waits to hear that a node does not answer."""
 THIS_NODE = "--node or IOTDB_NODE names its local_client_port (55560 by default)"
+NO_QUORUM = f"no majority of the nodes answers. {WAY_OUT}"
 QUORUM_S = 4.0
 """An election is over by then."""
 
@@ -52,12 +55,14 @@ def logged_in(
     needs_quorum: bool = False,
     dialect: str | None = "2020",
     **more: Any,
-) -> Session:
+) -> "Session":
     """Log in, and name the node at a terminal; raises `CommandRefused` soon if no node serves.
 
     Weak reads work without a quorum, so its lack is only a warning, unless the command `needs_quorum`.
     Commands write their own statements in the `dialect` of 2020. Those that run a user's statements pass the option.
     """
+    from iotdb_cluster.client.session import Session  # Commands without a login do not need numpy and Arrow.
+
     nodes = client_nodes(node)
     session = Session(nodes, user, password, dialect=dialect, **more)
     try:

@@ -5,14 +5,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 import pyarrow as pa
-from rich import box
-from rich.table import Column, Table
 
-from iotdb_cluster.client.admin.health.cluster_checks import WAY_OUT
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.types.paths import ROOT, path_above
-
-NO_QUORUM = f"no majority of the nodes answers. {WAY_OUT}"
 
 _NAMES_SERIES = re.compile(r"(?:(?P<function>\w+)\()?(?P<path>root\..+?)(?(function)\))", re.DOTALL)
 """The heading of a column: a path, or a function of one."""
@@ -23,16 +18,6 @@ class Names(NamedTuple):
 
     prefix: str
     names: list[str]
-
-
-def titled_table(title: str, *columns: str | Column) -> Table:
-    return Table(
-        *columns, title=title, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False, collapse_padding=True
-    )
-
-
-def number_columns(*names: str) -> list[Column]:
-    return [Column(name, justify="right", no_wrap=True) for name in names]
 
 
 def cell_texts(column: pa.ChunkedArray) -> list[str]:

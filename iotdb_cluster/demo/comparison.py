@@ -12,7 +12,7 @@ from rich.console import Console
 from rich.table import Column, Table
 
 from iotdb_cluster.cli.local.cluster import LocalNode
-from iotdb_cluster.cli.text import number_columns, titled_table
+from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.demo.stations import Site

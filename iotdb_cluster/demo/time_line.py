@@ -8,7 +8,7 @@ from time import monotonic
 from rich.console import Console
 from rich.table import Table
 
-from iotdb_cluster.cli.text import number_columns, titled_table
+from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.demo.writers import Writers
 
 

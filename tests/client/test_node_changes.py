@@ -5,13 +5,12 @@ import pytest
 from iotdb_cluster.client.admin import node_changes
 from iotdb_cluster.client.admin.node_changes import (
     JoinWatch,
-    NodeEnded,
     Removal,
     RemovalResult,
     describe_join,
     start_progress,
 )
-from iotdb_cluster.errors import CommandRefused, RemoteError, Unreachable
+from iotdb_cluster.errors import CommandRefused, NodeEnded, RemoteError, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import GroupReport, MoveReport, Report
 from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, report

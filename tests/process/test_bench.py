@@ -20,7 +20,8 @@ def test_a_wrong_answer_fails_the_run(values):
 @pytest.mark.process
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "workload", ["databases", "standard", "walk", "kinds", "history --beside duckdb", "records --nodes 1 --only kinds"]
+    "workload",
+    ["databases", "standard", "walk", "kinds", "commands", "history --beside duckdb", "records --nodes 1 --only kinds"],
 )
 def test_a_small_run_prints_its_table(workload):
     command = [sys.executable, "-m", "bench", *workload.split(), "--scale", "0.01", "--seconds", "0.2"]

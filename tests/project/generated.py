@@ -57,7 +57,7 @@ MEANINGS = {
 def commands() -> dict:
     """All subcommands by name, with their options."""
     own_programs = {"demo": demo, "gateway": gateway_command}
-    return typer.main.get_command(app).commands | {
+    return dict(typer.main.get_command(app).commands) | {
         name: typer.main.get_command(program) for name, program in own_programs.items()
     }
 

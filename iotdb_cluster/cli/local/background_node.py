@@ -16,10 +16,10 @@ from pathlib import Path
 
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
-from iotdb_cluster.client.admin.node_changes import JoinWatch, NodeEnded, Removal, RemovalResult, start_progress
+from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult, start_progress
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NotAuthenticated, StartRefused
+from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
 from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
 from iotdb_cluster.node.config import load, sql_port_notice

@@ -225,14 +225,6 @@ def _copied(report: Report, moves: Sequence[MoveReport]) -> str:
     return "".join(f"; {text}" for text in texts if text)
 
 
-class NodeEnded(CommandRefused):
-    """The process of a node has ended too early; `status` is its exit status."""
-
-    def __init__(self, last_message: str, status: int) -> None:
-        super().__init__(f"the node has exited: {last_message}")
-        self.status = status if status > 0 else 1
-
-
 @dataclass(frozen=True, slots=True)
 class StartProgress:
     """The progress of a seed node, or of a member that returns."""

@@ -1,0 +1,126 @@
+"""The subcommands of `iotdb-cluster`. Each is imported only when it is used, because their libraries load slowly."""
+
+from collections.abc import Iterator, Mapping
+from enum import Enum, auto
+from importlib import import_module
+from typing import Any, NamedTuple
+
+import typer
+from typer.core import TyperCommand, TyperGroup
+
+
+class Kind(Enum):
+    """Where the options of a subcommand come from."""
+
+    LOCAL = auto()
+    """It has only the options of its function."""
+    CLIENT = auto()
+    """It connects to a cluster, so it also has the options for TLS."""
+    PROGRAM = auto()
+    """It starts a program of its own, which parses the options."""
+
+
+class Subcommand(NamedTuple):
+    """What is known about a subcommand before it is imported."""
+
+    kind: Kind
+    function: str
+    """`module:name`, within this package."""
+    summary: str
+    """The first line of the function's docstring, for the list of commands. A test compares the two."""
+
+
+SUBCOMMANDS = {
+    "demo": Subcommand(Kind.PROGRAM, "node_commands:demo", "Load sample data into three nodes, kill one, and verify."),
+    "examples": Subcommand(
+        Kind.LOCAL, "node_commands:examples", "Write sample data, Grafana dashboards and alert rules."
+    ),
+    "init": Subcommand(Kind.LOCAL, "node_commands:init", "Write the configuration for one machine or several."),
+    "cert": Subcommand(Kind.LOCAL, "node_commands:cert", "Issue or renew certificates for nodes and clients."),
+    "secret": Subcommand(Kind.LOCAL, "node_commands:secret", "Print a new value for cluster_secret."),
+    "start": Subcommand(Kind.LOCAL, "node_commands:start", "Start a node. The first start bootstraps the cluster."),
+    "stop": Subcommand(Kind.LOCAL, "node_commands:stop", "Stop a node on this machine, and wait until it exits."),
+    "local": Subcommand(Kind.LOCAL, "node_commands:local", "Run several nodes on this machine, for trying things out."),
+    "sql": Subcommand(Kind.CLIENT, "shell.command:sql", "Run SQL from a prompt, from -e, or from standard input."),
+    "import": Subcommand(
+        Kind.CLIENT, "import_command:import_", "Import CSV, Excel, JSON, Parquet or line protocol files."
+    ),
+    "mqtt": Subcommand(Kind.CLIENT, "mqtt_command:mqtt", "Subscribe to an MQTT broker, and write its messages."),
+    "export": Subcommand(Kind.CLIENT, "file_commands:export", "Write series into a CSV, JSON or Parquet file."),
+    "read": Subcommand(Kind.CLIENT, "file_commands:read", "Print a series as CSV, which `import` takes again."),
+    "backup": Subcommand(Kind.CLIENT, "backup_commands:backup", "Back up the cluster while it runs."),
+    "restore": Subcommand(
+        Kind.CLIENT, "backup_commands:restore", "Restore a backup into a running cluster of any size."
+    ),
+    "publish": Subcommand(
+        Kind.CLIENT, "backup_commands:publish", "Bring a copy for DuckDB, Polars, pandas or Spark up to date."
+    ),
+    "status": Subcommand(
+        Kind.CLIENT, "cluster_commands:status", "Show nodes, groups, leaders, replication and problems."
+    ),
+    "remove": Subcommand(Kind.CLIENT, "cluster_commands:remove", "Remove a node from the cluster."),
+    "replicas": Subcommand(Kind.CLIENT, "cluster_commands:replicas", "Show or change the number of replicas."),
+    "reset-password": Subcommand(
+        Kind.CLIENT, "cluster_commands:reset_password", "Replace a lost password of root by a random one."
+    ),
+    "add": Subcommand(Kind.LOCAL, "node_commands:add", "Start a new node and add it to a running cluster."),
+    "replace": Subcommand(
+        Kind.LOCAL, "node_commands:replace", "Add a new node in the background, then remove an old one."
+    ),
+    "rejoin": Subcommand(Kind.LOCAL, "node_commands:rejoin", "Replace a node whose data directory is damaged."),
+    "check": Subcommand(Kind.LOCAL, "node_commands:check", "Look for damage in a data directory."),
+    "gateway": Subcommand(Kind.PROGRAM, "node_commands:gateway", "Run an HTTP gateway for a running cluster."),
+}
+
+
+def _load(name: str) -> Any:
+    """Import a subcommand, and build its parser."""
+    subcommand = SUBCOMMANDS[name]
+    module, _, function_name = subcommand.function.partition(":")
+    function = getattr(import_module(f"{__package__}.{module}"), function_name)
+    alone = typer.Typer(add_completion=False, rich_markup_mode=None)
+    if subcommand.kind is Kind.PROGRAM:
+        passes_on = {"ignore_unknown_options": True, "allow_extra_args": True}
+        alone.command(name, context_settings=passes_on, add_help_option=False)(function)
+    elif subcommand.kind is Kind.CLIENT:
+        from iotdb_cluster.client.tls_flags import with_tls_flags
+
+        alone.command(name)(with_tls_flags(function))
+    else:
+        alone.command(name)(function)
+    return typer.main.get_command(alone)
+
+
+class _LoadedOnUse(Mapping[str, Any]):
+    """The parsers of all subcommands, by name."""
+
+    def __getitem__(self, name: str) -> Any:
+        return _load(name)
+
+    def get(self, name: str, default: Any = None) -> Any:
+        """Unlike the inherited method, this does not hide a `KeyError` of an import."""
+        return self[name] if name in SUBCOMMANDS else default
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(SUBCOMMANDS)
+
+    def __len__(self) -> int:
+        return len(SUBCOMMANDS)
+
+
+class Subcommands(TyperGroup):
+    """Lists the subcommands without importing them.
+
+    Some versions of Typer bring their own copy of Click, so Click's types have no name that works in all of them.
+    """
+
+    def __init__(self, **attributes: Any) -> None:
+        super().__init__(**attributes)
+        self.commands: Any = _LoadedOnUse()
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        return list(SUBCOMMANDS)
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        summaries = [TyperCommand(name, help=each.summary) for name, each in SUBCOMMANDS.items()]
+        TyperGroup(commands=summaries).format_commands(ctx, formatter)
