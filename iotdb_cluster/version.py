@@ -13,7 +13,7 @@ def _installed_version() -> str:
 VERSION = _installed_version()
 
 INTERFACE_VERSION = "0.10.0-SNAPSHOT"
-"""The version that the original reports to clients."""
+"""The version that IoTDB 0.10 reports to clients."""
 
 CURRENT_INTERFACE_VERSION = "2.0.1"
 """The version of Apache IoTDB whose answers today's clients get; they are shown it."""

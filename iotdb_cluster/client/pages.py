@@ -1,4 +1,7 @@
-"""Decodes result bytes into numpy columns (interface page CLIENT, "Result bytes"). Only TEXT needs a loop."""
+"""Decodes result bytes into numpy columns (docs/internals/wire/client-2020.md, "Result bytes").
+
+Only TEXT needs a loop.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,4 +1,7 @@
-"""Encodes Python values for the client port: as texts for rows, packed for tablets (interface page CLIENT)."""
+"""Encodes Python values for the client port: as strings for rows, and packed for tablets.
+
+docs/internals/wire/client-2020.md describes both forms.
+"""
 
 import math
 from collections.abc import Sequence

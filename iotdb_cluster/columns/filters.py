@@ -1,4 +1,4 @@
-"""Applies filters to arrays of points, and finds the times that can match (interface page "Filter").
+"""Applies filters to arrays of points, and finds the times that can match (docs/internals/wire/payloads.md, "Filter").
 
 Comparisons are mathematically exact for all types of values and constants. NaN equals itself and is greater than every
 number, and both zeros are equal. So the order is total, and NOT is the exact opposite. TEXT is compared by unsigned

@@ -51,9 +51,10 @@ _LARGE_DIGITS, _INT64_CHARACTERS = 16, 20
 
 
 def converted(text: str, data_type: DataType, measurement: str) -> Value:
-    """Convert a text to a value (interface page "Inserting"). Raise `ValueRefused` if it does not fit the type.
+    """Convert a text to a value (docs/internals/wire/client-2020.md, "Inserting").
 
-    A FLOAT is rounded to the nearest float32. A decimal number beyond the range becomes infinite, as in the original.
+    Raises `ValueRefused` if it does not fit the type. A FLOAT is rounded to the nearest float32.
+    A decimal number beyond the range becomes infinite, as in IoTDB 0.10.
     """
     try:
         return CONVERTERS[data_type](text)

@@ -15,7 +15,7 @@ from iotdb_cluster.types.passwords import has_parameters, salt_of
 from iotdb_cluster.types.paths import is_prefix
 
 NAME_MIN_CHARACTERS = 4
-"""The minimum length of names and passwords (interface page)."""
+"""The minimum length of names and passwords (docs/internals/wire/client-2020.md)."""
 
 PRIVILEGES = (
     "SET_STORAGE_GROUP", "READ_TIMESERIES", "INSERT_TIMESERIES", "UPDATE_TIMESERIES", "CREATE_TIMESERIES",
@@ -51,7 +51,7 @@ Grant = tuple[str, str]
 
 
 class AccountRefused(RequestError):
-    """The change does not fit the existing users and roles (code 400: the original has none for it)."""
+    """The change does not fit the existing users and roles (code 400: IoTDB 0.10 has none for it)."""
 
 
 class Change(IntEnum):

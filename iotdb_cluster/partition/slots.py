@@ -1,4 +1,4 @@
-"""Maps databases to slots, exactly as the original does.
+"""Maps databases to slots, exactly as IoTDB 0.10 does.
 
 The hash is MurmurHash3 x64 128 with three differences. The last bytes are signed. The two halves are added and cut to
 32 bits. The length counts UTF-16 units although the bytes are UTF-8, so only the first bytes of a non-ASCII name count.
@@ -87,7 +87,7 @@ def slot_of(database: str, slot_count: int = SLOT_COUNT, seed: int = HASH_SEED) 
 
 @dataclass(frozen=True)
 class SlotMap:
-    """The slots of all databases. Each spread one has a slot for each bucket, behind those of the original.
+    """The slots of all databases. Each spread one has a slot for each bucket, after those of IoTDB 0.10.
 
     `spread` only grows, even if a database is dropped. So the map of a data group is a prefix of the meta group's.
     """

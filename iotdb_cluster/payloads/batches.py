@@ -33,7 +33,7 @@ def encode_batch(data_type: DataType, times: Times, values: Values) -> bytes:
     pairs["time"] = times
     pairs["value"] = values
     if data_type in (DataType.FLOAT, DataType.DOUBLE):
-        pairs["value"][np.isnan(pairs["value"])] = np.nan  # the original has only one form of NaN
+        pairs["value"][np.isnan(pairs["value"])] = np.nan  # IoTDB 0.10 has only one form of NaN
     return head + pairs.tobytes()
 
 

@@ -1,4 +1,4 @@
-"""Physical plans (interface page "Plan"): a type byte, then the fields of that type."""
+"""Physical plans (docs/internals/wire/payloads.md, "Plan"): a type byte, then the fields of that type."""
 
 import struct
 from collections.abc import Callable, Sequence
@@ -107,7 +107,7 @@ def target_of(data: bytes) -> tuple[PlanKind, str]:
 
 
 def stored_plan(data: bytes) -> bytes:
-    """The same plan with its paths in stored form. Other clients may quote names, as the original does."""
+    """The same plan with its paths in stored form. Other clients may quote names, as IoTDB 0.10 does."""
     plan = decode_plan(data)
     stored = with_stored_names(plan, stored_path)
     return data if stored is plan else encode_plan(stored)

@@ -1,4 +1,7 @@
-"""Encodes rows as clients read them (interface page "Result bytes"). Nodes use the same form among each other."""
+"""Encodes rows as clients read them (docs/internals/wire/client-2020.md, "Result bytes").
+
+Nodes use the same form among each other.
+"""
 
 from dataclasses import dataclass
 from operator import attrgetter

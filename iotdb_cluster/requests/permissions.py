@@ -1,4 +1,4 @@
-"""Checks what the user of a session may do (interface page "Users and roles")."""
+"""Checks what the user of a session may do (docs/security.md, "Privileges")."""
 
 from collections.abc import Callable, Iterable, Sequence
 

@@ -52,7 +52,7 @@ def ordinal(kind: type[E], number: int, what: str) -> E:
 
 
 def status(code: int = StatusCode.SUCCESS_STATUS, message: str = "") -> structs.TSStatus:
-    """A `TSStatus` without its optional fields, which the original never sets."""
+    """A `TSStatus` without its optional fields, which IoTDB 0.10 never sets."""
     return structs.TSStatus(statusType=structs.TSStatusType(code=int(code), message=message))
 
 
@@ -210,7 +210,7 @@ def number(given: Answer) -> int:
 
 
 def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | None) -> structs.HeartBeatResponse:
-    """The struct for the answer to a heartbeat. A stale leader gets the term only (interface page)."""
+    """The struct for the answer to a heartbeat. A stale leader gets the term only (docs/internals/wire/cluster.md)."""
     if given.verdict is not Verdict.AGREE:
         return structs.HeartBeatResponse(term=number(given), requirePartitionTable=False)
     last = given.last or BEFORE_FIRST

@@ -102,7 +102,7 @@ class Payload:
 class CloseFile:
     """The body of a CLOSE_FILE entry, which flushes the files of a database.
 
-    `is_sequence` only matters to the original, which has two kinds of files.
+    `is_sequence` only matters to IoTDB 0.10, which has two kinds of files.
     """
 
     database: str

@@ -1,4 +1,4 @@
-"""Physical plans: the content of log entries of kind PHYSICAL_PLAN (interface page "Plan").
+"""Physical plans: the content of log entries of kind PHYSICAL_PLAN (docs/internals/wire/payloads.md, "Plan").
 
 Times and columns stay the received bytes, and numpy reads them in place. Those of a tablet are big-endian, as in the
 client's `insertBatch`. Those of a block are little-endian, as in memory and in files.

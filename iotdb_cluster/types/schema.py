@@ -89,7 +89,7 @@ DEFAULT_ENCODING = {
     DataType.DOUBLE: Encoding.GORILLA,
     DataType.TEXT: Encoding.PLAIN,
 }
-"""The encoding of a series that an insert creates (interface page "Inserting")."""
+"""The encoding of a series that an insert creates (docs/internals/wire/client-2020.md, "Inserting")."""
 
 LOGICAL_TYPE = "logical_type"
 ALIGNED = "aligned"

@@ -1,4 +1,4 @@
-"""The time zone ids of a session. Java's `ZoneId.of` accepts the same ids (interface page CLIENT)."""
+"""The time zone ids of a session. Java's `ZoneId.of` accepts the same ids (docs/internals/wire/client-2020.md)."""
 
 import re
 import zoneinfo

@@ -1,7 +1,7 @@
-"""Plays transcripts against a node, and says where it answers otherwise than the original.
+"""Plays transcripts against a node, and says where it responds differently from IoTDB 0.10.
 
-A step's reply is compared by what clients read of it: codes, ids, zones, rows. Message texts are free (interface page
-CLIENT); where the original misbehaves, what a server in good order answers is as good.
+A step's reply is compared by what clients read of it: codes, ids, zones, rows. Message texts are free
+(docs/internals/wire/client-2020.md); where IoTDB 0.10 misbehaves, the correct response is accepted, too.
 """
 
 import json

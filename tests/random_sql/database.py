@@ -1,4 +1,4 @@
-"""What the cluster must hold: plain dictionaries, changed as the interface page says that statements change it."""
+"""What the cluster must hold: plain dictionaries, changed as the manual says."""
 
 from dataclasses import dataclass, field
 

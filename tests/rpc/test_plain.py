@@ -1,4 +1,4 @@
-"""Connections without frames, as the original's Session and JDBC speak (interface page CLIENT, "Transport")."""
+"""Connections without frames, as clients of IoTDB 0.10 use them (docs/internals/wire/client-2020.md, "Transport")."""
 
 import socket
 from typing import Any

@@ -13,7 +13,7 @@ REFUSED_HERE = {
     "SELECT count(s1) FROM root.tz.d GROUP BY([0,1],1us)": 401,
     "SELECT count(s1) FROM root.tz.d GROUP BY([0,1],1ns)": 401,
 }
-"""Statements that the original accepts by mistake. The interface page has the correct answers."""
+"""Statements that IoTDB 0.10 accepts by mistake. docs/internals/wire/client-2020.md has the correct results."""
 
 REFUSED_LATER = {
     # because something exists, or does not

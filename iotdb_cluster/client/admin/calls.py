@@ -66,7 +66,7 @@ class MetaClient(NodeClient):
         return LogIndex(self.ask("requestCommitIndex", None))
 
     def remove_node(self, ip: str, meta_port: int, identifier: NodeId | None = None) -> int:
-        """Ask for the removal of the node at this address; the interface's answer (page CLUSTER, "removeNode").
+        """Ask for the removal of the node at this address; the interface's answer (docs/internals/wire/cluster.md).
 
         `identifier` chooses between two nodes with this address.
         """

@@ -1,4 +1,4 @@
-"""Reads a series from one replica, through its data port (interface page "A read, step by step")."""
+"""Reads a series from one replica, through its data port (docs/internals/wire/cluster.md, "A read, step by step")."""
 
 import random
 from contextlib import suppress

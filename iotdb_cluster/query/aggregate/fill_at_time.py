@@ -1,4 +1,7 @@
-"""FILL with types: one row at a given time. Missing values follow from points around it (interface page "SELECT")."""
+"""FILL with types: one row at a given time (docs/internals/wire/client-2020.md, "SELECT").
+
+A missing value is computed from the points around that time.
+"""
 
 from collections.abc import Sequence
 from contextlib import closing

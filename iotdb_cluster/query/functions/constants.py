@@ -86,7 +86,7 @@ def _typed(constant: Constant, subject: Expression, kind: SqlType, rules: Rules)
 
 
 def _converted(constant: Constant, data_type: DataType) -> Value:
-    """The constant, as it is written, as a value of a type (interface page "SQL", "Literals")."""
+    """The constant, as it is written, as a value of a type (docs/internals/wire/client-2020.md, "SQL")."""
     value, text = constant.value, constant.text
     if data_type is DataType.TEXT:
         return (value if isinstance(value, str) else text).encode("utf-8", "surrogateescape")

@@ -17,7 +17,7 @@ HEAD = "===  Timeseries Tree  ===\n\n"
 
 
 class MetadataQueries:
-    """Answers `fetchMetadata`. All errors have code 303, as in the original."""
+    """Answers `fetchMetadata`. All errors have code 303, as in IoTDB 0.10."""
 
     def __init__(self, node: NodeParts, context: QueryContext, sees: Callable[[str], bool] | None) -> None:
         """`sees` tells whether the user sees a path. None: all."""

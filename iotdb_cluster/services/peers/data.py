@@ -1,4 +1,4 @@
-"""`TSDataService`: reads, paths and snapshots on the data port (interface page CLUSTER)."""
+"""`TSDataService`: reads, paths and snapshots on the data port (docs/internals/wire/cluster.md)."""
 
 from collections.abc import Sequence
 from contextlib import closing
@@ -41,14 +41,14 @@ class DataService(RaftService):
         member, asked = await self._asked(request)
         if member is None:
             return self._node.readers.open(await self._mirrored.spread_points(asked, condition))
-        # A series that does not exist has an empty reader (interface page).
+        # A series that does not exist has an empty reader (docs/internals/wire/cluster.md).
         source = member.store.open_series(asked.path, condition)
         check_held(member, slots_here(self._node, member, asked.path))
         rows = LocalRows(asked.data_type, source, self._node.context.settings.fetch_size)
         return self._node.readers.open(self._mirrored.points(asked, rows))
 
     async def query_single_series_by_timestamp(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
-        """Open a reader for single values. A filter is ignored, as in the original."""
+        """Open a reader for single values. A filter is ignored, as in IoTDB 0.10."""
         member, asked = await self._asked(request)
         if member is None:
             await self._spread_value(asked, 0)  # It checks the type.

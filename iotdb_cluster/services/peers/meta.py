@@ -1,4 +1,4 @@
-"""`TSMetaService`: the calls of the meta port besides Raft (interface page CLUSTER)."""
+"""`TSMetaService`: the calls of the meta port besides Raft (docs/internals/wire/cluster.md)."""
 
 from iotdb_cluster.payloads.tables import encode_table, layout_of
 from iotdb_cluster.requests.audit import audited
@@ -25,7 +25,7 @@ class MetaService(RaftService):
         return structs.AddNodeResponse(respNum=answer, partitionTableBytes=encoded)
 
     async def remove_node(self, struct: structs.Node, caller: Caller) -> int:
-        """Remove the node at this address; other fields are ignored, as in the original."""
+        """Remove the node at this address; other fields are ignored, as in IoTDB 0.10."""
         return await self._changes.remove(
             struct.ip, struct.metaPort, NodeId(struct.nodeIdentifier), host_of(caller.name)
         )

@@ -1,4 +1,4 @@
-"""`RaftService` and the extension calls that both ports have (interface page CLUSTER)."""
+"""`RaftService` and the extension calls that both ports have (docs/internals/wire/cluster.md)."""
 
 from collections.abc import Sequence
 from contextlib import nullcontext
@@ -92,7 +92,7 @@ class RaftService:
     # -- the member that is called -------------------------------------------------------------------------------------
 
     def _raft_member(self, header: structs.Node | None) -> MetaGroupMember | DataGroupMember | None:
-        """The member for a Raft call. On the meta port the header is ignored (interface page)."""
+        """The member for a Raft call. On the meta port the header is ignored (docs/internals/wire/cluster.md)."""
         if self._port is Port.META:
             return self._node.cluster.member
         if header is None:

@@ -1,4 +1,4 @@
-"""`TSIService`: the client port of 2020 (interface page CLIENT). Converts structs to requests and back.
+"""`TSIService`: the client port of 2020 (docs/internals/wire/client-2020.md). Converts structs to requests and back.
 
 `services/methods.py` says who may call each handler. If a session is needed, the handler gets it.
 """
@@ -76,7 +76,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
             status=status(message="Login successfully"),
             serverProtocolVersion=PROTOCOL_V1,
             sessionId=session.id,
-            # The original sends no configuration, which means milliseconds.
+            # IoTDB 0.10 sends no configuration, which means milliseconds.
             configuration=None if precision is Precision.MS else {"timestamp_precision": precision.value},
         )
 
@@ -316,7 +316,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         )
 
     async def _change(self, statement: sql.Statement, text: str, session: Session) -> structs.TSExecuteStatementResp:
-        """Run a statement that is not a query. Its id is set even if it fails (interface page)."""
+        """Run a statement that is not a query. Its id is set even if it fails (docs/internals/wire/client-2020.md)."""
         change = await self._statements.change_for(statement, text, session)
         query_id = None if statement.is_admin else change.id
         try:

@@ -1,4 +1,4 @@
-"""Every statement of the interface page by each of the calls that take statements: the answer, and the code."""
+"""Every statement of docs/internals/wire/client-2020.md through each call that takes statements."""
 
 import pytest
 

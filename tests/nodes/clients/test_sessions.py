@@ -1,4 +1,4 @@
-"""Sessions, time zones and properties of the client port (interface page CLIENT, "Methods")."""
+"""Sessions, time zones and properties of the client port (docs/internals/wire/client-2020.md, "Methods")."""
 
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,4 +1,4 @@
-"""TSMetaService, and the extension's `hello` and `report` (interface page CLUSTER, "TSMetaService")."""
+"""TSMetaService, and the extension's `hello` and `report` (docs/internals/wire/cluster.md, "TSMetaService")."""
 
 import json
 

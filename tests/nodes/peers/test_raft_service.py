@@ -1,4 +1,4 @@
-"""What RaftService answers by number, on both ports (interface page CLUSTER, PAYLOADS "Return values")."""
+"""What RaftService answers by number, on both ports (docs/internals/wire/payloads.md, "Return values")."""
 
 import pytest
 

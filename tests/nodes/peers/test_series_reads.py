@@ -1,4 +1,4 @@
-"""querySingleSeries and what follows it (interface page CLUSTER, "TSDataService")."""
+"""querySingleSeries and what follows it (docs/internals/wire/cluster.md, "TSDataService")."""
 
 import math
 from contextlib import ExitStack

@@ -1,4 +1,4 @@
-"""insert, insertBatch, insertRowInBatch and deleteData: what is stored, and what is refused (interface page CLIENT)."""
+"""insert, insertBatch, insertRowInBatch and deleteData (docs/internals/wire/client-2020.md)."""
 
 import math
 import struct
