@@ -9,14 +9,17 @@ from pathlib import Path
 
 import typer.main
 
+import iotdb_cluster
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.gateway.__main__ import app as gateway_command
+from iotdb_cluster.gateway.monitoring import MEANINGS as METRICS
 from iotdb_cluster.node.config_text import UNITS, as_yaml
 from iotdb_cluster.services.current.status import CODES
 from iotdb_cluster.settings import Section, Settings
+from tests.backup.conftest import Server
 from tests.gateway.rig import gateway
 from tests.nodes.rig import new_nodes, running, wait_for
 from tests.project.pages import PROJECT
@@ -53,6 +56,9 @@ MEANINGS = {
 }
 """Of every error code; None for those that a node never sends."""
 
+RARE_METRICS = {"iotdb_problem": ("kind", "severity", "subject"), "iotdb_certificate_expiry_days": ()}
+"""The metrics that a healthy node without TLS does not report, with their labels."""
+
 
 def commands() -> dict:
     """All subcommands by name, with their options."""
@@ -62,18 +68,18 @@ def commands() -> dict:
     }
 
 
-def _flags_of(option):
-    """Of `--x/--no-x`, the negative flag is listed, unless neither is the default."""
-    return option.opts if option.default is None else option.secondary_opts or option.opts
-
-
 def _commands() -> Iterator[str]:
-    yield "`iotdb-cluster COMMAND --help` explains the options.\n\n| command | purpose | options |\n|---|---|---|"
+    yield "`iotdb-cluster COMMAND --help` explains the options. A slash joins the forms of one option."
+    yield "\n| command | purpose | options |\n|---|---|---|"
     for name, command in commands().items():
         arguments = [each for each in command.params if each.param_type_name == "argument"]
         usage = " ".join([name, *map(_argument, arguments)]).replace("|", "\\|")
-        options = (max(_flags_of(each), key=len) for each in command.params if each not in arguments)
-        yield f"| `{usage}` | {command.help.splitlines()[0]} | {' '.join(f'`{each}`' for each in options)} |"
+        options = " ".join(_option(each) for each in command.params if each not in arguments)
+        yield f"| `{usage}` | {command.help.splitlines()[0]} | {options} |"
+
+
+def _option(option) -> str:
+    return "/".join(f"`{flag}`" for flag in (*option.opts, *option.secondary_opts))
 
 
 def _argument(argument) -> str:
@@ -101,37 +107,60 @@ def _codes() -> Iterator[str]:
             yield f"| {code.value} | {CODES[code].v1} | `{code.name}` | {meaning} |"
 
 
-def _metrics(directory: Path) -> Iterator[str]:
-    """What a node reports once it has had a peer, a write and an error."""
+def exposition(directory: Path) -> str:
+    """The response to GET /metrics of a node that has had a peer, a write, errors, a continuous query and a backup."""
     with running(new_nodes(directory, 2)) as nodes, gateway([node.client_address for node in nodes]) as http:
-        with Session([nodes[0].client_address]) as session:
+        with Session([nodes[0].client_address], dialect="current") as session:
             session.insert_row("root.a.d", 1, ["v"], [1.5])
             with suppress(RequestError):
                 session.insert_row("root.a.d", 2, ["v"], ["not a number"])
+            session.execute("CREATE CQ c BEGIN SELECT sum(v) INTO root.a.sums(v) FROM root.a.d GROUP BY(1h) END")
+        Server(nodes[0].client_address).run("backup", directory / "backup")
         http.post("/write", "m v=1\nm", db="b")
         text = ""
 
         def is_complete() -> bool:
             nonlocal text
             text = http.get("/metrics").body.decode()
-            return "peer_round_trip" in text and "quorum_seconds" in text
+            reported = {*re.findall(r"(?m)^# HELP (\w+)", text), *RARE_METRICS}
+            return METRICS.keys() <= {name.removeprefix("iotdb_") for name in reported}
 
-        wait_for(is_complete, "the peer responds")
+        wait_for(is_complete, "the node reports every metric")
+    return text
+
+
+def _metrics(text: str) -> Iterator[str]:
+    yield "GET `/metrics` returns these, in the format of Prometheus. The braces list the labels.\n"
     yield "| metric | meaning |\n|---|---|"
-    for name, meaning in sorted(re.findall(r"(?m)^# HELP (\w+) (.*)", text)):
+    meanings = dict(re.findall(r"(?m)^# HELP (\w+) (.*)", text))
+    meanings |= {name: METRICS[name.removeprefix("iotdb_")] for name in RARE_METRICS}
+    for name, meaning in sorted(meanings.items()):
         if not name.endswith("_created"):
             series = " ".join(re.findall(rf"(?m)^{name}(?:_count)?{{(.*)}}", text))
-            labels = ",".join(sorted(set(re.findall(r'(\w+)="', series))))
+            labels = ",".join(sorted({*re.findall(r'(\w+)="', series), *RARE_METRICS.get(name, ())}))
             yield f"| `{name}{f'{{{labels}}}' if labels else ''}` | {meaning} |"
 
 
-def generated_files(directory: Path) -> dict[Path, str]:
-    """The content that each generated file should have. `directory` is for temporary nodes."""
+def _python_names() -> Iterator[str]:
+    exported = ", ".join(f"`{name}`" for name in iotdb_cluster.__all__)
+    yield "These names are public, and later releases keep them working:\n"
+    yield f"- In `iotdb_cluster`: {exported}."
+    yield "- The methods and attributes of these classes, unless their names begin with an underscore."
+    yield "  The same holds for what they return, such as the result of a query and its pages."
+    yield "- All classes in `iotdb_cluster.errors`. Catch `RequestError` for any request that failed."
+    yield "- `DataType` in `iotdb_cluster.types.schema`.\n"
+    yield "All other modules and names are internal, and may change in any release."
+    yield "[Clients](clients.md#python) has examples."
+
+
+def generated_files(metrics: str) -> dict[Path, str]:
+    """The content that each generated file should have. `metrics` is the result of `exposition`."""
     sections = {
         "Commands": _commands(),
         "Settings": _settings(),
         "Status codes": _codes(),
-        "Metrics": _metrics(directory),
+        "Metrics": _metrics(metrics),
+        "Python": _python_names(),
     }
     reference = "# Reference\n\n<!-- Generated by `make fix`. -->\n" + "".join(
         f"\n## {title}\n\n" + "\n".join(lines) + "\n" for title, lines in sections.items()
@@ -141,5 +170,5 @@ def generated_files(directory: Path) -> dict[Path, str]:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
-        for file, content in generated_files(Path(temporary)).items():
+        for file, content in generated_files(exposition(Path(temporary))).items():
             file.write_text(content, encoding="utf-8")

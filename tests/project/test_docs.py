@@ -1,16 +1,19 @@
 """What the pages of the manual name exists."""
 
+import io
 import re
+from contextlib import redirect_stdout
 from dataclasses import fields
 
 import pytest
 
 from bench.page import PAGE, as_page
 from iotdb_cluster.settings import Settings
-from tests.project.generated import commands, generated_files
+from tests.project.generated import RARE_METRICS, commands, exposition, generated_files
 from tests.project.pages import INTERNALS, MANUAL, PROJECT
 
 PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", *INTERNALS]
+REFERENCE = PROJECT / "docs" / "reference.md"
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 
 
@@ -19,9 +22,32 @@ def test_the_readme_lists_every_page():
     assert [] == [page.name for page in MANUAL[1:] if f"](docs/{page.name})" not in readme]
 
 
-def test_generated_files_are_current(tmp_path):
-    for file, content in generated_files(tmp_path).items():
+@pytest.fixture(scope="module")
+def metrics(tmp_path_factory):
+    return exposition(tmp_path_factory.mktemp("nodes"))
+
+
+def test_generated_files_are_current(metrics):
+    for file, content in generated_files(metrics).items():
         assert content == file.read_text(), "run `make fix`"
+
+
+def test_the_reference_has_every_metric_that_a_node_reports_or_a_page_names(metrics):
+    listed = set(re.findall(r"(?m)^\| `((?:iotdb|process)_\w+)", REFERENCE.read_text()))
+    reported = {name for name in re.findall(r"(?m)^# TYPE (\w+)", metrics) if not name.endswith("_created")}
+    named = {name for page in MANUAL for name in re.findall(r"`(iotdb_\w+)[`{]", page.read_text())}
+    assert listed == reported | RARE_METRICS.keys()
+    assert set() == named - listed - {"iotdb_cluster"}
+
+
+@pytest.mark.parametrize("name", commands())
+def test_the_reference_has_every_flag_that_help_shows(name):
+    (row,) = re.findall(rf"(?m)^\| `{name}[ `].*", REFERENCE.read_text().partition("## Settings")[0])
+    listed = set(re.findall(r"`(-[\w-]+)`", row))
+    with redirect_stdout(io.StringIO()) as output:
+        commands()[name].main(["--help"], name, standalone_mode=False)
+    shown = set(re.findall(r"(?<![\w-])--?[a-zA-Z][\w-]*", output.getvalue()))
+    assert listed == shown - {"-h", "--help"}
 
 
 def test_the_performance_page_shows_the_recorded_figures():

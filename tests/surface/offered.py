@@ -28,6 +28,7 @@ from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.status import CopyStatus, MoveStatus
 from iotdb_cluster.gateway.monitoring import MEANINGS
 from iotdb_cluster.types import report
+from iotdb_cluster.types.schema import DataType
 from tests.backup.conftest import Server
 from tests.gateway.rig import ROOT, Answer, Http
 from tests.project import generated
@@ -95,6 +96,7 @@ def output_of(*command: object) -> str:
 def python_names() -> Iterator[str]:
     for name in iotdb_cluster.__all__:
         yield from described(name, getattr(iotdb_cluster, name))
+    yield from described("types.schema.DataType", DataType)
     for name, found in vars(errors).items():
         if inspect.isclass(found) and found.__module__.startswith("iotdb_cluster"):
             yield from described(f"errors.{name}", found)
