@@ -404,7 +404,7 @@ class ClusterNode:
             self._compare_precision(member.state)
             self._use_format(member.state.format)
 
-    # -- the first boot ----------------------------------------------------------------------------------------------
+    # -- bootstrap ---------------------------------------------------------------------------------------------------
 
     def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
         """Bootstrap the cluster, in a turn. If a seed node has another identifier since the last call, begin again."""
