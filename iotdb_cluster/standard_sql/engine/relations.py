@@ -6,6 +6,7 @@ registered source, and only a few functions may stand in FROM.
 
 import json
 from collections.abc import Collection, Iterator
+from dataclasses import dataclass
 from typing import Any
 
 import duckdb
@@ -94,13 +95,14 @@ def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collec
     if len(parsed["statements"]) != 1:
         raise PgError(SqlState.SYNTAX_ERROR, "only one statement is possible here")
 
-    nodes = list(_objects_in(parsed["statements"]))
-    ctes = {entry["key"].lower() for node in nodes for entry in node.get("cte_map", {}).get("map", ())}
-    for node in nodes:
+    source_names = set(map(_folded, sources))
+    for node, scope in _objects_in(parsed["statements"]):
         kind = node.get("type")
-        name = node.get("table_name", "")
-        if kind == "BASE_TABLE" and name not in sources and name.lower() not in ctes:
-            raise PgError(SqlState.UNDEFINED_TABLE, f'relation "{name}" does not exist')
+        for cte in _ctes_of(node):
+            if _folded(cte["key"]) in source_names:
+                raise PgError(SqlState.SYNTAX_ERROR, f'the name "{cte["key"]}" is reserved: choose another one')
+        if kind == "BASE_TABLE":
+            _check_table(node, source_names, scope)
         if kind == "TABLE_FUNCTION" and node["function"].get("function_name", "").lower() not in _TABLE_FUNCTIONS:
             raise _function_refused(node["function"].get("function_name", ""))
         if kind == "FUNCTION" and node["function_name"].lower() in _REFUSED_FUNCTIONS:
@@ -109,15 +111,54 @@ def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collec
             raise PgError(SqlState.SYNTAX_ERROR, "syntax error: only a query can stand in FROM")
 
 
-def _objects_in(value: Any) -> Iterator[dict[str, Any]]:
-    pending = [value]
+@dataclass(frozen=True, slots=True)
+class _Scope:
+    """A WITH query that a part of the statement can name, and the further ones."""
+
+    name: bytes
+    outer: "_Scope | None"
+
+
+def _check_table(node: dict[str, Any], sources: Collection[bytes], scope: _Scope | None) -> None:
+    """DuckDB would look for any other name among its own views, and then for a file."""
+    name = _folded(node["table_name"])
+    while scope is not None and scope.name != name:
+        scope = scope.outer
+    is_known = name in sources or scope is not None
+    if not is_known or node.get("schema_name") or node.get("catalog_name"):
+        raise PgError(SqlState.UNDEFINED_TABLE, f'relation "{node["table_name"]}" does not exist')
+
+
+def _objects_in(value: Any) -> Iterator[tuple[dict[str, Any], _Scope | None]]:
+    """All objects of DuckDB's tree, each with the WITH queries that DuckDB finds from there.
+
+    A WITH query sees the earlier ones. It sees itself only after the UNION of a recursion.
+    """
+    pending: list[tuple[Any, _Scope | None]] = [(value, None)]
     while pending:
-        value = pending.pop()
-        if isinstance(value, dict):
-            yield value
-            pending.extend(value.values())
-        elif isinstance(value, list):
-            pending.extend(value)
+        value, scope = pending.pop()
+        if isinstance(value, list):
+            pending += [(each, scope) for each in value]
+        elif isinstance(value, dict):
+            yield value, scope
+            for cte in _ctes_of(value):
+                pending.append((cte["value"], scope))
+                scope = _Scope(_folded(cte["key"]), scope)
+            for key, child in value.items():
+                if key == "right" and value.get("type") == "RECURSIVE_CTE_NODE":
+                    pending.append((child, _Scope(_folded(value["cte_name"]), scope)))
+                elif key != "cte_map":
+                    pending.append((child, scope))
+
+
+def _ctes_of(node: dict[str, Any]) -> list[dict[str, Any]]:
+    ctes: list[dict[str, Any]] = node.get("cte_map", {}).get("map", [])
+    return ctes
+
+
+def _folded(name: str) -> bytes:
+    """DuckDB ignores only the case of ASCII letters."""
+    return name.encode().lower()
 
 
 def _function_refused(name: str) -> PgError:

@@ -54,6 +54,11 @@ def test_a_write_is_refused_with_the_ways_to_write(database, sql):
         ('SELECT * FROM "{}"', SqlState.UNDEFINED_TABLE),
         ('SELECT * FROM (WITH "{0}" AS (SELECT 1) SELECT 1) inside, "{0}"', SqlState.UNDEFINED_TABLE),
         ('WITH "{0}" AS (SELECT * FROM "{0}") SELECT * FROM "{0}"', SqlState.UNDEFINED_TABLE),
+        ('WITH RECURSIVE "{0}" AS (SELECT * FROM "{0}") SELECT * FROM "{0}"', SqlState.UNDEFINED_TABLE),
+        ('WITH RECURSIVE a AS (SELECT * FROM "{0}"), "{0}" AS (SELECT 1) SELECT * FROM a', SqlState.UNDEFINED_TABLE),
+        ('WITH RECURSIVE "{0}" AS (SELECT * FROM "{0}" UNION SELECT 1) SELECT * FROM "{0}"', SqlState.UNDEFINED_TABLE),
+        ('WITH "{0}É.csv" AS (SELECT 1) SELECT * FROM "{0}é.csv"', SqlState.UNDEFINED_TABLE),
+        ('WITH "Source 1" AS (SELECT 5 AS v) SELECT v FROM d', SqlState.SYNTAX_ERROR),
         ("SELECT * FROM duckdb_tables", SqlState.UNDEFINED_TABLE),
         ("SELECT * FROM read_csv('{}')", SqlState.INSUFFICIENT_PRIVILEGE),
         ("SELECT * FROM d, LATERAL read_text('{}') t", SqlState.INSUFFICIENT_PRIVILEGE),
@@ -67,9 +72,24 @@ def test_a_query_names_only_tables_and_listed_functions(database, file, sql, sta
     assert state is database.error(sql.format(file)).state
 
 
+def test_a_with_query_sees_the_earlier_ones_and_a_recursive_one_itself(database):
+    sql = """WITH RECURSIVE one AS (SELECT count(*) AS n FROM d),
+            Up AS (SELECT n FROM one UNION ALL SELECT n + (SELECT n FROM one) FROM up WHERE n < 3)
+        SELECT (WITH total AS (SELECT sum(n) FROM "UP") SELECT * FROM total) UNION ALL SELECT n FROM one ORDER BY 1"""
+    assert [(1,), (6,)] == database.rows(sql)
+
+
 @pytest.mark.parametrize(
     "sql",
-    ["FROM '{}'", "FROM read_csv('{}')", "FROM (SHOW TABLES)", "CREATE TABLE t (a int)", "FROM given; FROM given"],
+    [
+        "FROM '{}'",
+        "FROM read_csv('{}')",
+        "FROM (SHOW TABLES)",
+        "CREATE TABLE t (a int)",
+        "FROM given; FROM given",
+        "FROM (WITH pg_settings AS (SELECT 1) SELECT 1), pg_settings",
+        "WITH pg_settings AS (SELECT 1) FROM pg_catalog.pg_settings",
+    ],
 )
 def test_the_translation_is_checked_as_duckdb_reads_it(file, sql):
     with duckdb.connect() as cursor:
