@@ -7,7 +7,7 @@ from typing import Protocol
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.old_wording import QUERY_TIMEOUT
+from iotdb_cluster.types.old_wording import QUERY_KILLED, QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.sizes import MIB
 
@@ -27,7 +27,7 @@ class QueryKilled(QueryEnded):
     """KILL QUERY stopped the query."""
 
     def __init__(self) -> None:
-        super().__init__("KILL QUERY stopped this query")
+        super().__init__(QUERY_KILLED)
 
 
 class QueryTooLong(RequestError):

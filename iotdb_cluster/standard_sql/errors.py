@@ -3,6 +3,7 @@
 from enum import StrEnum
 
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
+from iotdb_cluster.types.old_wording import QUERY_KILLED
 
 
 class SqlState(StrEnum):
@@ -75,6 +76,11 @@ _STATES = {
 }
 
 
+def was_killed(error: RequestError) -> bool:
+    """True if KILL QUERY has stopped a request. Its code is also that of a statement which the node refuses."""
+    return error.message == QUERY_KILLED
+
+
 def pg_error_of(error: ClusterError) -> PgError:
     """Convert an error of the client or of a node."""
     if isinstance(error, PgError):
@@ -82,6 +88,8 @@ def pg_error_of(error: ClusterError) -> PgError:
     if isinstance(error, Busy):
         return PgError(SqlState.INSUFFICIENT_RESOURCES, error.message)
     if isinstance(error, RequestError):
+        if was_killed(error):
+            return PgError(SqlState.QUERY_CANCELED, error.message)
         return PgError(_STATES.get(error.code, SqlState.SYSTEM_ERROR), error.message)
     return PgError(SqlState.SYSTEM_ERROR, str(error))
 

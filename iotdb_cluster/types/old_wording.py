@@ -23,6 +23,9 @@ MUST_BE_DIVIDED = "this block must be divided"
 QUERY_TIMEOUT = "query_timeout_ms"
 """With code 701, this is part of the message of a query that reached its time limit."""
 
+QUERY_KILLED = "KILL QUERY stopped this query"
+"""With code 400, this is the message of a query that somebody has stopped."""
+
 
 def kind_by_wording(code: int, message: str) -> ErrorKind | None:
     """The kind of an error that came without one. None if its receiver need not tell it from others of its code."""

@@ -162,6 +162,21 @@ def test_plain_aggregates_read_no_rows(plant, monkeypatch):
     assert [(2.25,), (3.25,), (None,), (None,)] == plant.rows(sql)
 
 
+def test_kill_query_ends_the_statement_and_does_not_make_it_read_rows(plant, monkeypatch):
+    query = plant.session.query
+
+    def killed_after_its_first_row(sql, **options):
+        if "ALIGN BY DEVICE" not in sql:
+            return query(sql, **options)
+        result = query(sql, fetch_size=1)
+        plant.execute("KILL ALL QUERIES")
+        return result
+
+    monkeypatch.setattr(plant.session, "query", killed_after_its_first_row)
+    error = plant.error("SELECT id, date_trunc('hour', time), avg(flow) FROM pump GROUP BY 1, 2")
+    assert ("57014", "KILL QUERY stopped this query") == (error.state, error.message)
+
+
 def test_no_aggregate_or_random_function_of_duckdb_passes_for_a_plain_one():
     """sqlglot knows some functions by name without knowing that they aggregate."""
     sql = """SELECT DISTINCT function_name, len(parameters) FROM duckdb_functions()

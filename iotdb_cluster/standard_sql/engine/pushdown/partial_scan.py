@@ -20,6 +20,7 @@ from iotdb_cluster.standard_sql.engine.scans import RowScan, Selection
 from iotdb_cluster.standard_sql.engine.tables import TIME, TIME_NS
 from iotdb_cluster.standard_sql.engine.times import SECOND_US, TIMESTAMPTZ, TimeRange, first_time_from, to_timestamps
 from iotdb_cluster.standard_sql.engine.zones import REGULAR_SINCE_US
+from iotdb_cluster.standard_sql.errors import was_killed
 from iotdb_cluster.types.precision import Precision
 
 DEVICES_OF_A_REQUEST = 200
@@ -241,7 +242,7 @@ def _ask(reader: NodeReader, selection: Selection, items: Sequence[str], width: 
     try:
         return aggregate(reader, selection, items, width)
     except RequestError as error:
-        if error.code in _REFUSALS:
+        if error.code in _REFUSALS and not was_killed(error):
             raise _NeedsRows from error
         raise
 
