@@ -28,6 +28,8 @@ _NO_TIME_NS = -(2**62)
 """The parser of line protocol gives this time to the lines that have none."""
 _TOPICS_CACHED = 20_000
 
+_BAD_CONTENT = (BadMessage, PathIllegal, UnicodeEncodeError, RecursionError)
+
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
@@ -81,18 +83,19 @@ class Decoder:
                 if isinstance(payload, Lines):
                     self._check_lines_have_a_database()
                     lines.append((position, payload.data))
-                elif isinstance(payload, Bare):
+                    continue
+                if isinstance(payload, Bare):
                     records += [(position, each) for each in self._bare(message.topic, payload.value, collector)]
-                else:
-                    records += [(position, each) for each in self._objects(message.topic, payload.records, collector)]
-            except BadMessage as error:
-                decoded.refused[position] = str(error)
-            except PathIllegal as error:
-                decoded.refused[position] = error.message
-            except UnicodeEncodeError:
-                decoded.refused[position] = "a string has half of a surrogate pair, which is no character"
-            except RecursionError:
-                decoded.refused[position] = "the objects are nested too deeply"
+                    continue
+            except _BAD_CONTENT as error:
+                decoded.refused[position] = _reason_of(error)
+                continue
+            # A list often holds all that a gateway has buffered, so a bad object must cost only itself.
+            for values in payload.records:
+                try:
+                    records += [(position, each) for each in self._object(message.topic, values, collector)]
+                except _BAD_CONTENT as error:
+                    decoded.refused.setdefault(position, _reason_of(error))
         self._add_records(messages, records, collector, decoded)
         for group in _parsed_together(lines):
             self._add_lines(messages, group, decoded)
@@ -114,25 +117,20 @@ class Decoder:
         row = collector.row_of({levels[-1]: value})
         return [] if row is None else [_Record(self._device_of(topic, is_bare=True), row)]
 
-    def _objects(self, topic: str, objects: list[dict[str, Any]], collector: RowCollector) -> list[_Record]:
-        records = []
-        for values in objects:
-            if is_of_iotdb(values):
-                records += self._of_iotdb(values, collector)
-                continue
-            time = self._take_time(values)
-            if (row := collector.row_of(values)) is None:
-                continue
-            device = self._device_of(topic, is_bare=False)
-            if time is None:
-                records.append(_Record(device, row))
-            else:
-                records.append(_Record(device, row, self._mapping.time_format or form_of(time), _text_of(time)))
-        return records
+    def _object(self, topic: str, values: dict[str, Any], collector: RowCollector) -> list[_Record]:
+        if is_of_iotdb(values):
+            return self._of_iotdb(values, collector)
+        time = self._take_time(values)
+        if (row := collector.row_of(values)) is None:
+            return []
+        device = self._device_of(topic, is_bare=False)
+        if time is None:
+            return [_Record(device, row)]
+        return [_Record(device, row, self._mapping.time_format or form_of(time), _text_of(time))]
 
     def _take_time(self, values: dict[str, Any]) -> object:
         for key in self._mapping.time_keys:
-            if key in values:
+            if values.get(key) is not None:
                 return values.pop(key)
         return None
 
@@ -201,6 +199,18 @@ class Decoder:
                 arrival = self._precision.from_ns(message.arrived_ns)
                 times[row] = self._arrival_time(head_of(rows.devices[row]), rows.shapes[rows.shape_of[row]], arrival)
             decoded.lines += _without(replace(rows, times=times), positions, retained)
+
+
+def _reason_of(error: Exception) -> str:
+    """The text for an error of `_BAD_CONTENT`."""
+    match error:
+        case PathIllegal():
+            return error.message
+        case UnicodeEncodeError():
+            return "a string has half of a surrogate pair, which is no character"
+        case RecursionError():
+            return "the objects are nested too deeply"
+    return str(error)
 
 
 def _text_of(time: object) -> str:

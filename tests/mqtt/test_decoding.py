@@ -52,6 +52,7 @@ def times_of(decoder, *messages):
             '[{"ts": 1700000000, "v": 1}, {"v": 2}]',
             [f"root.p.hall.a.v {THEN} DOUBLE 1.0", f"root.p.hall.a.v {NOW} DOUBLE 2.0"],
         ),
+        ('{"timestamp": null, "ts": 1700000000, "v": 1}', [f"root.p.hall.a.v {THEN} DOUBLE 1.0"]),
         ("21", [f"root.p.hall.a {NOW} DOUBLE 21.0"]),
         (" +21.5\n", [f"root.p.hall.a {NOW} DOUBLE 21.5"]),
         ("True", [f"root.p.hall.a {NOW} BOOLEAN true"]),
@@ -158,6 +159,13 @@ def test_a_bad_message_is_named_and_leaves_the_others_alone(payload, words):
     bad, *others = printed(message(payload), message('m v="x" 1700000000'), message('{"ts": 1700000000, "v": 1}'))
     assert bad.startswith("bad: ") and words in bad
     assert [f"root.p.m.v {THEN} TEXT x", f"root.p.hall.a.v {THEN} DOUBLE 1.0"] == others
+
+
+@pytest.mark.parametrize("bad", ['{"ts": 5, "v": 2}', '{"": 2}', '{"v": "\\ud800"}'])
+def test_a_bad_object_leaves_the_others_of_its_list_alone(bad):
+    *points, verdict = printed(message(f'[{{"ts": 1700000000, "v": 1}}, {bad}, {{"v": 3}}]'))
+    assert [f"root.p.hall.a.v {THEN} DOUBLE 1.0", f"root.p.hall.a.v {NOW} DOUBLE 3.0"] == points
+    assert verdict.startswith("bad: ")
 
 
 KEYS = st.sampled_from(["ts", "v", "device", "measurements", "values", "timestamp", "timestamps"]) | st.text(max_size=3)
