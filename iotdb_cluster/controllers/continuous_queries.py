@@ -14,7 +14,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import AgreedClock
 from iotdb_cluster.controllers.expiry_rounds import ExpiryRounds
-from iotdb_cluster.controllers.pending_windows import statement_of
+from iotdb_cluster.controllers.pending_windows import PendingWindows, statement_of
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Fault, RequestError
@@ -150,10 +150,13 @@ class ContinuousQueryController:
 
     def _awaits_expired_results(self, query: ContinuousQuery) -> bool:
         """True while a query before this one writes results again that had expired. They would look lost until then."""
-        queries = self._cluster.state.continuous_queries
-        expired = max((time for _, time in queries.expired), default=ALL_TIMES.first)
-        is_working = (not other.error and other.first_pending < expired for other in queries.upstream_of(query))
-        return any(is_working)
+        state = self._cluster.state
+        queries, now = state.continuous_queries, state.precision.from_ns(self._agreed_clock.estimate_ns())
+        pending = PendingWindows(queries, state.precision, now)
+        return any(
+            not other.error and other.first_pending < queries.results_expired_until(other) and pending.is_behind(other)
+            for other in queries.upstream_of(query)
+        )
 
     def _step(
         self, query: ContinuousQuery, until: int, error: str, notes: RunNotes | None = None, *, takes: bool

@@ -101,6 +101,11 @@ class ContinuousQueries:
     def guard_of(self, database: str) -> GuardedExpiry | None:
         return next((guard for guard in self.guarded if guard.database == database), None)
 
+    def results_expired_until(self, query: ContinuousQuery) -> int:
+        """The latest time up to which expiry may have deleted results of a query."""
+        times = [time for rule, time in self.expired if overlap(query.writes, [rule.removesuffix(BELOW) + BELOW])]
+        return max(times, default=ALL_TIMES.first)
+
     def losses_of(self, name: str) -> list[Loss]:
         return [loss for loss in self.losses if loss.query == name]
 

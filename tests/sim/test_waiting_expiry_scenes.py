@@ -220,3 +220,17 @@ def test_before_format_5_nothing_waits_and_nothing_new_is_stored():
     scene.come_to_rest()
     assert ["root.raw"] == [guard.database for guard in scene.queries.guarded]
     assert {2} == set(scene.points("root.fine.d").values())
+
+
+@pytest.mark.parametrize("expiring", ["root.other", "root.fine"])
+def test_a_new_tier_does_not_wait_for_windows_that_are_not_due(expiring):
+    scene = QueryScene()
+    scene.sql("CREATE CQ other BEGIN SELECT sum(s) INTO root.sums.d(s) FROM root.other.d GROUP BY(10s) END")
+    scene.sql(f"CREATE DATABASE {expiring} WITH TTL=60000")
+    scene.sql(FINE.replace("BEGIN", "RESAMPLE RANGE 10m, 5m BEGIN"))
+    scene.write("d", history(scene))
+    scene.come_to_rest()
+    scene.sql(COARSE)
+    scene.come_to_rest()
+    assert scene.sums("d", COARSE_MS) == scene.points("root.coarse.d")
+    assert () == scene.queries.losses
