@@ -204,7 +204,7 @@ class Planner:
                     continue
                 prepared.generations, offset = named_generations(data)
                 plan = decode_plan(data, offset)
-                if full is not None and not isinstance(plan, _DELETES):
+                if full is not None and _needs_room(plan):
                     raise full
                 if isinstance(plan, BlockPlan):
                     prepared.results.append(self._add_block(plan, data, prepared))
@@ -351,6 +351,13 @@ class Planner:
     def _is_named(self, database: str, prepared: Prepared) -> bool:
         """True if the current plan names the generation that a database has in the meta log."""
         return named([self.generation_of(database)]) == prepared.generations
+
+
+def _needs_room(plan: Plan) -> bool:
+    """False for the plans that make room. Expiry also opens an empty database, by a plan that creates no series."""
+    if isinstance(plan, CreateSeriesPlan):
+        return bool(plan.measurements)
+    return not isinstance(plan, _DELETES)
 
 
 def check_first(data: bytes) -> None:

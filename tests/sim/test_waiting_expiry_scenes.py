@@ -1,6 +1,6 @@
 """Expiry waits for the continuous queries that have yet to read its points, and what is lost anyway is reported."""
 
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from unittest.mock import AsyncMock, patch
 
 import pytest
@@ -234,3 +234,17 @@ def test_a_new_tier_does_not_wait_for_windows_that_are_not_due(expiring):
     scene.come_to_rest()
     assert scene.sums("d", COARSE_MS) == scene.points("root.coarse.d")
     assert () == scene.queries.losses
+
+
+def test_a_full_disk_does_not_stop_the_expiry_of_a_database_with_an_empty_group():
+    scene = QueryScene(3)
+    scene.sql("CREATE DATABASE root.raw WITH DATA_REGION_GROUP_NUM=3")
+    scene.sql(FINE)
+    scene.write("d", history(scene))
+    scene.run_ms(6_000)
+    with ExitStack() as stack:
+        for node in scene.nodes:
+            stack.enter_context(patch.object(node.node.context.disk, "free_bytes", return_value=1 << 20))
+        scene.run_ms(2_000)
+        assert not isinstance(scene.attempt("SET TTL TO root.raw 60000", scene.nodes[0]), Exception)
+        assert {} == scene.points("root.raw.d")
