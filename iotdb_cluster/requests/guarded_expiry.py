@@ -10,7 +10,7 @@ The data groups of such a database delete only what the meta log allows. One rou
 Any node may run a round at any time. An entry that was planned from an outdated state has no effect.
 """
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import structlog
 
@@ -19,6 +19,7 @@ from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.controllers.expiry import expire_plan, expiry_in, expiry_of, has_ttl, is_disk_low
 from iotdb_cluster.controllers.expiry_holds import ExpiryHolds
 from iotdb_cluster.errors import ChangeRunning, RequestError, StorageGroupUnknown
+from iotdb_cluster.metagroup.continuous_query import PathTimes
 from iotdb_cluster.metagroup.continuous_query_steps import ExpiryAllowed
 from iotdb_cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.metagroup.state import MetaState
@@ -40,6 +41,16 @@ REPORT_WAIT_MS = 4_000
 _ASK_AGAIN_MS = 100
 _ATTEMPTS = 5
 """An entry is planned again so often if the state has changed meanwhile."""
+
+
+@dataclass(slots=True)
+class _Refusal:
+    """The times to live and the time by which a round has told the data groups to refuse writes."""
+
+    database: str
+    ttls: PathTimes | None = None
+    """None until the groups were told."""
+    time_ns: int = 0
 
 
 class GuardedExpiries:
@@ -70,20 +81,16 @@ class GuardedExpiries:
         Until `patience`, it waits for reports and for queries. So work of a second or two causes no waiting expiry.
         """
         await self.guard(database, deadline)
-        state = await self._fresh_state(deadline)
-        if state.continuous_queries.guard_of(database) is None:
-            return
-        time_ns = await self._time_ns(state, database)
-        await self._send_allowed(state, database, time_ns, deadline)
+        refusal = _Refusal(database)
         for attempts_left in reversed(range(_ATTEMPTS)):
-            step = await self._plan(database, time_ns, deadline, patience or Deadline(0))
+            step = await self._plan(refusal, deadline, patience or Deadline(0))
             if step is None:
                 return
             if await self._enter(step, deadline, attempts_left):
                 for loss in step.losses:
                     log.warning("expired_before_computed", query=loss.query, database=database)
                 break
-        await self._send_allowed(await self._fresh_state(deadline), database, time_ns, deadline)
+        await self._tell_groups(await self._fresh_state(deadline), refusal, deadline)
 
     async def has_reported(self, database: str, until: int, deadline: Deadline) -> bool:
         """True if all data groups of a database have reported their changes up to a time."""
@@ -101,13 +108,18 @@ class GuardedExpiries:
     async def pause_for_reports(self) -> None:
         await pause(Deadline.after(self._context.clock, _ASK_AGAIN_MS))
 
-    async def _plan(self, database: str, time_ns: int, deadline: Deadline, patience: Deadline) -> ExpiryAllowed | None:
-        """None if the database is no longer guarded."""
+    async def _plan(self, refusal: _Refusal, deadline: Deadline, patience: Deadline) -> ExpiryAllowed | None:
+        """The first two steps of a round, and the entry for the third. None if the database is not guarded."""
+        database = refusal.database
         while True:
             state = await self._fresh_state(deadline)
             if state.continuous_queries.guard_of(database) is None:
                 return None
-            holds = ExpiryHolds(state, database, time_ns)
+            if state.ttls != refusal.ttls:
+                # An entry must not allow the deletion of points that clients can still write.
+                await self._tell_groups(state, refusal, deadline)
+                continue
+            holds = ExpiryHolds(state, database, refusal.time_ns)
             is_last = patience.has_passed(self._context.clock.now_ms())
             if is_last or not holds.is_held:
                 until = holds.must_know_until
@@ -129,6 +141,12 @@ class GuardedExpiries:
                 raise
             return False
         return True
+
+    async def _tell_groups(self, state: MetaState, refusal: _Refusal, deadline: Deadline) -> None:
+        """A round keeps its time unless a time to live changes, because a database without one has the time 0."""
+        if state.ttls != refusal.ttls:
+            refusal.ttls, refusal.time_ns = state.ttls, await self._time_ns(state, refusal.database)
+        await self._send_allowed(state, refusal.database, refusal.time_ns, deadline)
 
     async def _send_allowed(self, state: MetaState, database: str, time_ns: int, deadline: Deadline) -> None:
         """Tell the data groups what to refuse and what to delete. The index of the state orders such plans."""

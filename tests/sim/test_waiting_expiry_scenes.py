@@ -11,9 +11,11 @@ from iotdb_cluster.errors import StatusCode, Unsupported
 from iotdb_cluster.metagroup import continuous_queries
 from iotdb_cluster.metagroup.continuous_query import LossCause
 from iotdb_cluster.requests.guarded_expiry import GuardedExpiries
+from iotdb_cluster.requests.ingest.layout import blocks_of_rows
 from iotdb_cluster.requests.statements.continuous_query_run import ContinuousQueryRun
 from iotdb_cluster.timeseries import state
 from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.plans import SetTtlPlan
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
 
 pytestmark = pytest.mark.slow
@@ -248,3 +250,28 @@ def test_a_full_disk_does_not_stop_the_expiry_of_a_database_with_an_empty_group(
         scene.run_ms(2_000)
         assert not isinstance(scene.attempt("SET TTL TO root.raw 60000", scene.nodes[0]), Exception)
         assert {} == scene.points("root.raw.d")
+
+
+def test_a_round_refuses_writes_by_a_ttl_that_was_shortened_meanwhile():
+    scene = begun()
+    scene.expire_before("root.raw", scene.start - COARSE_MS)
+    scene.come_to_rest()
+    send_allowed, has_reported, outcomes = GuardedExpiries._send_allowed, GuardedExpiries.has_reported, []
+    writes = scene.leader().node.parts().writes
+    changes = [SetTtlPlan("root.raw", 15 * COARSE_MS)]
+
+    async def send_and_shorten(self, state, database, time_ns, deadline):
+        await send_allowed(self, state, database, time_ns, deadline)
+        if changes:
+            await writes.databases.log_ttl(changes.pop(), deadline)
+
+    async def ask_and_write(self, database, until, deadline):
+        answer = await has_reported(self, database, until, deadline)
+        if not outcomes:
+            rows = blocks_of_rows(["root.raw.d"], [scene.start], [["s"]], [["1"]])
+            outcomes.append([error.code for error in (await writes.insert_rows(rows, deadline)).values()])
+        return answer
+
+    with patch.multiple(GuardedExpiries, _send_allowed=send_and_shorten, has_reported=ask_and_write):
+        scene.come_to_rest()
+    assert [[StatusCode.OUT_OF_TTL_ERROR]] == outcomes
