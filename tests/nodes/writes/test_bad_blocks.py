@@ -13,6 +13,7 @@ from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.write_rules import RESULT_WRITES
 from tests.nodes.current_client import DOUBLE, CurrentSession, current_session, packed_value
 from tests.nodes.current_client import IDL as CURRENT
 from tests.nodes.rig import IDL, LoggedIn, RunningNode, code, logged_in, said, stock
@@ -162,6 +163,7 @@ def good(device: str) -> Block:
         {"row_ends": np.array([3], ENDS).tobytes()},
         {"devices": ()},
         {"devices": ("root.a", "root.b")},
+        {"rules": RESULT_WRITES},
     ],
 )
 def test_a_block_whose_parts_do_not_fit_is_refused_in_words(
