@@ -1,18 +1,15 @@
 """Writes query results as JSON, CSV or Arrow."""
 
-import io
 import json
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import pyarrow as pa
-import pyarrow.csv
 
-from iotdb_cluster.client.result import TIME, Result
-from iotdb_cluster.client.time_texts import time_texts
+from iotdb_cluster.client.result import Result
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.import_export.guard import guarded_tables
+from iotdb_cluster.import_export.csv_output import csv_of, written_parts
 from iotdb_cluster.types.datetimes import date_text
 
 CSV = "text/csv"
@@ -80,30 +77,12 @@ def csv_parts(result: Result, *, guard: bool = False) -> Iterator[bytes]:
     `guard` keeps a spreadsheet from computing strings.
     """
     schema, tables = _tables(result, {BLOB: pa.string(), DATE: pa.string()})
-    if guard:
-        schema, tables = guarded_tables(schema, tables)
-    if result.has_time:
-        schema = schema.set(0, pa.field(TIME, pa.string()))
-        tables = (table.set_column(0, schema.field(0), time_texts(table.column(0))) for table in tables)
-    return written_parts(pyarrow.csv.CSVWriter, schema, tables)
+    return csv_of(schema, tables, time_places=[0] if result.has_time else [], guard=guard)
 
 
 def arrow_parts(result: Result) -> Iterator[bytes]:
     """The result in Arrow's stream format, with one record batch for each page."""
     return written_parts(pa.ipc.new_stream, *_tables(result, {BLOB: pa.binary()}))
-
-
-def written_parts(writer_of: Callable[..., Any], schema: pa.Schema, tables: Iterator[pa.Table]) -> Iterator[bytes]:
-    """What one of Arrow's writers makes of the tables, in one part for each."""
-    out = io.BytesIO()
-    with writer_of(out, schema) as writer:
-        yield out.getvalue()
-        for table in tables:
-            out.truncate(out.seek(0))
-            writer.write_table(table)
-            yield out.getvalue()
-        out.truncate(out.seek(0))
-    yield out.getvalue()
 
 
 def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schema, Iterator[pa.Table]]:

@@ -12,7 +12,6 @@ from typing import Any
 import anyio.from_thread
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.csv
 from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.client.cluster_secrets import tls_for
@@ -21,8 +20,8 @@ from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.gateway.console.statements import exact_number
 from iotdb_cluster.gateway.requests import Call, ErrorResponse, HttpRefused, StreamedResponse
 from iotdb_cluster.gateway.rest.bodies import field_of, json_of
-from iotdb_cluster.gateway.result_formats import ARROW, CSV, JSON_MAX_BYTES, written_parts
-from iotdb_cluster.import_export.guard import guarded_tables
+from iotdb_cluster.gateway.result_formats import ARROW, CSV, JSON_MAX_BYTES
+from iotdb_cluster.import_export.csv_output import csv_of, written_parts
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import pg_type_of
 from iotdb_cluster.standard_sql.protocol.arrow_client import ArrowClient
@@ -153,10 +152,7 @@ def _csv_parts(schema: pa.Schema, batches: Batches, *, time_zone: str, guard: bo
         columns = [column if _is_plain(column.type) else _texts(column, time_zone) for column in batch.columns]
         return pa.table(columns, schema=shown)
 
-    shown_tables: Iterator[pa.Table] = map(shown_table, batches)
-    if guard:
-        return written_parts(pyarrow.csv.CSVWriter, *guarded_tables(shown, shown_tables))
-    return written_parts(pyarrow.csv.CSVWriter, shown, shown_tables)
+    return csv_of(shown, map(shown_table, batches), guard=guard)
 
 
 def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str) -> dict[str, Any]:

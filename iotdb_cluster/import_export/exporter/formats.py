@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, BinaryIO
 
 import pyarrow as pa
-import pyarrow.csv
 import pyarrow.parquet
 
 from iotdb_cluster.client.pages import plain_floats
 from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.import_export.binary_columns import as_digits
+from iotdb_cluster.import_export.csv_output import csv_of
 from iotdb_cluster.types.schema import LogicalType
 
 CSV, JSON, PARQUET = "csv", "json", "parquet"
@@ -30,17 +30,16 @@ def write_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> i
 
     A binary column has the heading `name(BLOB)` and values such as 0x0aff.
     """
-    options = pyarrow.csv.WriteOptions(quoting_style="needed", quoting_header="needed")
-    texts = pa.schema(map(_csv_field, schema))
-    count = 0
-    with pyarrow.csv.CSVWriter(out, texts, write_options=options) as writer:
-        for table in tables:
-            columns = [
-                time_texts(each) if pa.types.is_timestamp(each.type) else as_digits(each) for each in table.columns
-            ]
-            writer.write_table(pa.table(columns, schema=texts))
-            count += len(table)
-    return count
+    counts = []
+
+    def counted(table: pa.Table) -> pa.Table:
+        counts.append(len(table))
+        return table
+
+    headed = pa.schema(_typed(field) if pa.types.is_binary(field.type) else field for field in schema)
+    time_places = [place for place, field in enumerate(schema) if pa.types.is_timestamp(field.type)]
+    out.writelines(csv_of(headed, map(counted, tables), time_places=time_places))
+    return sum(counts)
 
 
 def write_parquet(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
@@ -112,9 +111,3 @@ def _in_json(column: pa.ChunkedArray) -> list[Any]:
     if not pa.types.is_floating(column.type):
         return values
     return [str(value) if value is not None and not math.isfinite(value) else value for value in values]
-
-
-def _csv_field(field: pa.Field) -> pa.Field:
-    if pa.types.is_binary(field.type):
-        return _typed(field).with_type(pa.string())
-    return field.with_type(pa.string()) if pa.types.is_timestamp(field.type) else field
