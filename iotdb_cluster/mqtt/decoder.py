@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from iotdb_cluster.client.tables.mixed_rows import MixedRows, Shape
-from iotdb_cluster.errors import PathIllegal
+from iotdb_cluster.errors import CommandRefused, PathIllegal
+from iotdb_cluster.import_export.importer.cells.time_patterns import has_year
 from iotdb_cluster.import_export.importer.layout import shown
 from iotdb_cluster.line_protocol.parser import PRECISIONS, Batch, head_of, parse
 from iotdb_cluster.mqtt.message import BadMessage, Message
@@ -41,6 +42,13 @@ class Mapping:
     time_keys: Sequence[str] = TIME_KEYS
     time_format: str = ""
     zone: tzinfo = UTC
+
+    def __post_init__(self) -> None:
+        if "%" in self.time_format and not has_year(self.time_format):
+            raise CommandRefused(
+                f"--time-format {self.time_format!r}: has no year. Pass a format with %Y, or a --time-key that no "
+                "message has, which stores the time of arrival"
+            )
 
 
 @dataclass(slots=True)

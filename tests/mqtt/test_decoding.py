@@ -203,6 +203,11 @@ def test_a_wrong_template_is_refused(text):
         Template(text)
 
 
+def test_a_time_format_without_a_year_is_refused():
+    with pytest.raises(CommandRefused, match="has no year"):
+        Mapping("root.p", time_format="%d %b %H:%M")
+
+
 @pytest.mark.parametrize("text", ["", "a/#/b", "a#", "a/b+"])
 def test_a_wrong_filter_is_refused(text):
     with pytest.raises(CommandRefused, match="one whole level"):
