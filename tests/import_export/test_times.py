@@ -167,6 +167,7 @@ def file_of(heading, *times):
         )),
         ("Date;Time", "14.03.2024;10:00 - 10:15"),
         ("Year;DOY;Hour", "2024;74;10"),
+        ("HHMM;DOY;Year", "1000;74;2024"),
         ("Year;Julian day;Time", "2024;074;10:00"),
         ("Year;Day;Hour_Minute", "2024;74;1000"),
         ("Date", "45365,4166667"),
@@ -292,6 +293,16 @@ def test_shuffled_rows_of_the_repeated_hour_lose_no_value(read, seed):
 def test_a_compact_clock_may_lack_its_leading_zeros(read, heading, day):
     store = read(file_of(heading, *(f"{day};{clock}" for clock in (0, 5, 30, 130, 2400))))
     assert ms("2024-01-05", "2024-01-05 00:05", "2024-01-05 00:30", "2024-01-05 01:30", "2024-01-06") == store.times
+
+
+def test_a_compact_clock_may_show_itself_only_after_an_hour(read):
+    rows = [f"2024;74;{minute // 60 * 100 + minute % 60}" for minute in range(70)]
+    assert steps("2024-03-14", 70, 1) == read(file_of("Year;DOY;Time", *rows)).times
+
+
+def test_a_row_of_totals_does_not_hide_the_columns_of_a_date(read):
+    with pytest.raises(ValueRefused, match="line 4: it has no time"):
+        read(file_of("Year;DOY", "2024;74", "2024;75", "Total;"))
 
 
 @pytest.mark.parametrize(

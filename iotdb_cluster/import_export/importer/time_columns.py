@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC
 from enum import Enum, auto
 from functools import cache
+from itertools import pairwise
 
 import numpy as np
 import pyarrow as pa
@@ -111,7 +112,7 @@ def time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
     is_first = bool(layout.time_format) or not sample or any(map(is_series_heading, headings))
     found = found or [*named, *worded, *free[:is_first]][:1]
     if not found:
-        start = f". {advice_on_start(layout)}" if free and content(free[0]) is Content.NUMBER else ""
+        start = f". {advice_on_start(layout)}" if free and sample and _counts_up(sample[free[0]]) else ""
         raise ValueRefused(
             f"{layout.file}: no column has times. Pass one of {listed(headings)} as --time-column with --time-format"
             f"{start}"
@@ -179,9 +180,11 @@ def _with_clock(
 def _calendar_columns(headings: Sequence[str], sample: Sequence[pa.Array], free: list[int]) -> list[int]:
     """Neighbouring columns with year, month and day, or year and day of the year, and the time of day after them."""
     for at in free[:20]:
-        if at + 1 in free and _is_day_of_year(at, at + 1, headings, sample):
-            has_one_clock = at + 2 in free and _clock_pattern(headings[at + 2], sample[at + 2])
-            return [at, at + 1, *([at + 2] if has_one_clock else _clock_columns(at + 2, headings, sample, free))]
+        day = next((place for place in free[:20] if _is_day_of_year(at, place, headings, sample)), None)
+        if day is not None:
+            nearest = sorted(set(free[:20]) - {at, day}, key=lambda place: (abs(place - day), place < day))
+            clocks = [place for place in nearest[:1] if _clock_pattern(headings[place], sample[place])]
+            return [at, day, *(clocks or _clock_columns(max(at, day) + 1, headings, sample, free))]
         bounds = ((at, 1800, 2100), (at + 1, 1, 12), (at + 2, 1, 31))
         is_named = _YEAR_NAME.match(headings[at])
         if is_named and all(place in free and _are_within(sample[place], low, high) for place, low, high in bounds):
@@ -219,8 +222,9 @@ def _clock_pattern(heading: str, column: pa.Array) -> str:
     is_named = _CLOCK_NAME.fullmatch(heading) or re.fullmatch(_CLOCK_PARTS[0][0], heading, re.IGNORECASE)
     if not is_named or not _are_within(column, 0, 2400):
         return ""
-    numbers = list(map(int, texts))
-    return "%H%M" if max(numbers) >= 100 and all(number % 100 < 60 for number in numbers) else ""
+    # With a row each minute, the first hundred rows of a day are too few to tell.
+    numbers = [int(text) for text in as_texts([column]).to_pylist() if re.fullmatch(" *[0-9]{1,4} *", text)]
+    return "%H%M" if max(numbers, default=0) >= 100 and all(number % 100 < 60 for number in numbers) else ""
 
 
 def _clock_columns(first: int, headings: Sequence[str], sample: Sequence[pa.Array], free: list[int]) -> list[int]:
@@ -275,8 +279,16 @@ def numbers_in(texts: Sequence[str]) -> list[float]:
 
 
 def _are_within(column: pa.Array, low: int, high: int) -> bool:
+    """True for whole numbers in a range. A few rows may have a word such as `Total`; they are refused later."""
     texts = first_texts(column)
-    return bool(texts) and all(re.fullmatch("[0-9]{1,4}", text) and low <= int(text) <= high for text in texts)
+    numbers = [text for text in texts if not text.isalpha()]
+    is_mostly_numbers = 2 * len(numbers) > len(texts)
+    return is_mostly_numbers and all(re.fullmatch("[0-9]{1,4}", text) and low <= int(text) <= high for text in numbers)
+
+
+def _counts_up(column: pa.Array) -> bool:
+    numbers = numbers_in(first_texts(column))
+    return bool(numbers) and all(before < after for before, after in pairwise(numbers))
 
 
 def _fit(pattern: str, columns: list[pa.Array]) -> bool:
