@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from http import HTTPStatus
+from itertools import islice
 from typing import NamedTuple
 
 from prometheus_client import CollectorRegistry
@@ -66,18 +67,31 @@ def _check_count(count: int) -> None:
 
 def _newest_points(session: Session, pattern: str) -> Iterator[tuple[str, _Newest]]:
     """The matching series that the user may read, and that have a point."""
+    labels = _labels_by_series(session, pattern)
+    above, last = map(current_path_text, split_series(pattern))
+    with session.query(f"SELECT LAST {last} FROM {above}") as result:
+        points = list(islice(result, SERIES_MAX_COUNT + 1))
+    _check_count(len(points))
+    if any(path not in labels for _, path, _, _ in points):
+        # The series may have been created between the two statements.
+        labels |= _labels_by_series(session, pattern)
+    for time, path, text, type_name in points:
+        if path not in labels:
+            # Its alarm would never fire if it were left out.
+            raise HttpRefused(
+                HTTPStatus.FORBIDDEN, f"the labels of {path} need the privilege READ_SCHEMA: grant READ, which has it"
+            )
+        yield path, _Newest(labels[path], time / session.precision.per_second, _number_of(text, type_name))
+
+
+def _labels_by_series(session: Session, pattern: str) -> dict[str, dict[str, str]]:
     labels = {}
     with session.query(f"SHOW TIMESERIES {current_path_text(pattern)} LIMIT {SERIES_MAX_COUNT + 1}") as listed:
         path_at, database_at, tags_at = map(listed.columns.index, ("Timeseries", "Database", "Tags"))
         for row in listed:
             labels[row[path_at]] = _labels_of(row[path_at], row[database_at], json.loads(row[tags_at] or "{}"))
     _check_count(len(labels))
-    above, last = map(current_path_text, split_series(pattern))
-    with session.query(f"SELECT LAST {last} FROM {above}") as points:
-        for time, path, text, type_name in points:
-            # A series that was created between the two statements is in the next response.
-            if path in labels:
-                yield path, _Newest(labels[path], time / session.precision.per_second, _number_of(text, type_name))
+    return labels
 
 
 def _number_of(text: str, type_name: str) -> float | None:

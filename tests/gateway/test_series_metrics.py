@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.gateway import series_metrics
-from tests.gateway.rig import ROOT, Http
-from tests.nodes.rig import free_ports, wait_for
+from tests.gateway.rig import ROOT, Http, gateway
+from tests.nodes.rig import free_ports, one_node, wait_for
 from tests.project.installing import PROJECT
 
 
@@ -58,6 +59,35 @@ def test_it_needs_a_login_and_obeys_grants(http, session, database):
     login = {"Authorization": f"Token {database}user:a-password"}
     assert {"a"} == {measurement for _, measurement in scraped(http, "root.**", login)}
     assert 401 == http.get("/metrics/series", headers={}, path="root.**").status
+
+
+def test_a_readable_series_with_a_hidden_name_is_refused_and_not_left_out(tmp_path):
+    with (
+        one_node(tmp_path, require_read_schema=True) as node,
+        gateway([node.client_address]) as http,
+        Session([node.client_address], dialect="current") as root,
+    ):
+        write(http, "plant", "freezer t=1 1")
+        root.execute("CREATE USER prometheus 'a-password'")
+        root.execute("GRANT READ_DATA ON root.plant.** TO USER prometheus")
+        login = {"Authorization": "Token prometheus:a-password"}
+        answer = http.get("/metrics/series", headers=login, path="root.plant.**")
+        assert (403, True) == (answer.status, b"READ_SCHEMA" in answer.body)
+        root.execute("GRANT READ_SCHEMA ON root.plant.** TO USER prometheus")
+        assert 2 == len(scraped(http, "root.plant.**", login))
+
+
+def test_a_series_that_is_created_during_the_request_is_in_it(http, database, monkeypatch):
+    listed = series_metrics._labels_by_series
+
+    def list_and_create(session, pattern):
+        labels = listed(session, pattern)
+        write(http, database, "m b=2 1")
+        return labels
+
+    write(http, database, "m a=1 1")
+    monkeypatch.setattr(series_metrics, "_labels_by_series", list_and_create)
+    assert {"a", "b"} == {measurement for _, measurement in scraped(http, f"root.{database}.**")}
 
 
 def test_too_many_series_are_refused_and_not_cut_off(http, database, monkeypatch):
