@@ -129,6 +129,10 @@ class Duck:
         cursor.execute(f"SET TimeZone = {duckdb.ConstantExpression(time_zone)}")
         return cursor
 
+    def has_spilled(self) -> bool:
+        """True while a query has temporary files. Any thread may ask."""
+        return self._spill is not None and any(Path(self._spill.name).glob("*"))
+
     def close(self) -> None:
         self._connection.close()
         if self._spill is not None:

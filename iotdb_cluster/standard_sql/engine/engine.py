@@ -170,6 +170,10 @@ class Engine:
         """Make the running call raise `PgError`. Any thread may call this, and should repeat it until then."""
         self._interruption.request()
 
+    def has_spilled(self) -> bool:
+        """True while a query has temporary files. Any thread may ask."""
+        return self._duck.has_spilled()
+
     def close(self) -> None:
         self._duck.close()
 

@@ -1,6 +1,7 @@
-"""Bounds the queries of all connections: how many run at once, for how long, and with how much memory."""
+"""Bounds the queries of all connections: how many run at once, for how long, with how much memory and disk."""
 
 import os
+import shutil
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -29,6 +30,10 @@ def resident_bytes() -> int:
     return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
+def _free_disk_bytes(settings: Settings) -> int:
+    return shutil.disk_usage(settings.data_dir).free
+
+
 def _exit_process() -> NoReturn:
     os._exit(EXIT_OUT_OF_MEMORY)
 
@@ -41,11 +46,13 @@ class Watchdog:
         settings: Settings,
         *,
         used_bytes: Callable[[], int] = resident_bytes,
+        free_bytes: Callable[[Settings], int] = _free_disk_bytes,
         exit_process: Callable[[], None] = _exit_process,
     ) -> None:
         self.settings = settings
         self.places = threading.Semaphore(settings.pg_query_max_count)
         self._used_bytes = used_bytes
+        self._free_bytes = free_bytes
         self._exit_process = exit_process
         self._changed = threading.Condition()
         self._watched: set[QueryGuard] = set()
@@ -83,6 +90,8 @@ class Watchdog:
 
     def check(self, now_s: float) -> None:
         is_over_limit = self._check_memory(now_s)
+        # Each connection has a limit for its files, but together they could take the room that writes need.
+        is_disk_low = self._free_bytes(self.settings) < 2 * self.settings.disk_reserve_mb * MIB
         with self._changed:
             guards = list(self._watched)
         for guard in guards:
@@ -92,6 +101,12 @@ class Watchdog:
                     "together: try again, or select less"
                 )
                 guard.stop(PgError(SqlState.OUT_OF_MEMORY, text))
+            if is_disk_low and guard.has_spilled():
+                text = (
+                    "the query needs temporary files, but the node has less than twice disk_reserve_mb "
+                    f"({self.settings.disk_reserve_mb}) free: make room, or select less"
+                )
+                guard.stop(PgError(SqlState.DISK_FULL, text))
             guard.check(now_s)
 
     def _check_memory(self, now_s: float) -> bool:
@@ -106,7 +121,14 @@ class Watchdog:
 class QueryGuard:
     """Applies the limits to the work of one connection. Other threads may call `stop` and `check`."""
 
-    def __init__(self, watchdog: Watchdog, interrupt: Callable[[], None], has_client_left: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        watchdog: Watchdog,
+        interrupt: Callable[[], None],
+        has_client_left: Callable[[], bool],
+        has_spilled: Callable[[], bool],
+    ) -> None:
+        self.has_spilled = has_spilled
         self._watchdog = watchdog
         self._interrupt = interrupt
         self._has_client_left = has_client_left

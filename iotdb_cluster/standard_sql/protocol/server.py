@@ -122,7 +122,7 @@ class SqlServer:
             channel.send(FromServer.AUTHENTICATION, int32(AUTHENTICATION_OK))
             login.apply_options(request.options, variables, warn)
 
-            guard = QueryGuard(self._watchdog, engine.interrupt, channel.stream.has_hung_up)
+            guard = QueryGuard(self._watchdog, engine.interrupt, channel.stream.has_hung_up, engine.has_spilled)
             session = SqlSession(engine, variables, guard, warn)
             held.callback(session.portals.close_all)
             # Clients show the first half as a process id, which must be positive.

@@ -64,6 +64,18 @@ def test_a_transaction_ends_while_all_places_are_taken(node, root):
         assert "ROLLBACK" == connection.execute("ROLLBACK").statusmessage
 
 
+def test_a_query_does_not_spill_onto_a_disk_that_the_node_needs(node, root):
+    sql = (
+        "SELECT sum(n) FROM (SELECT row_number() OVER (ORDER BY md5(i::text)) n FROM generate_series(1, 2e7::int) i) s"
+    )
+    with sql_port(node, query_memory_limit_mb=32) as port, port.connect() as connection:
+        port.server._watchdog._free_bytes = lambda _: 2 * node.settings.disk_reserve_mb * MIB - 1
+        connection.execute("SELECT pg_sleep(0.2)")
+        with pytest.raises(psycopg.errors.DiskFull, match="disk_reserve_mb"):
+            connection.execute(sql)
+        assert (1,) == connection.execute("SELECT 1").fetchone()
+
+
 def test_silent_clients_are_disconnected(node, root):
     with sql_port(node, frame_timeout_ms=50) as port, Wire(port.number) as wire:
         assert [] == wire.responses()
@@ -81,11 +93,12 @@ class Rig:
         self.watchdog = Watchdog(
             Settings(pg_memory_limit_mb=1_000, **settings),
             used_bytes=lambda: self.used_mb * MIB,
+            free_bytes=lambda _: 0,
             exit_process=lambda: self.events.append("exit"),
         )
 
     def guard(self):
-        return QueryGuard(self.watchdog, lambda: self.events.append("interrupt"), lambda: False)
+        return QueryGuard(self.watchdog, lambda: self.events.append("interrupt"), lambda: False, lambda: False)
 
     def run_and_check(self, now_s):
         with self.guard().step():
