@@ -62,6 +62,7 @@ def mqtt(
     from iotdb_cluster.mqtt.decoder import TIME_KEYS, Mapping
     from iotdb_cluster.mqtt.sinks import ClusterSink, PrintingSink
     from iotdb_cluster.mqtt.subscriber import Subscriber
+    from iotdb_cluster.mqtt.times import check_time_format
     from iotdb_cluster.mqtt.topics import Template, check_filter, without_share
     from iotdb_cluster.node.logging import set_up_logging
     from iotdb_cluster.settings import Settings
@@ -73,6 +74,7 @@ def mqtt(
         raise CommandRefused(f"--broker-protocol {broker_protocol!r}: choose {' or '.join(PROTOCOLS)}")
     for each in topic:
         check_filter(each)
+    check_time_format(time_format)
     if (path := stored_path(prefix)) != ROOT:
         check_device(path)
     time_keys = TIME_KEYS if time_key is None else [time_key]

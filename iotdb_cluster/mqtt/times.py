@@ -9,7 +9,9 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.import_export.importer.cells.times import TimeReader, unit_of
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.import_export.importer.cells.dates import ORDERS
+from iotdb_cluster.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern, unit_of
 from iotdb_cluster.import_export.importer.layout import shown
 from iotdb_cluster.mqtt.message import BadMessage
 from iotdb_cluster.types.precision import LEAST_TIME, Precision
@@ -19,7 +21,23 @@ _LEAST_EPOCH = 10**8
 _NUMBER = re.compile(r"\d{1,19}(\.\d{1,20})?")
 _ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d")
 _OTHER_ZONE = timezone(timedelta(hours=1))
+_ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
 _NAIVE_1970 = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone
+
+
+def check_time_format(form: str) -> None:
+    """Raise `CommandRefused` for a format that reads no time. It would make every message a bad one, and lose it."""
+    if is_pattern(form) and not _is_valid_pattern(form):
+        known = ", ".join([*ORDERS, *UNITS, EXCEL])
+        raise CommandRefused(f"--time-format {form!r}: pass one of {known}, or codes such as %d.%m.%Y %H:%M:%S")
+
+
+def _is_valid_pattern(pattern: str) -> bool:
+    try:
+        datetime.strptime(_ANY_MOMENT.strftime(pattern), pattern)  # noqa: DTZ007 - the result is not used
+    except (ValueError, re.error):
+        return False
+    return "%" in pattern
 
 
 def form_of(time: object) -> str:
