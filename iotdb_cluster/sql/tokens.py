@@ -12,23 +12,24 @@ from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.frozen import value
 
 _NAME = rf"{WORD}:@\#$\u2e80-\u9fff"
+# A greedy group needs about 200 bytes for each repetition. So a repeated group is possessive, or has an upper bound.
 _CURRENT = rf"""
       (?P<timestamp> [0-9]++ (?P<between>[-/.]) [0-9]++ (?P=between) [0-9]++
                      (?: (?:T|\s++) [0-9]+:[0-9]+ (?: :[0-9]+ (?:\.[0-9]+)? )? (?: [+-][0-9]+:[0-9]+ | Z )? )? )
-    | (?P<duration>  (?: [0-9]++ (?:mo|ms|us|ns|[ywdhms]) )+ (?![{_NAME}]) )
+    | (?P<duration>  (?: [0-9]++ (?:mo|ms|us|ns|[ywdhms]) ){{1,{MAX_WORD_CHARACTERS}}} (?![{_NAME}]) )
     | (?P<real>      (?: (?<![{WORD}`*]) (?: [0-9]++\.[0-9]*+ | \.[0-9]++ ) | (?<=\*) [0-9]++\.[0-9]++ )
                      (?:E[+-]?[0-9]++)? (?![{WORD}])
                    | [0-9]++E[+-]?[0-9]++ (?![{WORD}]) )
     | (?P<integer>   [0-9]++ (?![{_NAME}]) )
     | (?P<binary>    X'[^']*+' )
     | (?P<word>      (?! :: | [{WORD}]*+\$\{{ ) [{_NAME}]++ )
-    | (?P<string>    '[^']*+(?:''[^']*+)*' | "[^"]*+(?:""[^"]*+)*" )
-    | (?P<quoted>    `[^`]*+(?:``[^`]*+)*` )
+    | (?P<string>    '[^']*+(?:''[^']*+)*+' | "[^"]*+(?:""[^"]*+)*+" )
+    | (?P<quoted>    `[^`]*+(?:``[^`]*+)*+` )
 """
 # `a--1` and `a --1` are differences, and `a/*` is a quotient.
 _COMMENT = rf"(?P<comment> (?: (?<!\S)--(?![0-9.(]) | --(?!\S) ) [^\n]*+ | (?<![{WORD}`)*])/\* .*? (?:\*/|\Z) )"
 _SHARED = rf"""
-      (?P<placeholder> :: | [{WORD}]*+ (?: \$\{{[0-9]++\}} [{WORD}]*+ )+ )
+      (?P<placeholder> :: | [{WORD}]*+ (?: \$\{{[0-9]++\}} [{WORD}]*+ ){{1,{MAX_WORD_CHARACTERS}}} )
     | (?P<sign>        <= | >= | <> | != | == | && | \|\| | \*\* | [=<>&|!(),\[\]+*/%.-] )
     | (?P<semicolon>   ;[\s;]*+ )
     | (?P<unknown>     [{WORD}]++ | . )

@@ -6,6 +6,7 @@ Unlike in the current dialect, a path is one token, any quotes make a name in it
 import re
 from itertools import islice
 
+from iotdb_cluster.sql.limits import MAX_WORD_CHARACTERS
 from iotdb_cluster.sql.names import LETTER, WORD, is_plain, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
 from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, name_of, node_of
@@ -28,7 +29,7 @@ FUNCTIONS = (
 
 # If a string has no end with escapes, its backslashes are ordinary characters, as in 'C:\'.
 STRING = r""" "[^"\\]*+(?:\\.[^"\\]*+)*+" | '[^'\\]*+(?:\\.[^'\\]*+)*+' | "[^"]*+" | '[^']*+' """
-_QUOTED = r" `[^`]*+(?:``[^`]*+)*` "
+_QUOTED = r" `[^`]*+(?:``[^`]*+)*+` "
 _NODE = rf"(?: \*\*?+ | [{WORD}]++ (?!\$\{{) | {STRING} | {_QUOTED} )"
 _NOT_IN_PATH = rf"(?! [{WORD}.\"'`] | (?<=\.)\* )"
 
@@ -38,7 +39,7 @@ TOKENS = rf"""
                      (?: (?:T|\s++) [0-9]+:[0-9]+ (?: :[0-9]+ (?:\.[0-9]+)? )? (?: [+-][0-9]+:[0-9]+ | Z )? )? )
     | (?P<real>      (?: (?: [0-9]++\.[0-9]*+ | \.[0-9]++ ) (?:E[+-]?[0-9]++)? | [0-9]++E[+-]?[0-9]++ ) {_NOT_IN_PATH} )
     | (?P<path>      {_NODE} (?: \s*+\.\s*+ {_NODE} ){{1,{MAX_LEVELS}}} )
-    | (?P<duration>  (?: [0-9]++ (?:mo|ms|us|ns|[ywdhms]) )+ (?![{WORD}]) )
+    | (?P<duration>  (?: [0-9]++ (?:mo|ms|us|ns|[ywdhms]) ){{1,{MAX_WORD_CHARACTERS}}} (?![{WORD}]) )
     | (?P<integer>   [0-9]++ (?![{WORD}]) )
     | (?P<word>      [{LETTER}][{WORD}]*+ (?!\$\{{) )
     | (?P<string>    {STRING} )

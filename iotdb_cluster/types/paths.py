@@ -25,7 +25,7 @@ MAX_DATABASE_BYTES = 200
 _NEEDS_QUOTES = re.compile(r"[.*`\"']")
 _NEEDS_CHECK = re.compile(r"[*`\"']")
 _HAS_QUOTES = re.compile(r"[`\"']")
-_IN_QUOTES = r"`(?:[^`]|``)+`|\"[^\"]+\"|'[^']+'"
+_IN_QUOTES = r"`(?:[^`]++|``)++`|\"[^\"]+\"|'[^']+'"
 _QUOTED = re.compile(_IN_QUOTES)
 _WRITTEN_NODE = re.compile(rf"(?:{_IN_QUOTES})(?=\.|\Z)|[^.`\"'][^.]*")
 _STORED_NODE = re.compile(r"`(?:[^`]|``)*`|[^.`]+")
