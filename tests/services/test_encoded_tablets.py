@@ -43,10 +43,10 @@ def cells(plain):
     return str([(each.times.tolist(), each.values.tolist()) for each in points])
 
 
-@pytest.mark.parametrize("step", [7, 65_536])
+@pytest.mark.parametrize("step", [1, 7, 65_536])
 @pytest.mark.parametrize("name", ENCODED)
 def test_an_encoded_tablet_has_the_cells_of_the_plain_one(monkeypatch, name, step):
-    monkeypatch.setattr(encoded_tablets, "_GORILLA_STEP", step)
+    monkeypatch.setattr(encoded_tablets, "_STEP_ROWS", step)
     assert cells(tablet(f"off_{RECORDED[name]['size']}")) == cells(decoded(name))
 
 

@@ -7,7 +7,8 @@ cells. The result is the plain form that all other clients send. The encodings a
 import lzma
 import struct
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -16,6 +17,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.columns.tablets import Tablet, split_columns
 from iotdb_cluster.errors import MalformedInput, Unsupported
 from iotdb_cluster.requests.ingest.records import TYPES
+from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding
 
 GORILLA = 8
@@ -28,8 +30,20 @@ _ARROW_CODECS = {Compression.SNAPPY: "snappy", Compression.LZ4: "lz4_raw", Compr
 _LZMA_MEMORY_BYTES = 80 * 1024 * 1024
 """Enough for the largest preset."""
 _DELTA_HEADS = {4: struct.Struct(">IIII"), 8: struct.Struct(">IIQQ")}
-_GORILLA_STEP = 65_536
-"""The decoder needs a byte for each bit of so many values at a time."""
+_STEP_ROWS = 65_536
+"""A column is decoded in steps of so many values, because the work needs about a hundred bytes for each."""
+
+
+class _Run(NamedTuple):
+    """Numbers that follow each other in the data, and have the same width. Without bits, they all equal `base`."""
+
+    length: int
+    first_bit: int
+    bits: int
+    base: int
+    """It is added to each number."""
+    is_absolute: bool = False
+    """In TS_2DIFF: this is a value, not a difference."""
 
 
 def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max_bytes: int) -> Tablet:
@@ -44,7 +58,7 @@ def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max
         times = _Columns(_decompressed(tablet.times, compression, max_bytes), rows)
         values = _Columns(_decompressed(tablet.values, compression, max_bytes), rows)
         return tablet._replace(
-            times=times.read(DataType.INT64, encodings[0]) + times.rest(),
+            times=b"".join([times.read(DataType.INT64, encodings[0]), times.rest()]),
             values=b"".join([*map(values.read, stored, encodings[1:]), values.rest()]),
         )
     except (IndexError, ValueError, OSError, struct.error, zlib.error, lzma.LZMAError) as error:
@@ -85,19 +99,18 @@ class _Columns:
         self._words = np.ndarray((len(data) + 1,), ">u8", self._bytes, 0, (1,))
         """A number for each byte at which it may begin."""
 
-    def read(self, data_type: DataType, encoding: int) -> bytes:
+    def read(self, data_type: DataType, encoding: int) -> Packed:
         """The next column in plain form."""
         width = WIDTH_BYTES.get(data_type, 0)
         is_integer = data_type in (DataType.INT32, DataType.INT64)
         if encoding == Encoding.PLAIN:
-            (column,), self._at = split_columns(self._data, self._at, ["in PLAIN"], [data_type], self._rows)
-            plain = bytes(column)
+            (plain,), self._at = split_columns(self._data, self._at, ["in PLAIN"], [data_type], self._rows)
         elif encoding == Encoding.TS_2DIFF and is_integer:
-            plain = self._differences(width).astype(f">u{width}").tobytes()
+            plain = self._joined(self._differences(width), width)
         elif encoding == Encoding.RLE and (is_integer or data_type is DataType.BOOLEAN):
-            plain = self._run_lengths(width).astype(f">u{width}").tobytes()
+            plain = self._joined(map(self._unpacked, self._steps(self._repeats(width))), width)
         elif encoding == GORILLA and width >= 4:
-            plain = self._gorilla(8 * width).astype(f">u{width}").tobytes()
+            plain = self._joined([self._gorilla(8 * width)], width)
         else:
             name = next((each.name for each in Encoding if each == encoding), encoding)
             raise Unsupported(f"tablets with {data_type.name} in the encoding {name} are not supported: {_ADVICE}")
@@ -108,39 +121,76 @@ class _Columns:
     def rest(self) -> bytes:
         return self._data[self._at :]
 
-    def _differences(self, width: int) -> Bits:
-        """TS_2DIFF. A block has a first value, the least difference, and each difference above that in few bits."""
-        head, runs, firsts, done = _DELTA_HEADS[width], [], [], 0
+    def _joined(self, steps: Iterable[Bits], width: int) -> Packed:
+        plain, done = np.empty(self._rows, f">u{width}"), 0
+        for numbers in steps:
+            plain[done : done + len(numbers)] = numbers
+            done += len(numbers)
+        return plain.view(np.uint8).data
+
+    def _differences(self, width: int) -> Iterator[Bits]:
+        """TS_2DIFF. Each value is the sum of the last absolute one and the differences since then."""
+        previous = np.zeros(1, np.uint64)
+        for runs in self._steps(self._blocks(width)):
+            numbers = self._unpacked(runs)
+            sums = np.cumsum(numbers, dtype=np.uint64)
+            lengths = np.array([run.length for run in runs], np.intp)
+            restarts = (np.cumsum(lengths) - lengths)[[run.is_absolute for run in runs]]
+            offsets = np.concatenate([previous, numbers[restarts] - sums[restarts]])
+            sums += np.repeat(offsets, np.diff(restarts, prepend=0, append=len(sums)))
+            previous = sums[-1:]
+            yield sums
+
+    def _blocks(self, width: int) -> Iterator[_Run]:
+        """A block of TS_2DIFF has a first value, the least difference, and each difference above that in few bits."""
+        head, done = _DELTA_HEADS[width], 0
         while done < self._rows:
             count, bits, least, first = head.unpack_from(self._data, self._at)
             self._at += head.size
-            runs += [(1, 0, 0, 0), (count, 8 * self._at, bits, least)]
-            firsts.append((done, count + 1, first))
+            yield _Run(1, 0, 0, first, is_absolute=True)
+            yield _Run(count, 8 * self._at, bits, least)
             self._at += (count * bits + 7) // 8
             done += count + 1
-        sums = np.cumsum(self._unpacked(runs), dtype=np.uint64)
-        begins, counts, values = np.array(firsts, np.uint64).T
-        sums += np.repeat(values - sums[begins], counts.astype(np.intp))
-        return sums
 
-    def _run_lengths(self, width: int) -> Bits:
+    def _repeats(self, width: int) -> Iterator[_Run]:
         """RLE. A run is one value and its count, or groups of eight values in few bits."""
         end = self._varint() + self._at
-        bits, runs = self._data[self._at], []
+        bits = self._data[self._at]
         self._at += 1
         while self._at < end:
             count, is_packed = divmod(self._varint(), 2)
             at = self._at
             if is_packed:
-                runs.append((max(0, 8 * (count - 1)) + self._data[at], 8 * (at + 1), bits, 0))
+                run = _Run(max(0, 8 * (count - 1)) + self._data[at], 8 * (at + 1), bits, 0)
                 self._at += 1 + count * bits
             else:
                 self._at += min(8, (bits + 7) // 8)
                 # TsFile writes a repeated INT64 big-endian, and all others little-endian.
-                runs.append((count, 0, 0, int.from_bytes(self._data[at : self._at], "big" if width == 8 else "little")))
-            if len(runs) > self._rows:
-                break
-        return self._unpacked(runs)
+                run = _Run(count, 0, 0, int.from_bytes(self._data[at : self._at], "big" if width == 8 else "little"))
+            if not run.length:
+                raise ValueError("a run has no values")
+            yield run
+
+    def _steps(self, runs: Iterable[_Run]) -> Iterator[list[_Run]]:
+        """Group and cut the runs of a column, so that a step has at most `_STEP_ROWS` values."""
+        step: list[_Run] = []
+        room, missing = _STEP_ROWS, self._rows
+        for run in runs:
+            missing -= run.length
+            if missing < 0 or run.bits > 64:
+                raise ValueError(f"a column has more than {self._rows} values, or one of more than 64 bits")
+            rest = run
+            while rest.length > room:
+                if room:
+                    step.append(rest._replace(length=room))
+                    rest = rest._replace(length=rest.length - room, first_bit=rest.first_bit + room * rest.bits)
+                yield step
+                step, room = [], _STEP_ROWS
+            step.append(rest)
+            room -= rest.length
+        if missing:
+            raise ValueError(f"a column has fewer than {self._rows} values")
+        yield step
 
     def _varint(self) -> int:
         number = 0
@@ -152,14 +202,11 @@ class _Columns:
                 return number
         raise ValueError("a number has more than five bytes")
 
-    def _unpacked(self, runs: Sequence[tuple[int, int, int, int]]) -> Bits:
-        """Each run has a count, the position of its first bit, the bits of each number, and a number to add."""
-        if sum([run[0] for run in runs]) != self._rows or max([run[2] for run in runs]) > 64:
-            raise ValueError(f"a column does not have {self._rows} values of at most 64 bits")
-        table = np.array(runs, np.uint64)
+    def _unpacked(self, runs: Sequence[_Run]) -> Bits:
+        table = np.array([run[:4] for run in runs], np.uint64)
         counts = table[:, 0].astype(np.intp)
         _, starts, bits, bases = np.repeat(table, counts, axis=0).T
-        places = (np.arange(self._rows) - np.repeat(np.cumsum(counts) - counts, counts)).astype(np.uint64)
+        places = (np.arange(len(starts)) - np.repeat(np.cumsum(counts) - counts, counts)).astype(np.uint64)
         numbers: Bits = self._numbers(starts + places * bits, bits) + bases
         return numbers
 
@@ -180,8 +227,8 @@ class _Columns:
         found = np.zeros(self._rows + 1, np.uint64)
         found[0] = int.from_bytes(data[self._at : self._at + size // 8])
         position, width, trailing = 8 * self._at + size, 0, 0
-        for low in range(1, len(found), _GORILLA_STEP):
-            high, base = min(low + _GORILLA_STEP, len(found)), position // 8
+        for low in range(1, len(found), _STEP_ROWS):
+            high, base = min(low + _STEP_ROWS, len(found)), position // 8
             bits = np.unpackbits(self._bytes[base : min(base + 10 * (high - low) + 1, len(data))]).tobytes()
             at, rows, starts = position % 8, list[int](), list[int]()
             windows = [(0, width, trailing)]
@@ -206,4 +253,4 @@ class _Columns:
             _, widths, shifts = np.repeat(table, np.diff([each[0] for each in windows] + [len(rows)]), axis=0).T
             found[rows] = self._numbers(np.array(starts, np.uint64) + np.uint64(8 * base + 2), widths) << shifts
         self._at = position // 8 + 1
-        return np.bitwise_xor.accumulate(found[:-1])
+        return np.bitwise_xor.accumulate(found, out=found)[:-1]

@@ -18,7 +18,9 @@ from iotdb_cluster.requests.ingest.layout import (
     stored_device,
 )
 from iotdb_cluster.requests.ingest.records import TYPES, columns_of
+from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, Permissions
 from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn
+from iotdb_cluster.types.paths import series_path, stored_nodes
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
@@ -44,6 +46,21 @@ def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBloc
         shared = parts_by_block(by_device, [each.block.rows for each in found], range(len(found)), kinds)
         found = [_stacked([found[at] for own in parts.values() for at in own]) for parts in shared]
     return RowBlocks(len(tablets), found, refusals)
+
+
+def check_privilege(tablet: Tablet, permissions: Permissions) -> None:
+    """Raise `NotPermitted` if the user may write to none of the tablet's series. This needs only the names.
+
+    Which rows a user with some of the series may write depends on their empty cells, so that is checked later.
+    """
+    if permissions.is_unlimited:
+        return
+    device, may = stored_device(tablet.device), permissions.on_paths(INSERT_TIMESERIES)
+    if may(device):
+        return
+    paths = [series_path(device, name) for name in stored_nodes(tablet.measurements)]
+    if not any(map(may, paths)):
+        raise permissions.refusal(INSERT_TIMESERIES, paths or [device])
 
 
 def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, Sequence[RowColumn]]:

@@ -4,17 +4,19 @@ from collections.abc import Sequence
 from typing import Any
 
 from iotdb_cluster.columns.tablets import Tablet
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.ingest.layout import RowBlocks, check_lengths
 from iotdb_cluster.requests.ingest.records import block_of_record, blocks_of_records
 from iotdb_cluster.requests.ingest.texts import blocks_of_texts
+from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.current.encoded_tablets import plain_tablet
 from iotdb_cluster.services.current.record_batches import RecordBatch
 from iotdb_cluster.services.current.status import Statuses
-from iotdb_cluster.services.current.tablets import blocks_of_tablets
+from iotdb_cluster.services.current.tablets import blocks_of_tablets, check_privilege
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire import structs_v3 as structs
@@ -78,6 +80,11 @@ class CurrentWriteService:
         columns = request.measurements, request.types, request.size, request.timestamps, request.values
         tablet = Tablet(request.prefixPath, *columns)
         if request.isCompressed:
+            # A few encoded bytes can stand for millions of rows, so only a user who may write can cause that work.
+            try:
+                check_privilege(tablet, Permissions(self._clients.node, session))
+            except RequestError as refusal:
+                return await self._insert(RowBlocks(1, [], [(refusal, [0])]), session)
             max_bytes = self._clients.node.context.settings.frame_max_mb * MIB
             tablet = plain_tablet(tablet, request.encodingTypes or (), request.compressType or 0, max_bytes)
         return await self._insert(blocks_of_tablets([tablet], is_aligned=bool(request.isAligned)), session)

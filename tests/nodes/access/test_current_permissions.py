@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from tests.nodes.current_client import CurrentSession, current_session
+from tests.nodes.current_client import IDL, CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of
 from tests.nodes.rig import one_node
 
@@ -65,6 +65,14 @@ def test_who_may_write_may_read(new_user: NewUser) -> None:
 )
 def test_a_refusal_names_the_missing_privilege(new_user: NewUser, statement: str, privilege: str) -> None:
     assert [f"{LACKING} {privilege}"] == answer_of(new_user("WRITE_DATA ON root.mill.a.s"), statement)
+
+
+def test_an_encoded_tablet_is_decoded_only_for_a_user_who_may_write_some_of_it(new_user: NewUser) -> None:
+    names = {"sessionId": 0, "prefixPath": "root.mill.a", "measurements": ["s", "t"], "types": [4, 4]}
+    encoded = {"size": 9, "timestamps": b"cut", "values": b"off", "isCompressed": True, "encodingTypes": [4, 8, 8]}
+    request = IDL.TSInsertTabletReq(**names, **encoded)
+    assert 803 == new_user("WRITE_DATA ON root.mill.b.**").client.insertTablet(request).code
+    assert "is damaged" in new_user("WRITE_DATA ON root.mill.a.s").client.insertTablet(request).message
 
 
 def test_a_refusal_shows_a_few_paths_only(new_user: NewUser) -> None:
