@@ -7,6 +7,7 @@ from typing import Any
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.gateway.requests import Call, HttpRefused
+from iotdb_cluster.gateway.rest.json_shape import check_shape
 
 
 def query_of(call: Call, kind: type[Any] = dict) -> Any:
@@ -16,13 +17,14 @@ def query_of(call: Call, kind: type[Any] = dict) -> Any:
 
 
 def json_of(call: Call, kind: type[Any] = dict) -> Any:
-    """The body as a JSON object, or a list; raises `HttpRefused` 400."""
+    """The body as a JSON object, or a list; raises `HttpRefused` 400, or 413 if it has too many parts."""
+    check_shape(call.body, call.gateway.settings.body_max_bytes)
     try:
         found = json.loads(call.body.decode())
         if b"\\u" in call.body:
             # An escape such as \ud800 is half a character. Python accepts it in JSON, but cannot encode the text.
             json.dumps(found, ensure_ascii=False).encode()
-    except (ValueError, RecursionError) as error:
+    except ValueError as error:
         raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the body is not JSON: {error}") from None
     if not isinstance(found, kind):
         wanted = "an object" if kind is dict else "a list"
