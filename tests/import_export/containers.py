@@ -6,12 +6,19 @@ import zipfile
 import openpyxl
 
 
-def zipped(**files):
+def zipped(method=zipfile.ZIP_DEFLATED, /, **files):
     out = io.BytesIO()
-    with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED) as archive:
+    with zipfile.ZipFile(out, "w", method) as archive:
         for name, content in files.items():
             archive.writestr(name, content)
     return out.getvalue()
+
+
+def changed(archive, **parts):
+    """A zip archive in which some members are replaced. A function gets the old content."""
+    with zipfile.ZipFile(io.BytesIO(archive)) as old:
+        files = {name: old.read(name) for name in old.namelist()}
+    return zipped(**files | {name: new(files[name]) if callable(new) else new for name, new in parts.items()})
 
 
 def workbook(**sheets):

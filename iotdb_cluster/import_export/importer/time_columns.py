@@ -242,6 +242,9 @@ def content_of(column: pa.Array, heading: str) -> Content:
     if pa.types.is_timestamp(column.type) or pa.types.is_date(column.type):
         return Content.MOMENT if pa.types.is_timestamp(column.type) else Content.DATE
     texts = first_texts(column)
+    if not texts:
+        # One stray cell gives a sheet thousands of empty columns.
+        return Content.OTHER
     half = max(1, len(texts) / 2)
     if sum(_CLOCK.fullmatch(text) is not None for text in texts) >= half:
         return Content.CLOCK

@@ -1,23 +1,28 @@
 """Tells files apart by their first bytes, and unpacks archives and pipes into a temporary directory."""
 
-import bz2
 import fnmatch
 import gzip
 import lzma
 import re
+import struct
 import sys
 import zipfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from io import BufferedIOBase
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 from typing import IO
 
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.import_export.importer.layout import listed, printable, shown
+from iotdb_cluster.import_export.importer.sources.decompression import (
+    bzip2_chunks,
+    gzip_chunks,
+    member_chunks,
+    xz_chunks,
+)
 
 TEXT, PARQUET, WORKBOOK = "text", "Parquet", "Excel workbook"
 STANDARD_INPUT = Path("-")
@@ -25,15 +30,26 @@ STANDARD_INPUT = Path("-")
 UNPACKED_MAX_BYTES = 20 * 10**9
 """The default limit for everything that one import unpacks."""
 CHUNK_BYTES = 1024 * 1024
+WORKBOOK_PART = "xl/workbook.xml"
 
 _DEPTH_MAX = 3
 _MEMBERS_MAX = 10_000
-_COMPRESSED: list[tuple[str, bytes, Callable[[Path], BufferedIOBase]]] = [
-    ("gzip", rb"\x1f\x8b", gzip.GzipFile),
-    ("bzip2", rb"BZh[1-9]1AY&SY", bz2.BZ2File),
-    ("xz", rb"\xfd7zXZ\0", lzma.LZMAFile),
+_COMPRESSED: list[tuple[str, bytes, Callable[[IO[bytes]], Iterator[bytes]]]] = [
+    ("gzip", rb"\x1f\x8b", gzip_chunks),
+    ("bzip2", rb"BZh[1-9]1AY&SY", bzip2_chunks),
+    ("xz", rb"\xfd7zXZ\0", xz_chunks),
 ]
-_DAMAGE = (zipfile.BadZipFile, gzip.BadGzipFile, zlib.error, lzma.LZMAError, EOFError, RuntimeError, ValueError)
+DAMAGE = (
+    zipfile.BadZipFile,
+    gzip.BadGzipFile,
+    zlib.error,
+    lzma.LZMAError,
+    EOFError,
+    RuntimeError,
+    ValueError,
+    OverflowError,
+    struct.error,
+)
 """What the readers of archives raise. A zip archive with a password or an unknown method gives `RuntimeError`."""
 
 
@@ -74,17 +90,16 @@ class Spool:
                 f"{name}: unpacks to more than {self._max_bytes / 10**9:g} GB; unpack it first, or raise --max-unpacked"
             )
 
-    def unpack(self, name: str, packed: IO[bytes] | BufferedIOBase) -> Path:
+    def unpack(self, name: str, chunks: Iterable[bytes]) -> Path:
         def counted() -> Iterator[bytes]:
-            for chunk in chunks_of(packed):
+            for chunk in chunks:
                 self.count_unpacked(name, len(chunk))
                 yield chunk
 
-        with packed:
-            return self.write(counted())
+        return self.write(counted())
 
 
-def chunks_of(file: IO[bytes] | BufferedIOBase) -> Iterator[bytes]:
+def chunks_of(file: IO[bytes]) -> Iterator[bytes]:
     return iter(partial(file.read, CHUNK_BYTES), b"")
 
 
@@ -98,11 +113,14 @@ def inputs_of(name: str, path: Path, spool: Spool, member: str) -> list[Input]:
         with path.open("rb") as pipe:
             path = spool.write(chunks_of(pipe))
     try:
-        return list(_unpacked(printable(name), path, spool, member, ()))
-    except (*_DAMAGE, OSError) as error:
+        found = list(islice(_unpacked(printable(name), path, spool, member, ()), _MEMBERS_MAX + 1))
+    except (*DAMAGE, OSError) as error:
         if isinstance(error, OSError) and error.errno is not None and error.filename is not None:
             raise
         raise MalformedInput(f"{name}: cannot be unpacked: {printable(str(error)[:200])}") from error
+    if len(found) > _MEMBERS_MAX:
+        raise ValueRefused(f"{name}: its archives have more than {_MEMBERS_MAX:,} files in all; unpack it first")
+    return found
 
 
 def _unpacked(name: str, path: Path, spool: Spool, member: str, archives: tuple[str, ...]) -> Iterator[Input]:
@@ -110,9 +128,11 @@ def _unpacked(name: str, path: Path, spool: Spool, member: str, archives: tuple[
         raise ValueRefused(f"{name}: has more than {_DEPTH_MAX} archives inside each other; unpack it first")
     with path.open("rb") as file:
         head = file.read(16)
-    for kind, magic, opened in _COMPRESSED:
+    for kind, magic, decompressed in _COMPRESSED:
         if re.match(magic, head):
-            yield from _unpacked(name, spool.unpack(name, opened(path)), spool, member, (kind, *archives))
+            with path.open("rb") as file:
+                inner = spool.unpack(name, decompressed(file))
+            yield from _unpacked(name, inner, spool, member, (kind, *archives))
             return
     if head.startswith((b"PK\3\4", b"PK\5\6")):
         yield from _members(name, path, spool, member, archives)
@@ -126,7 +146,7 @@ def _unpacked(name: str, path: Path, spool: Spool, member: str, archives: tuple[
 def _members(name: str, path: Path, spool: Spool, member: str, archives: tuple[str, ...]) -> Iterator[Input]:
     with zipfile.ZipFile(path) as archive:
         names = archive.namelist()
-        if "xl/workbook.xml" in names:
+        if WORKBOOK_PART in names:
             spool.count_unpacked(name, sum(each.file_size for each in archive.infolist()))
             yield Input(name, path, WORKBOOK, archives)
             return
@@ -140,7 +160,7 @@ def _members(name: str, path: Path, spool: Spool, member: str, archives: tuple[s
                 f"{_MEMBERS_MAX:,} of its files: {listed(names) or 'it has none'}"
             )
         for each in chosen:
-            inner = spool.unpack(name, archive.open(each))
+            inner = spool.unpack(name, member_chunks(archive, each))
             yield from _unpacked(f"{name}/{printable(each)}", inner, spool, "", ("zip", *archives))
 
 

@@ -13,12 +13,12 @@ from iotdb_cluster.import_export.importer.columns import is_series_heading
 from iotdb_cluster.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed
 from iotdb_cluster.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool, chunks_of
 from iotdb_cluster.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
-from iotdb_cluster.import_export.importer.sources.documents import sheet_as_csv
 from iotdb_cluster.import_export.importer.sources.header import Header, find_header, time_above
 from iotdb_cluster.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
 from iotdb_cluster.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.import_export.importer.sources.table import Table
 from iotdb_cluster.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
+from iotdb_cluster.import_export.importer.sources.workbook import sheet_as_csv
 from iotdb_cluster.import_export.importer.time_columns import is_time_name
 
 CSV, JSON = "CSV", "JSON"

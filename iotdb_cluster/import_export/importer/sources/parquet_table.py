@@ -14,12 +14,8 @@ from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, type_name_
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.import_export.importer.layout import STORED_AS, printable
 from iotdb_cluster.import_export.importer.sources.containers import Input, is_hidden
+from iotdb_cluster.import_export.importer.sources.parquet_batches import READ_BYTES, ParquetLimitExceeded, batches_of
 from iotdb_cluster.import_export.importer.sources.table import BadRow, Batch
-
-READ_BYTES = 1024 * 1024
-"""Columns are read in pieces of this size, because row groups may be large."""
-PART_BYTES = 8 * 1024 * 1024
-PART_ROWS = 50_000
 
 
 class ParquetTable:
@@ -49,10 +45,8 @@ class ParquetTable:
         done = 0
         for path in self._paths:
             with self._opened(path) as file:
-                about, partition = file.metadata, self._partition(path)
-                size = sum(about.row_group(number).total_byte_size for number in range(about.num_row_groups))
-                rows = max(1, min(PART_ROWS, PART_BYTES // (size // max(1, about.num_rows) + 1)))
-                for batch in file.iter_batches(rows, use_threads=False):
+                partition = self._partition(path)
+                for batch in batches_of(path, file):
                     found = {
                         name: pa.repeat(pa.scalar(text, pa.string()), len(batch)) for name, text in partition.items()
                     }
@@ -74,10 +68,12 @@ class ParquetTable:
 
     @contextmanager
     def _refusing(self, path: Path) -> Iterator[None]:
+        name = self._source.name if path == self._source.path else path
         try:
             yield
+        except ParquetLimitExceeded as error:
+            raise ValueRefused(f"{name}: {error}; write it again with smaller rows or row groups") from error
         except (pa.ArrowException, OSError, UnicodeError) as error:
-            name = self._source.name if path == self._source.path else path
             raise MalformedInput(
                 f"{name}: is not a Parquet file that can be read: {printable(str(error)[:200])}"
             ) from error
@@ -127,13 +123,20 @@ def _type_of(field: pa.Field) -> str:
 
 
 def _plain(column: pa.Array, kind: pa.DataType) -> pa.Array:
-    """Convert the many types of Arrow to the few that the import knows."""
+    """Convert the many types of Arrow to the few that the import knows. Lists and structs are not read."""
+    if pa.types.is_nested(getattr(kind, "storage_type", kind)):
+        return pa.nulls(len(column), pa.string())
     column = column.cast(kind)
     if is_bytes(kind):
         return column.cast(pa.binary())
     is_text = pa.types.is_large_string(kind) or pa.types.is_string_view(kind) or pa.types.is_null(kind)
     is_span = pa.types.is_time(kind) or pa.types.is_duration(kind)
-    return column.cast(pa.string()) if is_text or is_span or _is_number_as_text(kind) else column
+    if is_text or is_span or _is_number_as_text(kind):
+        column = column.cast(pa.string())
+    if column.type == pa.string():
+        # Arrow takes the file's word that its strings are UTF-8.
+        column.validate(full=True)
+    return column
 
 
 def _record(columns: Sequence[pa.Array], before: int, row: int) -> tuple[int, list[str]]:

@@ -12,6 +12,8 @@ BadRow: TypeAlias = Callable[[int, Sequence[str], str], None]
 """Gets a row that is left out: its number, its cells, and the reason."""
 
 SAMPLE_ROWS = 2_000
+SAMPLE_BYTES = 16 * 1024 * 1024
+"""A sample of very long rows has fewer of them."""
 
 
 class UnreadableRow(ValueRefused):
@@ -54,10 +56,11 @@ def ignore_row(number: int, cells: Sequence[str], reason: str) -> None:
 def sample_of(table: Table) -> list[pa.Array]:
     """The columns of the first rows; none if there are no rows."""
     batches: list[Sequence[pa.Array]] = []
-    rows = 0
+    rows = size = 0
     for batch in table.batches(ignore_row):
         batches.append(batch.columns)
         rows += len(batch.columns[0])
-        if rows >= SAMPLE_ROWS:
+        size += sum(column.nbytes for column in batch.columns)
+        if rows >= SAMPLE_ROWS or size >= SAMPLE_BYTES:
             break
     return [pa.concat_arrays(parts)[:SAMPLE_ROWS] for parts in zip(*batches, strict=True)] if rows else []
