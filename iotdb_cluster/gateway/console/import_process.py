@@ -23,7 +23,7 @@ PROGRESS_S = 0.25
 EVENT_MAX_BYTES = 16 * 1024 * 1024
 READ_BYTES = 64 * 1024
 
-_LEAN_LIBRARIES = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "ARROW_DEFAULT_MEMORY_POOL": "system"}
+LEAN_LIBRARIES = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "ARROW_DEFAULT_MEMORY_POOL": "system"}
 """Otherwise the libraries reserve memory for each CPU of the machine, and that counts against the limit."""
 _REMEDY = "split the file, or run iotdb-cluster import"
 
@@ -35,7 +35,7 @@ def events_of(task: ImportTask) -> Generator[Event, None, None]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("IOTDB_")}
         with subprocess.Popen(
             [*COMMAND, directory],
-            env={**inherited, **_LEAN_LIBRARIES, "TMPDIR": directory},
+            env={**inherited, **LEAN_LIBRARIES, "TMPDIR": directory},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             start_new_session=True,
