@@ -133,7 +133,8 @@ class Restorer:
     def restore_rules(self, *, with_ttl: bool) -> None:
         """Add the continuous queries that the cluster lacks, and the times to live that belong to no one database."""
         state, saved, ttls = state_of(self.calls), self.generation.state, []
-        for rule, ttl_ms in saved.ttls if with_ttl else ():
+        wanted_ttls = saved.ttls if with_ttl else ()
+        for rule, ttl_ms in wanted_ttls:
             above = rule.removesuffix(BELOW)
             others = {*state.databases_below(above), state.database_of(above)} - {None, *self.targets}
             if saved.database_of(rule) is None and others:

@@ -57,7 +57,7 @@ def _has_seen_creation(state: MetaState, database: Dropped) -> bool:
 def _with_newer(state: MetaState, database: Dropped) -> MetaState:
     """Add a database that was created after the state. All that was in its way had been dropped before."""
     path, generation = database
-    for older in filter(None, (state.claimed_group_of(path), *state.databases_below(path))):
+    for older in filter(None, (state.claimed_database_of(path), *state.databases_below(path))):
         state = state.without_database(older)
     paths = tuple(sorted({*state.databases, path}))
     return replace(state, databases=paths, generations=state.generations.after_creation(path, generation))

@@ -100,7 +100,8 @@ def read(
                 )
             rows = csv.writer(sys.stdout, lineterminator="\n")
             rows.writerow(["time", *result.columns])
-            for table in map(guarded, result.tables()) if guard else result.tables():
+            tables = map(guarded, result.tables()) if guard else result.tables()
+            for table in tables:
                 rows.writerows(zip(*map(cell_texts, table.columns), strict=True))
 
 

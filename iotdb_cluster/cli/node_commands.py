@@ -76,7 +76,7 @@ def init(
     """
     authority = authority or (directory / "authority" if tls else None)
     if join:
-        # It imports the client, with numpy and Arrow.
+        # Imported here, because it loads numpy and Arrow, which other commands need not wait for.
         from iotdb_cluster.cli.local.joining_configuration import write_joining_configurations
 
         if password is not None:
@@ -223,7 +223,7 @@ def check(
     Without --set-aside, nothing is changed. The exit status is 1 if there is damage, and 2 if this release cannot
     open the directory.
     """
-    # It takes a tenth of a second, which other commands need not wait for.
+    # The import takes a tenth of a second, which other commands need not wait for.
     from iotdb_cluster.cli.check import check_node, set_damaged_aside
 
     try:

@@ -136,11 +136,8 @@ class Result:
             except RequestError as error:
                 self.close()
                 was_slow = (monotonic() - begun_s) * 1000 >= self._opened.timeout_ms
-                if (
-                    was_slow
-                    or not self._may_run_again
-                    or not (isinstance(error, OutcomeUnknown) or had_no_effect(error))
-                ):
+                is_worth_retry = isinstance(error, OutcomeUnknown) or had_no_effect(error)
+                if was_slow or not self._may_run_again or not is_worth_retry:
                     raise
                 self._may_run_again = False
                 self._is_over = False
@@ -202,7 +199,7 @@ class Result:
 
     @property
     def _time(self) -> pa.DataType:
-        """Not needed for plain rows. The first call takes half a second, because pyarrow then imports pandas."""
+        """Arrow's type for the times. It is made on demand: pyarrow then imports pandas, which takes half a second."""
         return _arrow_time(self.zone, self.precision)
 
     def _counted(self, pages: Iterator[Page]) -> Iterator[Page]:

@@ -109,7 +109,9 @@ class Session:
         given = [nodes] if isinstance(nodes, str) else nodes
         addresses = [parse_address(node) if isinstance(node, str) else node for node in given]
         self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect, todays_sql))
-        mode = None if tls is None else "require" if tls else "off"
+        mode = None
+        if tls is not None:
+            mode = "require" if tls else "off"
         self._account.tls = tls_for(addresses[0], mode, ca_file, cert_file, key_file) if addresses else None
         self._logins = Logins(addresses, self._account, timeout_ms, direct=direct and len(addresses) > 1)
         self._rows = RowCalls(self._logins, repeatable=repeatable)
@@ -183,7 +185,7 @@ class Session:
         """The tag keys of the levels of device paths, by the path above the devices.
 
         After a collector has written `press,line=a,site=ulm`, `root.plant.press` has the keys `line` and `site`. `keys`
-        are proposed for the devices below `path`. They are ignored if `path` already has as many keys.
+        are proposed for the devices below `path`. They are ignored if `path` has a list of that length already.
         """
         found: dict[str, list[tuple[str, ...]]] = {}
         for each in self._call("tagKeys", lambda session_id: (session_id, path, list(keys))).found:
@@ -442,9 +444,9 @@ class Session:
 
     @property
     def dialect(self) -> str:
-        """The dialect of SQL: `2020` or `current`. To set it logs in again, which ends the open queries.
+        """The dialect of SQL: `2020` or `current`. Setting it logs in again, which ends the open queries.
 
-        To set it to None takes back the choice, as if the session had been made without one.
+        Setting it to None undoes the choice, as if the session had been made without one.
         """
         return (self._account.dialect or SqlDialect.V2020).value
 

@@ -29,6 +29,7 @@ ColumnKey = tuple[str, DataType]
 ENDS = np.dtype(np.int32)
 
 _BLOCK_BYTES = 1000
+"""About the memory that the Python objects of `DeviceRows` take, without their arrays."""
 
 _LAYOUT_OF = attrgetter("dtype", "strides")
 _JOINED_AT_ONCE = 1 << 20
@@ -327,20 +328,22 @@ class MergedOrder:
         ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
         times = self.times[low:high]
         taken: Positions | None = None
-        counting: Positions | None = None
+        run_ends: Positions | None = None
         if self._order is None:
             bounds = np.clip(self._starts, low, high)
             pieces = self._pieces(bounds[:-1], bounds[1:])
         else:
             if self._last is not None:
+                # Widen the range to the rows that are replaced by later ones of the same time.
                 begin = int(self._last[low - 1]) + 1 if low else 0
-                low, high, counting = begin, int(self._last[high - 1]) + 1, self._last[low:high] - begin
+                run_ends = self._last[low:high] - begin
+                low, high = begin, int(self._last[high - 1]) + 1
             pieces, taken = self._excerpt(self._order[low:high])
         columns: Mapping[ColumnKey, Column]
         if self.is_sparse:
-            columns = _sparse_columns(pieces, taken, counting, len(times))
+            columns = _sparse_columns(pieces, taken, run_ends, len(times))
         else:
-            columns = {key: _column(pieces, key, taken, counting) for key in (self.keys if keys is None else keys)}
+            columns = {key: _column(pieces, key, taken, run_ends) for key in (self.keys if keys is None else keys)}
         return DeviceRows(self.devices[first : last + 1], ends, times, columns)
 
     def _excerpt(self, taken: Positions) -> "tuple[list[_Piece], Positions]":
@@ -373,14 +376,14 @@ _Piece = tuple[Mapping[ColumnKey, Column], int, int]
 
 
 def _sparse_columns(
-    pieces: Sequence[_Piece], taken: Positions | None, counting: Positions | None, count: int
+    pieces: Sequence[_Piece], taken: Positions | None, run_ends: Positions | None, count: int
 ) -> SparseColumns:
     """As `_column`, for all columns at once. They have `count` rows."""
     ends = np.cumsum([rows for _, _, rows in pieces])
     targets = np.arange(ends[-1])
     if taken is not None:
         targets[:] = -1
-        targets[taken] = np.arange(count) if counting is None else counting.searchsorted(np.arange(len(taken)))
+        targets[taken] = np.arange(count) if run_ends is None else run_ends.searchsorted(np.arange(len(taken)))
     parts = (
         (data_type, cells.moved(targets[end - rows : end]))
         for (columns, _, rows), end in zip(pieces, ends, strict=True)
@@ -389,20 +392,20 @@ def _sparse_columns(
     return SparseColumns.of(count, parts)
 
 
-def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, counting: Positions | None) -> Column:
+def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, run_ends: Positions | None) -> Column:
     """The values at the positions `taken` in the joined pieces, or all values.
 
-    If `counting` has the ends of runs of equal times, the last value of each run.
+    If `run_ends` is given, it has the last position of each run of equal times. Only the last value of a run is kept.
     """
     values, valid = joined_column(pieces, key)
     if taken is not None:
         values, valid = values[taken], None if valid is None else valid[taken]
-    if counting is None:
+    if run_ends is None:
         return Column(values, None if valid is None or valid.all() else valid)
     if valid is None:
-        return Column(values[counting])
-    latest = np.maximum.accumulate(np.where(valid, np.arange(len(valid)), -1))[counting]
-    valid = latest >= np.append(0, counting[:-1] + 1)
+        return Column(values[run_ends])
+    latest = np.maximum.accumulate(np.where(valid, np.arange(len(valid)), -1))[run_ends]
+    valid = latest >= np.append(0, run_ends[:-1] + 1)
     return Column(values[np.where(valid, latest, 0)], None if valid.all() else valid)
 
 

@@ -1,4 +1,4 @@
-"""Converts texts of the 2020 interface to values.
+"""Converts the strings that clients of IoTDB 0.10 send to values.
 
 Arrow converts decimal numbers ten times faster than a loop. Some other texts are numbers only for Arrow, such as `0x10`
 and `nan(1)`, or only for us. So columns with texts that are not decimal numbers are converted text by text.
@@ -63,7 +63,8 @@ class Texts:
         convert = CONVERTERS[data_type]
         values: list[Any] = [b"" if data_type is DataType.TEXT else 0] * len(self.ends)
         errors: dict[int, ValueRefused] = {}
-        for row in range(len(values)) if present is None else np.flatnonzero(present).tolist():
+        rows = range(len(values)) if present is None else np.flatnonzero(present).tolist()
+        for row in rows:
             text = self.at(row)
             try:
                 values[row] = convert(text)
@@ -76,7 +77,9 @@ class Texts:
 
     def present_in(self, wanted: Mask | None) -> Mask | None:
         """True for each wanted row with a text. None stands for all rows."""
-        return self.present if wanted is None else wanted if self.present is None else wanted & self.present
+        if wanted is None:
+            return self.present
+        return wanted if self.present is None else wanted & self.present
 
 
 def numbers_of(columns: Sequence[Texts], data_type: DataType, wanted: Mask | None = None) -> Sequence[Column] | None:
@@ -111,12 +114,13 @@ def numbers_of(columns: Sequence[Texts], data_type: DataType, wanted: Mask | Non
 
 
 def joined_parts(data: NDArray[np.uint8], starts: Positions, sizes: Positions) -> tuple[Ends, Packed]:
-    """Copy parts of `data` one behind the other. Also return the end of each part in the copy."""
+    """Copy parts of `data` one after the other. Also return the end of each part in the copy."""
     ends = np.cumsum(sizes, dtype=ENDS)
     if ends[-1] < _SMALL_BYTES:
         # For each byte of the copy, its position in `data`.
         return ends, data[np.arange(ends[-1]) + np.repeat(starts - (ends - sizes), sizes)].data
-    # In an array of Arrow, each element begins where the one before ends. So the parts are every second element.
+    # In an array of Arrow, each element begins where the one before ends. So the array has the parts and the gaps
+    # between them in turn, and every second element is taken.
     offsets = np.zeros(2 * len(starts) + 2, ENDS)
     offsets[1:-1:2] = starts
     offsets[2:-1:2] = starts + sizes

@@ -46,7 +46,7 @@ def kept_leftovers_in(store: GroupStore, state: MetaState) -> list[Leftover]:
 
 
 def _old_databases_near(state: MetaState, path: str) -> tuple[str, ...]:
-    overlapping = filter(None, (state.claimed_group_of(path), *state.databases_below(path)))
+    overlapping = filter(None, (state.claimed_database_of(path), *state.databases_below(path)))
     return tuple(each for each in overlapping if state.generation_of(each) == OLD_GENERATION)
 
 

@@ -239,7 +239,8 @@ class BlockPlanner:
             return {_type_shown_by(texts, 0): members}
         found: dict[DataType, Mask] = {}
         for place in np.flatnonzero(members).tolist():
-            for row in range(int(ends[place - 1]) if place else 0, int(ends[place])):
+            first_row = int(ends[place - 1]) if place else 0
+            for row in range(first_row, int(ends[place])):
                 if texts.present is not None and not texts.present[row]:
                     continue
                 try:

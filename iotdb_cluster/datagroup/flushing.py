@@ -25,6 +25,7 @@ AWAITED_MS = 4 * 3_600_000
 """After this time, a follower that is off counts as dead."""
 
 QUICK_FLUSH_BYTES = 4 * MIB
+"""A stopping node flushes a group only if it has at most this much in memory."""
 
 WORTH_FLUSH_BYTES = MIB
 """A flush is worth it if it removes so many bytes of files, such as those of an expired partition."""
@@ -32,8 +33,11 @@ WORTH_FLUSH_BYTES = MIB
 FOLD_DELAY_MS = 2_000
 """Folds begin this long after a flush. So they do not slow down an import, and take a burst of late points at once."""
 
-FOLD_SHARE, FOLD_BURST_MS = 20, 600_000
-"""Folds may run for ten minutes without a pause, but on average for a 20th of the time."""
+FOLD_SHARE = 20
+"""On average, folds run for one part in so many of the time."""
+
+FOLD_BURST_MS = 600_000
+"""Folds may run for this long without a pause, if they have not used their share before."""
 
 PHASES = 3
 """The replicas of a group flush at this many different times."""
@@ -98,23 +102,20 @@ class Flusher:
         return self._awaited_by_followers(covered) < covered
 
     def after_turn(self) -> None:
+        """Begin the next job, if one is due: a flush, else a compaction."""
         if self._job is not None:
             return
         member = self._member
-        settings, store = member.context.settings, member.store
+        store = member.store
         self._may_fold |= store.use_format(self._cluster_format())
         self._may_compact |= store.use_splits(self._splits(member.group))
         # A file that was too large to be split may fit now.
         self._may_compact |= store.needs_split and member.room.spare_bytes() > self._checked_room
-        log_bytes = member.raft.log.bytes_behind(store.covered.index)
-        too_long = member.applied.index - store.covered.index >= settings.log_keep_entries
-        # The log also holds the points in memory. They alone must not cause a flush before memory is full.
-        is_due = too_long or log_bytes >= (settings.memtable_limit_mb + settings.log_keep_mb) * MIB
-        worth_bytes = self._worth()
+        worth_bytes = self._worthwhile_bytes()
         is_early = self._is_in_step and worth_bytes is not None and self._has_filled_own_share()
         if (
             self._is_requested
-            or is_due
+            or self._is_log_too_long()
             or is_early
             or (self._is_memory_old() and worth_bytes is not None)
             or store.wants_flush(has_time=self._has_time_to_flush(), worth_bytes=worth_bytes)
@@ -135,6 +136,15 @@ class Flusher:
             self._may_compact = split is not None
             if split is not None:
                 self.run(split, lambda: self._finish(split))
+
+    def _is_log_too_long(self) -> bool:
+        """True if the log has too many entries or bytes that no file covers. Only a flush lets it drop them."""
+        member = self._member
+        settings, covered = member.context.settings, member.store.covered.index
+        if member.applied.index - covered >= settings.log_keep_entries:
+            return True
+        # The log also holds the points in memory. They alone must not cause a flush before memory is full.
+        return member.raft.log.bytes_behind(covered) >= (settings.memtable_limit_mb + settings.log_keep_mb) * MIB
 
     def _has_time_to_flush(self) -> bool:
         """False while writers wait behind a fence, unless that fence is here and its move waits for a split.
@@ -159,7 +169,9 @@ class Flusher:
             return
         job = member.store.begin_compaction(self._check_room(), self._is_fence_up, may_fold=may_fold)
         if job is None:
-            self._may_compact, self._may_fold = False, self._may_fold and not may_fold
+            self._may_compact = False
+            if may_fold:
+                self._may_fold = False
             return
 
         def finish() -> None:
@@ -223,7 +235,9 @@ class Flusher:
     def is_quick_to_flush(self) -> bool:
         """True if a flush is useful, takes only a moment, and has room on the disk."""
         return (
-            not self.is_busy and 0 < self._member.store.memory_bytes <= QUICK_FLUSH_BYTES and self._worth() is not None
+            not self.is_busy
+            and 0 < self._member.store.memory_bytes <= QUICK_FLUSH_BYTES
+            and self._worthwhile_bytes() is not None
         )
 
     def _has_filled_own_share(self) -> bool:
@@ -239,7 +253,7 @@ class Flusher:
         rank = sum([other < member.context.me.identifier for other in membership.members])
         return filled >= PHASES - rank % PHASES
 
-    def _worth(self) -> int | None:
+    def _worthwhile_bytes(self) -> int | None:
         """How much disk a flush must free to be worth it. None if it might fill the disk, which would stop the node."""
         room, store = self._member.room, self._member.store
         if room.free_bytes() < 2 * store.memory_bytes + MIB:
@@ -288,9 +302,9 @@ class Flusher:
             member.step(Compact(upto))
 
     def _awaited_by_followers(self, upto: LogIndex) -> LogIndex:
-        """The last entry that a follower has which was off for a while, if the log can wait for it; `upto` otherwise.
+        """The last entry of the slowest follower for which the log can still wait. `upto` if there is no such follower.
 
-        Without the entries behind it, the follower would have to copy all files. That can take hours.
+        A follower that was off needs all later entries. Without them it would copy all files, which can take hours.
         """
         log, settings = self._member.raft.log, self._member.context.settings
         least = max(
@@ -299,7 +313,7 @@ class Flusher:
             log.index_before(settings.log_keep_mb * MIB),
         )
         heard_after_ms = self._member.context.clock.now_ms() - AWAITED_MS
-        # A new leader does not know yet what a follower has that is off. It may have everything that the log lacks.
+        # A new leader has no match index for a follower that is off. It assumes that this follower needs the whole log.
         found = (
             seen.match_index or log.snapshot.index
             for seen in self._member.raft.progress.values()

@@ -59,6 +59,7 @@ MOVE_FLUSH_BYTES = 8 * MIB
 """A bulk copy flushes first only if this much is in memory, because every flush creates small files."""
 
 OFFER_WAIT_S = 2
+"""How long an offer of a move's files waits for another one to end."""
 
 CALL_MAX_BYTES = 4_096
 """The size of a call that sends an entry to a follower, without the entry itself."""
@@ -69,7 +70,7 @@ class NodeHooks:
     database_of: Callable[[str], str | None]
     """Returns the database of a path, according to the applied meta log."""
     generation_of: Callable[[str], Generation | None]
-    """Returns the generation of a database there, or None if it does not exist."""
+    """Returns the generation of a database in the applied meta log, or None if it does not exist."""
     slot_map: Callable[[], SlotMap]
     splits: Callable[[GroupId], Mapping[str, BucketSplit]]
     """How a group must divide its files for the planned moves."""
@@ -178,7 +179,7 @@ class DataGroupMember(RaftMember):
         try:
             (found,) = await self.execute([in_slots(slots, of_generations(generations, again))], deadline)
         except RequestError as failure:
-            # It concerns only these rows. Raised, it would say that the other rows and plans had no effect, either.
+            # Report it for these rows only. If it were raised, the caller would take all rows and plans for unwritten.
             found = failure
         retried = set(rows)
         others = [(error, [row for row in refused if row not in retried]) for error, refused in outcome.refusals]
@@ -209,7 +210,7 @@ class DataGroupMember(RaftMember):
         gone = sorted(path for path, created in databases.items() if self._hooks.generation_of(path) != created)
         spread, adopted = self._hooks.slot_map().is_spread, self.slots.states.slot_map.is_spread
         if any(spread(path) and not adopted(path) for path in databases):
-            # The plan may come from a node that took the slot of the name for the place of all devices.
+            # The sender may not know yet that the database is spread, and may have sent all its devices to this group.
             proposal.pending.fail(NotLeader("a new database is being spread; the call had no effect", self.raft.leader))
         elif gone or not self.raft.is_leader or self.raft.term != term:
             why = f"{gone[0]} is no longer a database" if gone else "this member does not lead the group any more"
@@ -330,7 +331,7 @@ class DataGroupMember(RaftMember):
         self.flushing.run(job, lambda: self._finish_install(job, manifest, installed))
 
     def _finish_install(self, job: Job, manifest: Manifest, installed: Pending[None]) -> None:
-        # Queries in other threads must not take content that was replaced for series without points.
+        # Hold no slots while the content is replaced. Concurrent queries then fail, instead of finding no points.
         before, self.slots.states = self.slots.states, GroupSlots()
         try:
             job.finish()

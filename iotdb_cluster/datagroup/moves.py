@@ -93,8 +93,9 @@ class GroupMoveState:
         self._note_fence(entry_id.index, step, has_content=bool(self._slots.in_slots(step.slots)))
         apply_change(self._member.store, self._slots, entry_id, step)
         log.info("move_step", group=self._member.group, step=step.kind.value, move=step.move, slots=len(step.slots))
-        for offer in self._offers.pop(step.move, ()) if RANK[step.kind] == LAST_RANK else ():
-            self._sender.withdraw(offer)
+        if RANK[step.kind] == LAST_RANK:
+            for offer in self._offers.pop(step.move, ()):
+                self._sender.withdraw(offer)
 
     def _note_fence(self, index: LogIndex, step: GroupStep, *, has_content: bool) -> None:
         """Remember the index of a fence. The leader flushes at once, because writers wait for the copy."""

@@ -24,7 +24,7 @@ _GROWING_FILE = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC
 
 
 @contextmanager
-def _refusals(operation: str, path: str) -> Iterator[None]:
+def _as_storage_failure(operation: str, path: str) -> Iterator[None]:
     """Turn errors of the system into `StorageFailure`, except for a missing file."""
     try:
         yield
@@ -107,7 +107,7 @@ class RealAppendFile:
         """Close without a sync. Repeated calls do nothing."""
         if self._descriptor >= 0:
             descriptor, self._descriptor = self._descriptor, -1
-            with _refusals("close", self._path):
+            with _as_storage_failure("close", self._path):
                 os.close(descriptor)
 
     def _guarded(self, operation: str, action: Callable[[], None]) -> None:
@@ -163,23 +163,23 @@ class RealDisk:
 
     def list_directory(self, path: str) -> list[str]:
         """Names in a directory, sorted; empty if it does not exist. `""` is the node's directory."""
-        with _refusals("list", path):
+        with _as_storage_failure("list", path):
             try:
                 return sorted(os.listdir(self._at(path) if path else self.root))
             except FileNotFoundError:
                 return []
 
     def exists(self, path: str) -> bool:
-        with _refusals("look for", path):
+        with _as_storage_failure("look for", path):
             return os.path.exists(self._at(path))
 
     def size(self, path: str) -> int:
-        with _refusals("size", path):
+        with _as_storage_failure("size", path):
             return os.stat(self._at(path)).st_size
 
     def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
         """At most `length` bytes from `offset`; fewer at the end of the file."""
-        with _refusals("read", path), open(self._at(path), "rb", buffering=0) as file:
+        with _as_storage_failure("read", path), open(self._at(path), "rb", buffering=0) as file:
             file.seek(offset)
             if length is None:
                 return file.readall()
@@ -191,19 +191,19 @@ class RealDisk:
 
     def view(self, path: str) -> memoryview:
         """The whole file, memory-mapped as long as the result is referenced."""
-        with _refusals("map", path), open(self._at(path), "rb", buffering=0) as file:
+        with _as_storage_failure("map", path), open(self._at(path), "rb", buffering=0) as file:
             if os.fstat(file.fileno()).st_size == 0:
                 return memoryview(b"")
             return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
 
     def reader(self, path: str) -> BinaryIO:
-        with _refusals("read", path):
+        with _as_storage_failure("read", path):
             return cast(BinaryIO, open(self._at(path), "rb", buffering=0))
 
     def append(self, path: str, *, truncate_to: int | None = None) -> RealAppendFile:
         """Open for appending. A new file is durable in its directory when this returns."""
         full = self._writable("append", path)
-        with _refusals("open", path):
+        with _as_storage_failure("open", path):
             is_new = not os.path.exists(full)
             if is_new:
                 self._make_directory(full.parent)
@@ -225,7 +225,7 @@ class RealDisk:
 
     def reuse(self, old: str, new: str, data: Bytes) -> RealAppendFile:
         """Durably replace the beginning of a file that nobody needs any more by `data`, and give it a new name."""
-        with _refusals("reuse", old):
+        with _as_storage_failure("reuse", old):
             descriptor = os.open(self._writable("reuse", old), os.O_WRONLY | os.O_CLOEXEC)
             try:
                 _write_all(descriptor, data, 0)
@@ -240,7 +240,7 @@ class RealDisk:
         """Replace a file atomically: write a temporary file, sync, rename, sync the directory."""
         full = self._writable("write", path)
         beside = full.with_name(full.name + TEMPORARY_SUFFIX)
-        with _refusals("write", path):
+        with _as_storage_failure("write", path):
             self._make_directory(full.parent)
             descriptor = os.open(beside, _NEW_FILE, 0o644)
             try:
@@ -254,7 +254,7 @@ class RealDisk:
     def rename(self, old: str, new: str) -> None:
         """Rename a synced file and sync both directories. An existing `new` is replaced."""
         source, target = self._writable("rename", old), self._writable("rename", new)
-        with _refusals("rename", old):
+        with _as_storage_failure("rename", old):
             self._make_directory(target.parent)
             os.rename(source, target)
             self._sync_directory(target.parent)
@@ -263,25 +263,25 @@ class RealDisk:
 
     def remove(self, path: str) -> None:
         full = self._writable("remove", path)
-        with _refusals("remove", path):
+        with _as_storage_failure("remove", path):
             if full.exists() or full.is_symlink():
                 full.unlink()
                 self._sync_directory(full.parent)
 
     def make_directory(self, path: str) -> None:
-        with _refusals("make directory", path):
+        with _as_storage_failure("make directory", path):
             self._make_directory(self._writable("make directory", path))
 
     def remove_directory(self, path: str) -> None:
         full = self._writable("remove directory", path)
-        with _refusals("remove directory", path):
+        with _as_storage_failure("remove directory", path):
             if full.exists():
                 shutil.rmtree(full)
                 self._sync_directory(full.parent)
 
     def free_bytes(self) -> int:
         """Bytes that an ordinary user may still write to this file system."""
-        with _refusals("free bytes", str(self.root)):
+        with _as_storage_failure("free bytes", str(self.root)):
             found = os.statvfs(self.root)
             return found.f_bavail * found.f_frsize
 

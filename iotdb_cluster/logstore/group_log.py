@@ -1,4 +1,7 @@
-"""The journal's index of one group: its base, its entries, and which segment holds each entry."""
+"""The journal's index of one group: its base, its entries, and which segment holds each entry.
+
+The *base* is everything but the entries: term, vote, snapshot point, and the mark of an earlier replica.
+"""
 
 from collections import Counter
 from collections.abc import Sequence

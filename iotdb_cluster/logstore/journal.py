@@ -3,7 +3,9 @@
 `recover` reads the log, `save_...` methods fill a buffer, and `sync` writes it as one batch. `maintain` begins new
 segments and removes old ones after copying what is still needed into the newest.
 
-`note_...` methods cause no sync. What they note is written with the next batch, or by `maintain` once writes pause.
+*Notes* are commit indexes and histories. The `note_...` methods cause no sync: notes are written with the next batch,
+or by `maintain` once writes pause. A *mark* is a batch without records of the log. It shows that the batches before it
+were synced, so that damage in them is not mistaken for a torn write.
 """
 
 from collections import Counter
@@ -34,7 +36,7 @@ from iotdb_cluster.logstore.segment import (
     SegmentEnd,
     SegmentHeader,
     batch_room,
-    flush_batch,
+    finish_batch,
     segment_name,
     sequence_of,
 )
@@ -50,9 +52,10 @@ from iotdb_cluster.types.membership import Membership
 _log = structlog.get_logger(__name__)
 _T = TypeVar("_T")
 _BASES_BYTES = 1024
+"""The room that a segment must have for the base of each group."""
 
 NOTES_SYNC_MS = 1_000
-"""Notes that were written in a pause are synced once it has lasted this long. Earlier, a write might wait for that."""
+"""Notes are synced once writes have paused for this long. An earlier sync could delay the next write."""
 
 
 class _Writer:
@@ -69,25 +72,25 @@ class _Writer:
 
     def write(self, data: bytearray, needed_from: int) -> None:
         """Write a batch. `data` begins with room for its header."""
-        end = self._flush(data, needed_from)
+        end = self._finish(data, needed_from)
         self.file.write(data)
         self.end = end
 
     def write_durably(self, data: bytearray, needed_from: int) -> None:
         """Write a batch and make it durable, with everything before it."""
         if self.durable_to < self.end.length:
-            # A mark was not synced.
+            # A mark is not synced yet. `write_durably` of the file would sync only the new bytes.
             self.write(data, needed_from)
             self.sync()
             return
-        end = self._flush(data, needed_from)
+        end = self._finish(data, needed_from)
         self.file.write_durably(data)
         self.end = end
         self.durable_to = end.length
 
-    def _flush(self, data: bytearray, needed_from: int) -> SegmentEnd:
+    def _finish(self, data: bytearray, needed_from: int) -> SegmentEnd:
         """Fill in the header of a batch. Return the end of the segment after it."""
-        chain = flush_batch(data, self.header, self.end, durable_to=self.durable_to, needed_from=needed_from)
+        chain = finish_batch(data, self.header, self.end, durable_to=self.durable_to, needed_from=needed_from)
         return SegmentEnd(self.end.length + len(data), chain)
 
     def sync(self) -> None:
@@ -120,7 +123,9 @@ class Journal:
         self._parts: list[bytes] = [batch_room()]
         self._unsynced_bytes = 0
         self._has_mark = True
+        """False if no mark follows the last batch."""
         self._quiet_at = -1
+        """The length of the newest segment after the last `maintain`. While it stays the same, the log is quiet."""
         self._now_ms = 0
         self._begun_ms = 0
         """When the newest segment began."""
@@ -179,7 +184,7 @@ class Journal:
         self._save(SnapshotPointRecord(group, last, membership, drop_log))
 
     def create_group(self, group: GroupId) -> HardState:
-        """Create a replica with an empty log. An earlier replica's mark stays and gives the term and vote returned."""
+        """Create a replica with an empty log. Returns its term and vote, which an earlier replica may have left."""
         log = self._state.groups.get(group)
         mark = None if log is None else log.base.mark
         if log is not None and log.base.present:
@@ -364,7 +369,7 @@ class Journal:
             self._free_space()
         if writer.end.length >= self._segment_limit or (is_quiet and self._is_mostly_old(writer.end.length)):
             if writer.durable_to < writer.end.length:
-                writer.sync()  # the mark after the last batch; the next segment relies on all bytes
+                writer.sync()  # A segment must be durable to its end, with its mark, before the next one begins.
             writer.file.cut()
             writer.file.close()
             sequence = writer.header.sequence

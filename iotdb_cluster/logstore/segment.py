@@ -111,11 +111,11 @@ class SegmentScan:
 
 
 def batch_room() -> bytes:
-    """Room for a batch's header, to be filled by `flush_batch`."""
+    """Room for a batch's header, to be filled by `finish_batch`."""
     return bytes(BATCH_HEADER_BYTES)
 
 
-def flush_batch(data: bytearray, header: SegmentHeader, end: SegmentEnd, *, durable_to: int, needed_from: int) -> int:
+def finish_batch(data: bytearray, header: SegmentHeader, end: SegmentEnd, *, durable_to: int, needed_from: int) -> int:
     """Fill in the header of the batch in `data`, which will be written at `end`. Return its checksum."""
     body_checksum = _checksum_in_turn(memoryview(data)[BATCH_HEADER_BYTES:])
     _BATCH.pack_into(

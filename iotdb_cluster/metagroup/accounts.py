@@ -23,7 +23,7 @@ PRIVILEGES = (
     "REVOKE_USER_PRIVILEGE", "GRANT_USER_ROLE", "REVOKE_USER_ROLE", "CREATE_ROLE", "DELETE_ROLE", "LIST_ROLE",
     "GRANT_ROLE_PRIVILEGE", "REVOKE_ROLE_PRIVILEGE", "ALL",
 )  # fmt: skip
-"""The privileges of 2020, in the order in which lists show them. ALL includes every other one."""
+"""The privileges of the 2020 dialect, in the order in which lists show them. ALL includes all but BACKUP."""
 
 _OF_USERS = ("CREATE_USER", "DELETE_USER", "MODIFY_PASSWORD", "LIST_USER")
 _OF_ROLES = ("CREATE_ROLE", "DELETE_ROLE", "LIST_ROLE", "GRANT_USER_ROLE", "REVOKE_USER_ROLE")
@@ -267,8 +267,9 @@ def _regranted(account: Account, change: AccountChange) -> Account:
     missing = sorted(set(change.privileges) - {privilege for _, privilege in held})
     if missing:
         raise AccountRefused(f"{account.name} does not have {missing[0]} on {path}")
-    gone = {*change.privileges, *[GRANT_OPTIONS.get(privilege) for privilege in change.privileges]}
-    return replace(account, grants=tuple([each for each in account.grants if each not in held or each[1] not in gone]))
+    revoked = {*change.privileges, *[GRANT_OPTIONS.get(privilege) for privilege in change.privileges]}
+    ended = {(place, privilege) for place, privilege in held if privilege in revoked}
+    return replace(account, grants=tuple(grant for grant in account.grants if grant not in ended))
 
 
 def _includes(granted: str, privilege: str) -> bool:

@@ -118,7 +118,8 @@ class Introductions:
             return conflict
         own, identity = self.own(), self._identity()
         is_bootstrap = identity.cluster_id is None and peer.blind
-        for name in (*_EQUAL_EVERYWHERE, *(_EQUAL_AT_BOOTSTRAP if is_bootstrap else ())):
+        must_be_equal = (*_EQUAL_EVERYWHERE, *_EQUAL_AT_BOOTSTRAP) if is_bootstrap else _EQUAL_EVERYWHERE
+        for name in must_be_equal:
             theirs, ours = getattr(peer, name), getattr(own, name)
             if theirs != ours:
                 return f"{name} is {theirs!r} there and {ours!r} here: a cluster has one value"

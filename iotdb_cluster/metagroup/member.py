@@ -95,6 +95,7 @@ class MetaGroupMember(RaftMember):
         self._file = file
         self._listener = listener
         self._old_index = raft.log.last_index
+        """The end of the log at the start. Applying the entries up to there is a replay."""
         self._heard_commit: LogIndex = 0
         self._leads_since_ms: int | None = None
 
@@ -124,7 +125,7 @@ class MetaGroupMember(RaftMember):
     async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
         """Propose plans of the meta group; raises `NotLeader` if this member does not lead."""
         payloads: list[Payload] = []
-        positions: list[int | RequestError] = []
+        positions: list[int | RequestError] = []  # for each plan: the position of its payload, or why it is refused
         for data in plans:
             try:
                 payload = _payload(data)
@@ -254,6 +255,7 @@ def _payload(data: bytes) -> Payload:
         return Payload(EntryKind(data[1]), data[2:])
     plan = DatabasePlan.decode(data).plan
     if isinstance(plan, SetStorageGroupPlan | DeleteStorageGroupPlan | SetTtlPlan):
-        (check_rule if isinstance(plan, SetTtlPlan) else paths.check_database)(plan.path)
+        check_path = check_rule if isinstance(plan, SetTtlPlan) else paths.check_database
+        check_path(plan.path)
         return Payload(EntryKind.PHYSICAL_PLAN, data)
     raise Unsupported(f"{type(plan).__name__} does not belong to the meta group")

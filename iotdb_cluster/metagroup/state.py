@@ -191,15 +191,15 @@ class MetaState:
 
     def database_of(self, path: str) -> str | None:
         """The database that contains `path`: a series, a device, or a database."""
-        groups = self.databases
+        databases = self.databases
         while path:
-            position = bisect_left(groups, path)
-            if position < len(groups) and groups[position] == path:
+            position = bisect_left(databases, path)
+            if position < len(databases) and databases[position] == path:
                 return path
             path = path.rpartition(".")[0]
         return None
 
-    def claimed_group_of(self, path: str) -> str | None:
+    def claimed_database_of(self, path: str) -> str | None:
         """Like `database_of`, but it also finds a database that is being restored."""
         restore = self.backups.unfinished_near(path) if self.backups.restores else None
         return restore.path if restore is not None and is_prefix(restore.path, path) else self.database_of(path)
@@ -207,13 +207,13 @@ class MetaState:
     def generation_of(self, database: str) -> Generation | None:
         """The generation of a database, also while it is being restored. None if there is none at this very path."""
         generation = self.generations.living.get(database)
-        if generation is None and self.claimed_group_of(database) == database:
+        if generation is None and self.claimed_database_of(database) == database:
             return OLD_GENERATION
         return generation
 
     def named_generation(self, path: str) -> Named:
-        """What a plan names to be meant for the database that contains a path."""
-        return named([self.generations.living.get(self.claimed_group_of(path) or "")])
+        """The generation that a plan must name to take effect in the database that contains a path."""
+        return named([self.generations.living.get(self.claimed_database_of(path) or "")])
 
     def databases_below(self, path: str) -> tuple[str, ...]:
         prefix = path + "."
@@ -331,9 +331,9 @@ class MetaState:
     def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
         if step.limit == AUTO_GROUPS:
             self.require(Feature.AUTO_GROUPS)
-        exists = self.claimed_group_of(step.database) == step.database
+        exists = self.claimed_database_of(step.database) == step.database
         if step.is_for_new and (refusal := self.purge_error(step.database)):
-            # The creation is repeated after the purge, and then this step must be, too.
+            # Fail like the creation itself, so that the caller repeats both after the purge.
             raise refusal
         if step.is_for_new and (exists or self.database_error(step.database)):
             return self
@@ -462,7 +462,10 @@ class MetaState:
 
     @cached_property
     def ttl_rules(self) -> dict[str, int]:
-        """The times to live by device or pattern. That of a database, or else of its pattern, stands for both."""
+        """The times to live by device or pattern.
+
+        A database `root.a` and its pattern `root.a.**` get the same one. If both have one, that of the database counts.
+        """
         rules = dict(self.ttls)
         for path in self.databases:
             if (ttl_ms := rules.get(path, rules.get(path + BELOW))) is not None:
@@ -544,7 +547,7 @@ class MetaState:
 
     @cached_property
     def _snapshot(self) -> bytes:
-        """Kept with the state: the log is shortened by the same snapshot that new nodes are sent."""
+        """Cached, because the same snapshot compacts the log and is sent to new nodes. Empty sections are left out."""
         sections = {
             FORMAT_SECTION: self.format != FORMAT_2 and i32(self.format),
             BACKUPS_SECTION: self.backups != Backups() and self.backups.encode(),
@@ -595,10 +598,10 @@ class MetaState:
             return replace(self, accounts=Accounts.decode(data))
         if name == TTLS_SECTION:
             return replace(self, ttls=read_all(read_path_times, "times to live", data))
-        if name == CONTINUOUS_QUERIES_SECTION and isinstance(
-            saved := read_all(read_continuous_query_step, name, data), RulesAdded
-        ):
-            return replace(self, continuous_queries=ContinuousQueries(saved.queries, saved.expired))
+        if name == CONTINUOUS_QUERIES_SECTION:
+            saved = read_all(read_continuous_query_step, name, data)
+            if isinstance(saved, RulesAdded):
+                return replace(self, continuous_queries=ContinuousQueries(saved.queries, saved.expired))
         if name == QUERY_UPKEEP_SECTION:
             return replace(self, continuous_queries=read_all(self.continuous_queries.with_upkeep, name, data))
         if name == PLACEMENT_SECTION and self.roster is not None:

@@ -79,6 +79,7 @@ ASK_AGAIN_MS = 500
 """The pause of a starting node that waits for others."""
 
 FLUSH_AT_STOP_MS = 300
+"""How long a stopping node waits for its last flushes."""
 
 MEMBERSHIP_CHECK_MS = 5_000
 """How often a node without a leader of the meta group asks the others whether it is still a member."""
@@ -135,6 +136,7 @@ class ClusterNode:
         )
         self._other_clusters = OtherClusters(self.context, self.cluster, self.introductions)
         self._hints: dict[NodeId, Node] = {}
+        """Addresses from seed nodes and from entries that may not be applied yet. The meta state overrides them."""
         self._recovered: dict[GroupId, RecoveredGroup] = {}
         shared = self.context, self.cluster, self.groups
         self.copies = CopyController(*shared, self.offered_files, moves or MoveSettings())
@@ -149,6 +151,7 @@ class ClusterNode:
         self.waits_for: dict[str, str] = {}
         self._end: Pending[None] = Pending()
         self._looks_again = ChangeSignal()
+        """Ends the pause in `live`."""
         self._may_be_removed = False
         runtime.after_turns(self._control.after_turn)
         self._move_progress = MoveProgress(self.cluster, self.groups, self.copies)
@@ -158,7 +161,7 @@ class ClusterNode:
 
     def _group_maker(self, store_settings: StoreSettings) -> GroupMaker:
         hooks = NodeHooks(
-            database_of=lambda path: self.cluster.state.claimed_group_of(path),
+            database_of=lambda path: self.cluster.state.claimed_database_of(path),
             generation_of=lambda database: self.cluster.state.generation_of(database),
             slot_map=lambda: self.cluster.state.slot_map,
             splits=lambda group: self.cluster.state.splits.get(group, {}),
@@ -257,7 +260,7 @@ class ClusterNode:
         self._recovered = self.context.runtime.journal.recover()
         may_have_format_1 = not supports(identity.format, Feature.CONVERTED_DIRECTORIES)
         if may_have_format_1 and has_format_1(manifests, self._recovered):
-            # Neither of the two earlier releases reads a converted directory whole.
+            # Raise the format first, because the releases of formats 1 and 2 would miss data in a converted directory.
             self.require_format(Feature.CONVERTED_DIRECTORIES.first_format)
         self._open_meta(self._recovered.get(META_GROUP))
         sweep_directories(self.context.disk, self._recovered)
@@ -367,9 +370,11 @@ class ClusterNode:
 
     async def flush_before_stop(self) -> None:
         """Flush the groups for which that takes only a moment. The log has the points of the others."""
+        if not self._settings.flush_interval_s:
+            return
         deadline = Deadline.after(self.context.clock, FLUSH_AT_STOP_MS)
         with suppress(OutcomeUnknown):
-            for member in list(self.groups) if self._settings.flush_interval_s else ():
+            for member in list(self.groups):
                 if member.flushing.is_quick_to_flush:
                     await member.flushing.flush_up_to(member.applied.index, deadline)
 
@@ -469,7 +474,7 @@ class ClusterNode:
                 log.info("start_known", count=start.count)
 
     def _compare_precision(self, state: MetaState) -> None:
-        """Say so if the setting of this node is not what the cluster was bootstrapped with, which counts."""
+        """Warn if the setting of this node differs from the cluster's unit. The cluster's unit applies."""
         if self._settings.timestamp_precision != state.precision:
             log.warning(
                 "timestamp_precision_ignored",
@@ -479,7 +484,7 @@ class ClusterNode:
             )
 
     def _compare_password(self, secret: str) -> None:
-        """Say so if the setting of this node is not the password that the main account has in the whole cluster."""
+        """Warn if the setting of this node differs from the password of the main account in the meta log."""
         if not matches_secret(self._settings.password, secret):
             log.warning(
                 "password_ignored",
@@ -524,12 +529,14 @@ class ClusterNode:
                 )
             except RequestError:
                 continue
-            if peer.removed_at is not None and peer.cluster_id == self.identity.cluster_id:
+            if peer.cluster_id != self.identity.cluster_id:
+                continue
+            if peer.removed_at is not None:
                 self.removed(peer.removed_at)
                 return True
-            if peer.required_format > NEWEST_FORMAT and peer.cluster_id == self.identity.cluster_id:
+            if peer.required_format > NEWEST_FORMAT:
                 raise release_too_old(f"the cluster has format {peer.required_format}", peer.release)
-            if peer.is_old_copy and peer.cluster_id == self.identity.cluster_id:
+            if peer.is_old_copy:
                 raise await self._refusal_as_old_copy(peer)
         self._may_be_removed = False
         return False

@@ -71,8 +71,9 @@ STOP_LEAST_S = 0.2
 
 
 class NodeProcess:
-    """`joins` adds a new node to the cluster of its seed nodes. `show_end` is told why it ends, unless by a signal.
+    """A running node. With `joins`, it asks its seed nodes to add it to their cluster.
 
+    `show_end` is called with the reason when the node exits, unless a signal has stopped it.
     With a `gateway`, the node has processes beside it: the gateway, and that of the PostgreSQL port.
     """
 
@@ -242,7 +243,7 @@ class NodeProcess:
         def at_most(timeout_s: float) -> float:
             return max(STOP_LEAST_S, min(timeout_s, ends_at_s - time.monotonic()))
 
-        # Load balancers had time to notice that the node is not ready.
+        # The gateway stops only after the hand-over, so that load balancers have seen /readyz fail.
         if self._gateway is not None:
             self._gateway.stop(at_most(CALLS_TIMEOUT_S))
         if self._sql_port is not None:

@@ -1,7 +1,7 @@
 """The bytes of blocks (docs/internals/wire/payloads.md, "Block").
 
-One part of a block, the layout, names its devices and columns. Many clients repeat it in every interval, and nearly all
-repeat its columns. So each of the two is found in a cache, and need not be decoded again.
+One part of a block, the *layout*, names its devices and columns. The *heads* are its part about the columns. Many
+clients repeat the layout in every interval, and nearly all repeat the heads. So both are cached, and decoded only once.
 """
 
 import struct
@@ -190,7 +190,7 @@ def _read_block(reader: PayloadReader, database: str) -> Block:
         numbers = NumberColumns(layout.heads.numbers, reader.view(8 * rows * len(layout.heads.numbers)))
         return Block(layout.devices, layout.row_ends, times, numbers, layout.heads.rules)
     columns: list[BlockColumn] = []
-    # A slice beyond the end is only too short. So one check after the last column is enough.
+    # A slice beyond the end of the data does not raise. So the bounds are checked once, after the last column.
     for name, data_type, has_present, props, width in layout.heads.columns:
         begin = end + -end % _ALIGNMENT
         end = _end_of_texts(data, begin, name, rows) if width is None else begin + width * rows
@@ -236,7 +236,8 @@ def _decode_layout(data: bytes) -> _Layout:
         raise MalformedInput(f"{_WHAT}: {len(devices)} devices, {count} are expected, sorted and each once")
     if rows != count or not _ONE_ROW_EACH.startswith(row_ends):
         ends = np.frombuffer(row_ends, _ENDS)
-        if not 0 < ends[0] <= ends[-1] == rows or (ends[1:] <= ends[:-1]).any():
+        has_empty_device = ends[0] <= 0 or (ends[1:] <= ends[:-1]).any()
+        if has_empty_device or ends[-1] != rows:
             raise MalformedInput(f"{_WHAT}: the rows of the devices do not add up to {rows}")
     encoded_heads = reader.rest()
     return _Layout(rows, devices, row_ends, _DECODED_HEADS.get(encoded_heads) or _decode_heads(encoded_heads))

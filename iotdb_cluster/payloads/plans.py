@@ -121,7 +121,7 @@ def with_stored_names(plan: Plan, convert_path: Callable[[str], str]) -> Plan:
         is_stored = (device, measurements) == (plan.device, plan.measurements)
         return plan if is_stored else replace(plan, device=device, measurements=measurements)
     if isinstance(plan, BlockPlan | BlockListPlan | CreateSeriesPlan):
-        return plan  # they never had other names
+        return plan  # Only our own code makes these plans, and it has always used the stored form.
     path = convert_path(plan.path)
     return plan if path == plan.path else replace(plan, path=path)
 

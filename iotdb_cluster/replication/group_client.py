@@ -6,6 +6,7 @@ leader". Otherwise a repeated write could replace a newer value.
 
 from collections.abc import Awaitable, Callable, Sequence
 from copy import copy
+from enum import IntEnum
 from typing import Protocol, TypeVar
 
 from iotdb_cluster.clock import Deadline
@@ -41,15 +42,26 @@ _UNAVAILABLE = frozenset({StatusCode.NO_LEADER, StatusCode.TIME_OUT, StatusCode.
 """Errors that concern the member, not the request."""
 
 
-def _weight(error: RequestError) -> int:
-    """How much the error of one member says about a request. Of the errors of all members, the heaviest counts."""
+class _Weight(IntEnum):
+    """How much the error of one member says about a request. Of the errors of all members, the heaviest is raised."""
+
+    UNAVAILABLE = 0
+    NO_REPLICA_YET = 1
+    """Unlike a member that is down, this one is worth waiting for."""
+    REFUSED = 2
+    """The request itself is refused, and a retry would only delay this error."""
+    OTHER_GROUP = 3
+    """The request belongs to another group, so the other errors of this one mean nothing."""
+
+
+def _weight(error: RequestError) -> _Weight:
     if isinstance(error, SlotMoving):
-        return 3  # The request belongs to another group, so the other errors of this one mean nothing.
+        return _Weight.OTHER_GROUP
     if isinstance(error, NoReplica):
-        return 1  # Unlike a member that is down, this one is worth waiting for.
+        return _Weight.NO_REPLICA_YET
     if error.code in _UNAVAILABLE and error.kind is not ErrorKind.QUERY_TIMED_OUT:
-        return 0
-    return 2  # The request itself is refused, and a retry would only delay this error.
+        return _Weight.UNAVAILABLE
+    return _Weight.REFUSED
 
 
 class LocalMember(Protocol):
@@ -82,7 +94,7 @@ class GroupClient:
         self._guard: Callable[[], Awaitable[None]] | None = None
 
     def guarded(self, guard: Callable[[], Awaitable[None]]) -> "GroupClient":
-        """A view that awaits `guard` before each attempt to send plans. It raises if they are out of date by then."""
+        """A view that awaits `guard` before each attempt to send plans. `guard` raises if they are out of date."""
         view = copy(self)
         view._guard = guard
         return view

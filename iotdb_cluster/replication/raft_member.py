@@ -59,7 +59,7 @@ class RaftMember(ABC):
         self.regressed_at_ms: Mapping[NodeId, int] = {}
         """When this member, as a leader, last found each peer regressed. It is replaced, so any thread may read it."""
         self.diverged_at_ms: Mapping[NodeId, int] = {}
-        """The same for diverged peers. Both kinds stop at once, so a later leader cannot find that out again."""
+        """The same for diverged peers. Both are kept for reports, because such a peer exits and cannot be asked."""
         self._leads_alone = False
         self._log = log.bind(group="meta" if group == META_GROUP else group)
         self._note_history(raft.log.snapshot.index)  # the start may have shortened the log
@@ -128,7 +128,7 @@ class RaftMember(ABC):
         self.context.runtime.journal.note_history(self.group, history_up_to(self.raft.log.history, upto))
 
     def _note_step_result(self) -> None:
-        """Keep what every turn and every read asks of a member. Only a step changes it."""
+        """Cache the values that every turn and every read needs. Only a step can change them."""
         is_stepping = self._queued_events is None
         self.next_deadline_ms = self.raft.next_deadline_ms if is_stepping else NEVER_MS
         self.should_batch = is_stepping and not self.is_closed and self.raft.is_busy_appending
@@ -263,7 +263,7 @@ class RaftMember(ABC):
             self.send_snapshot(node, effect.at_least)
 
     def snapshot_installed(self, last: EntryId) -> None:
-        """A snapshot replaced the state up to `last`. It may contain waiting proposals or not."""
+        """A snapshot replaced the state up to `last`. The outcome of waiting proposals up to there is unknown."""
         self.applied = last
         self._waiting.skipped_to(last.index)
         self._reads.applied(last.index)
@@ -328,7 +328,7 @@ class RaftMember(ABC):
         if leader is None or leader.identifier == self.context.me.identifier:
             return None
         left_ms = deadline.left_ms(self.context.clock.now_ms())
-        # If the leader's machine is gone, nothing answers. Then another member leads soon.
+        # A leader whose machine is off never responds. Give up early, and ask its successor.
         limit_ms = min(left_ms, self.context.settings.raft_call_timeout_ms)
         try:
             return await self.context.peers.read_index(leader, self.group, limit_ms)

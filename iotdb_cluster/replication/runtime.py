@@ -39,7 +39,7 @@ class Steppable(Protocol):
 
     @property
     def should_batch(self) -> bool:
-        """True if proposals should wait in a batch: in the log they would only wait for a running append call."""
+        """True while an append call runs. New proposals could not be sent yet, so they should gather in a batch."""
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
         """Step the core and carry out its effects. Those that need a sync go to `Runtime.after_sync`."""
@@ -60,7 +60,7 @@ class Runtime:
         self._turn_max_events = turn_max_events
         self._inbox: deque[tuple[GroupId, Event] | Callable[[], object]] = deque()
         self._late: deque[tuple[GroupId, Event, Callable[[], bool]]] = deque()
-        """Events for which nobody waits, as far as their `is_awaited` says."""
+        """The events of `post_late`, each with its `is_awaited`. They cause no turn while that returns False."""
         self._members: dict[GroupId, Steppable] = {}
         self._ordered: tuple[Steppable, ...] = ()
         self._stepped: set[GroupId] = set()
@@ -73,7 +73,7 @@ class Runtime:
         """The thread that takes a turn now; None between turns."""
         self._batcher = ProposalBatcher()
         self._applied: list[Proposal] = []
-        """Their callers are answered at the end of the turn."""
+        """The proposals that were applied in this turn. Their callers are answered at its end."""
 
     # ---- any thread ----
 
@@ -85,8 +85,8 @@ class Runtime:
     def post_late(self, group: GroupId, event: Event, is_awaited: Callable[[], bool]) -> None:
         """Like `post`, but cause no turn unless `is_awaited()`. The next turn steps the event, whatever causes it."""
         self._late.append((group, event, is_awaited))
-        # A turn that makes the event awaited has not ended yet, or has ended before. So either it sees the event at its
-        # end, or this thread sees what it did.
+        # A concurrent turn may make the event awaited. No wake-up is lost: if that turn still runs, it checks `backlog`
+        # at its end and finds the event. If it has ended, `is_awaited` returns True here.
         if is_awaited():
             self._wake()
 

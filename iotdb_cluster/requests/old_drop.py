@@ -30,7 +30,7 @@ async def drop_in_steps(cluster: ClusterView, group_client: GroupClient, path: s
 
     async def check_gone() -> None:
         await cluster.catch_up(deadline)
-        if cluster.ready_state().claimed_group_of(path) == path:
+        if cluster.ready_state().claimed_database_of(path) == path:
             raise MetadataRefused(f"{path} was created again")
 
     has_begun = False
@@ -40,7 +40,7 @@ async def drop_in_steps(cluster: ClusterView, group_client: GroupClient, path: s
             # A restore that still runs must not finish without the points that are deleted next.
             stop = Payload(EntryKind.BACKUP, encode_step(RestoreBegun(path, restore.origin)))
             await group_client.one(META_GROUP, plan_of(stop), deadline)
-        if cluster.ready_state().claimed_group_of(path) == path:
+        if cluster.ready_state().claimed_database_of(path) == path:
             await _delete_content(cluster, group_client, path, deadline)
             has_begun = True
         await group_client.one(META_GROUP, encode_plan(DeleteStorageGroupPlan(path)), deadline)

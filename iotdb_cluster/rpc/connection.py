@@ -22,7 +22,7 @@ log = structlog.get_logger()
 
 
 LINGER_S = 1.0
-"""How long to read and discard after a refusal."""
+"""How long to read and discard after a refusal. Closing with unread bytes would reset the connection and lose it."""
 
 LATE_CALL_S = 0.1
 """When the server stops, how long to wait for a call that was sent just after the last answer.
@@ -42,7 +42,7 @@ HAS_NO_TLS = "this port speaks plain text, but got a TLS handshake: see client_t
 
 @dataclass(eq=False, slots=True)
 class Connection:
-    """One accepted connection, which is the caller to handlers. Other threads call only `end` and `has_hung_up`."""
+    """One accepted connection. Handlers get it as their `caller`. Other threads call only `end` and `has_hung_up`."""
 
     id: int
     """Unique in the server."""

@@ -57,7 +57,8 @@ OnRefusal = Callable[[str, RequestError], None]
 class PartsRefused(RequestError):
     """An async handler raises this with its own answer, which has a status for each row or statement.
 
-    So the call is counted like any other refused one. An unknown outcome counts before all other errors.
+    The metrics then count the call as refused. They use the code of an unknown outcome if there is one, and otherwise
+    that of the first error.
     """
 
     def __init__(self, errors: Iterable[RequestError | None], answer: Any) -> None:
@@ -85,7 +86,8 @@ class Service:
     def begin(self, call: Call, connection: Any, on_refusal: OnRefusal = lambda method, error: None) -> Any:
         """Run the handler of a call. Returns its result, or a coroutine.
 
-        Raises errors that the method cannot answer itself. `on_refusal` is called with the others.
+        If the method has no answer for errors (`Method.refused`), they are raised. Otherwise an error becomes that
+        answer, and `on_refusal` is called with it.
         """
         method = self.methods[call.method]
         if method.refused is None:
@@ -119,7 +121,7 @@ class Answer:
 
 
 NOBODY = Header(Protocol.BINARY, MessageKind.CALL, "", 0)
-"""Answers a message whose own header is damaged. All clients understand it as a refusal."""
+"""The header of the answer to a message whose own header is damaged. All clients understand it as a refusal."""
 
 
 @dataclass(eq=False)

@@ -39,11 +39,13 @@ PORT_WAIT_S = 75.0
 """How long a start waits for a port that an outgoing connection uses."""
 
 PORT_LOOK_S = 0.5
+"""The pause between two attempts to bind such a port."""
 
 RESERVE = "'sysctl -w net.ipv4.ip_local_reserved_ports={port}' keeps it for this node"
 
 _SOCKET_TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 _LISTEN = "0A"
+"""The state of a listening socket in these tables."""
 
 _SHORTAGES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
@@ -108,7 +110,7 @@ class ThriftServer:
         return join_all(self._end_connections(at_once=True), ends_at_s)
 
     def drain(self, timeout_s: float) -> None:
-        """Accept no more connections or calls, and wait at most `timeout_s` for the running calls. They go on then."""
+        """Accept no more connections or calls. Wait at most `timeout_s` for the running calls, but do not end them."""
         ends_at_s = time.monotonic() + timeout_s
         self._closing = True
         if self._thread.ident is not None:
@@ -154,7 +156,7 @@ class ThriftServer:
         except RuntimeError as error:
             log.error("no_thread_for_connection", service=self._service, error=str(error))
             self._forget(connection)
-            # Others wait meanwhile, but nobody can be served now anyway.
+            # Refuse in the listener's thread. That delays other connections, but they could get no thread either.
             connection.serve("702 NO_LEADER: this node can start no more threads; try again later")
 
     # ---- connections ----
@@ -211,9 +213,9 @@ def _start_error(place: str, port: int, error: OSError) -> Fault | StartRefused:
 
 
 def _bind(listener: socket.socket, where: Any, service: str) -> None:
-    """Take the port. If an outgoing connection has it, wait: after its end it keeps the port for a minute.
+    """Bind the port. If an outgoing connection has it, wait: such a connection keeps it for a minute after its end.
 
-    The system hands out such ports unless they are reserved, and the default ports are among them.
+    Unless they are reserved, the system may give the node's default ports to outgoing connections.
     """
     ends_at_s = time.monotonic() + PORT_WAIT_S
     is_logged = False

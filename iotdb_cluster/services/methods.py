@@ -100,7 +100,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
 
 
 def client_service(service: ClientService, backups: BackupService, devices: DeviceService) -> Service:
-    """The client port of 2020: `TSIService`, with the extension."""
+    """The client port for IoTDB 0.10's interface: `TSIService`, with the extension."""
     executed = _in_answer(structs.TSExecuteStatementResp)
     batch_executed = _in_answer(structs.TSExecuteBatchStatementResp)
     not_opened = _in_answer(structs.TSOpenSessionResp, serverProtocolVersion=PROTOCOL_V1, sessionId=NO_SESSION_ID)
@@ -156,7 +156,8 @@ def client_service(service: ClientService, backups: BackupService, devices: Devi
 
 def current_client_service(clients: Clients, dialect: ClientProtocol) -> Service:
     """The client port for current clients: `IClientRPCService`."""
-    service, in_blocks = (CurrentClientService(clients, dialect, as_blocks=each) for each in (False, True))
+    service = CurrentClientService(clients, dialect, as_blocks=False)
+    in_blocks = CurrentClientService(clients, dialect, as_blocks=True)
     writes = CurrentWriteService(clients, dialect)
     refused = service.statuses.of_error
     executed = _in_answer(structs_v3.TSExecuteStatementResp, refused)
@@ -246,7 +247,10 @@ def _kind_for_peer(parts: ClusterPorts, error: RequestError, caller: Caller) -> 
 
 
 def _admit_client(sessions: Sessions, access: Access, call: Call, connection: Any, *, by_id: bool = False) -> Any:
-    """The connection if the method needs no session. Else its session, or `by_id` that in the first argument."""
+    """The caller's session, or the connection if the method needs no session.
+
+    With `by_id`, the first argument of the call names the session. Otherwise it is that of the connection.
+    """
     if access is not SESSION:
         return connection
     first = call.args[0]

@@ -213,7 +213,7 @@ class GroupStore(StoreReads):
 
     @property
     def needs_split(self) -> bool:
-        """True if the manifest names a file with buckets that are about to part.
+        """True if the manifest names a file that mixes buckets which go to different groups.
 
         `check_split` makes moves wait then.
         """

@@ -27,7 +27,7 @@ WIDE_NUMBERS = frozenset({DataType.INT64, DataType.DOUBLE})
 class BlockColumn:
     """One measurement of a block.
 
-    `data_type` is None for texts of the 2020 interface, which the group's leader converts. `values` holds a
+    `data_type` is None for the strings of IoTDB 0.10's interface, which the group's leader converts. `values` holds a
     little-endian value for each row. For texts, it holds an i32 for each row, the end of its text, and then all texts.
     `present` has a bit for each row, the lowest bit first. It is set if the row has a value; None means that all rows
     have one. `props` are the properties of new series, sorted by key.
@@ -129,7 +129,7 @@ def must_be_divided() -> BlockMustBeSplit:
 def database_runs(
     devices: Sequence[str], database_of: Callable[[str], str | None]
 ) -> Iterator[tuple[str | None, int, int]]:
-    """Divide sorted devices by database, without a look at each: the database, its first position and the end.
+    """Divide sorted devices into runs of one database, by bisection. Yields the database, first position and end.
 
     A database may come more than once. Each device without one comes alone, with None.
     """

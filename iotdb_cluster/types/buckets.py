@@ -6,7 +6,7 @@ from operator import mod
 from zlib import crc32
 
 BUCKETS = 120
-"""It can be divided evenly among 2 to 6, 8, 10 or 12 data groups."""
+"""The number of buckets. It can be divided evenly among 2 to 6, 8, 10 or 12 data groups."""
 
 AUTO_GROUPS = -1
 """In place of a number of data groups: the fewest that fill all nodes evenly, whatever nodes come and go."""
@@ -14,7 +14,8 @@ AUTO_GROUPS = -1
 Buckets = frozenset[int]
 
 BucketSplit = tuple[int, ...]
-"""A number for each bucket. Buckets with different numbers are about to part, so they must not share a file."""
+"""Assigns each bucket to an output file, by a number. Buckets that go to different groups get different numbers, so
+that a move copies whole files."""
 
 
 def bucket_of(device: str) -> int:

@@ -3,7 +3,7 @@
 `*` matches one node, `**` one or more, and `a*` a name that begins with `a`. A pattern of the current dialect must
 match the whole path. One of 2020 also matches all paths below a match.
 
-Plans and stores know only the patterns of the 2020 interface, whose only wildcard is `*`.
+Plans and stores know only the patterns of the 2020 dialect, whose only wildcard is `*`.
 """
 
 from collections.abc import Sequence

@@ -12,7 +12,7 @@ from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 
 FOR_EVER = (1 << 63) - 1
-"""The time to live INF. Unlike none at all, it overrides that of a wider pattern."""
+"""The time to live INF. Unlike a missing time to live, it overrides that of a wider pattern."""
 
 
 class PlanKind(IntEnum):
@@ -142,7 +142,7 @@ class CreateSeriesPlan:
     devices: tuple[str, ...]
     measurements: tuple[Measurement, ...]
     is_copy: bool = False
-    """A series may then have the path of a device, because different groups had created the originals."""
+    """True in a restore. A series may then have the path of a device: in the source, two groups had created them."""
 
 
 @value
@@ -164,7 +164,7 @@ class CreateTimeseriesPlan:
 
 @value
 class ChangePropertiesPlan:
-    """Replace the properties of a series, if they still are `before`. So no change of somebody else gets lost."""
+    """Replace the properties of a series, if they still are `before`. So no concurrent change is lost."""
 
     path: str
     before: Properties
@@ -221,7 +221,7 @@ class CheckReportedPlan:
 
 @value
 class TakeChangesPlan:
-    """Data group's log: the meta group knows the changes of the database that were taken for `round`."""
+    """Data group's log: discards the changed ranges that were reported in `round`, and starts the next round."""
 
     path: str
     round: int

@@ -1,4 +1,4 @@
-"""What differs between writes of the interface of 2020 and of the current one, and the types of new series."""
+"""What differs between writes of IoTDB 0.10's interface and of the current one, and the types of new series."""
 
 import re
 from collections.abc import Sequence

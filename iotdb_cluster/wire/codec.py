@@ -68,8 +68,8 @@ def walk_of(data: bytes | bytearray, limits: Limits) -> Walk:
 class Codec:
     """Encodes and decodes messages within limits. It has no state, so threads may share it.
 
-    The binary protocol has fast readers, because all nodes speak it. What they cannot read, and the compact protocol,
-    go through a `Walk`, which accepts the message or says what is wrong.
+    The binary protocol has fast readers, because all nodes speak it. If they give up, a slower `Walk` reads the
+    message again, and either accepts it or says what is wrong. The compact protocol always goes through a `Walk`.
     """
 
     def __init__(self, limits: Limits | None = None, interface: Interface = MIRRORED) -> None:

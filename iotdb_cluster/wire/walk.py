@@ -173,7 +173,10 @@ class Walk(ABC):
         self.at += length
 
     def skip(self, kind: Kind, depth: int) -> Iterator[Truncated]:
-        """Skip a value that is nested at most `depth` levels. Yields where the bytes end, and goes on with more."""
+        """Skip a value that is nested at most `depth` levels.
+
+        If the bytes end inside the value, this yields the error. The caller may add bytes to `data` and continue.
+        """
         if depth == 0:
             raise MalformedInput(f"nested deeper than {self.limits.depth}")
         if kind is Kind.STRING:

@@ -40,8 +40,9 @@ from iotdb_cluster.types.wording import counted
 LOOPBACK = "127.0.0.1"
 REMEMBERED = "cluster.json"
 PORTS = range(16_000, 32_000)
-"""The system uses higher ports for outgoing connections, which could take the port of a node that is down.
+"""The ports to choose from.
 
+The system uses higher ports for outgoing connections, which could take the port of a node that is down.
 Lower ones include the default `pg_port`, which another node could take.
 """
 
@@ -105,8 +106,9 @@ class LocalNode:
         return identity is not None and identity.cluster_id is not None
 
     def why_no_gateway(self) -> str:
-        """Empty once its gateway serves. The log tells: what answers at the port may be another program.
+        """Why its gateway does not serve yet; empty once it does.
 
+        This reads the gateway's log, because another program might respond at the port.
         Raises `StartRefused` if the gateway has refused to start.
         """
         if not self.http_port or "gateway_serves" in self._gateway_output():
@@ -250,7 +252,7 @@ class LocalCluster:
             else:
                 node.meta_port, node.data_port = kept_if_free(node.meta_port), kept_if_free(node.data_port)
                 node.client_port = node.client_port if self.has_chosen_client_ports else kept_if_free(node.client_port)
-            # The program that took one of these may have ended by now, so the node's own account counts, too.
+            # A port that is free now may have been taken at the start. So also replace those that the node has lost.
             node.rpc_port = kept_if_free(node.rpc_port) if node.rpc_port else next(free)
             if node.http_port:
                 node.http_port = next(free) if node.gateway_refusal() else kept_if_free(node.http_port)
@@ -368,7 +370,7 @@ class LocalCluster:
         (node.directory / "conf").mkdir(parents=True, exist_ok=True)
         text = yaml.safe_dump(values, sort_keys=False)
         (node.directory / "conf" / "iotdb-cluster.yaml").write_text(text, encoding="utf-8")
-        with suppress(StartRefused):  # the node says it itself
+        with suppress(StartRefused):  # The node reports an invalid configuration when it starts.
             remember_configuration(load(node.directory / "conf", to_start=False).settings)
         remember_secret([(node.ip, node.meta_port), (node.ip, node.data_port)], self.secret)
 

@@ -48,7 +48,7 @@ CODES = {
     StatusCode.NO_LEADER: 606,
     StatusCode.NODE_READ_ONLY: 606,
 }
-"""The codes of the 2020 interface as IoTDB numbers them since 1.0."""
+"""The codes of IoTDB 0.10 as IoTDB numbers them since 1.0."""
 INIT_AUTH_ERROR = 800
 TOO_MANY_ROWS = 708
 

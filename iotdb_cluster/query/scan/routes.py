@@ -25,7 +25,7 @@ _CACHED_ROUTES = 64
 
 
 class Lookup(NamedTuple):
-    """Patterns of the 2020 interface, which also match everything below a match."""
+    """Patterns of the 2020 dialect, which also match everything below a match."""
 
     patterns: tuple[str, ...]
     narrow: frozenset[str] = frozenset()

@@ -1,4 +1,6 @@
-"""`TSIService`: the client port of 2020 (docs/internals/wire/client-2020.md). Converts structs to requests and back.
+"""`TSIService`: the client interface of IoTDB 0.10 (docs/internals/wire/client-2020.md).
+
+Converts structs to requests and back.
 
 `services/methods.py` says who may call each handler. If a session is needed, the handler gets it.
 """
@@ -51,6 +53,7 @@ CONFIRM_TIMEOUT_MS = 1_000
 """Monitoring tools do not wait for long."""
 BATCH_DONE = -2
 BATCH_FAILED = -3
+"""The results of the statements of a batch: JDBC's SUCCESS_NO_INFO and EXECUTE_FAILED."""
 
 
 class WrongStatementKind(RequestError):
@@ -128,7 +131,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         return self._done
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
-        """Create a series; a missing database is created at level 2 where that is on."""
+        """Create a series. With `enable_auto_create_schema`, a missing database is created directly below `root`."""
         path = self._permitted(session, CREATE_TIMESERIES, request.path)
         schema = TimeseriesSchema(
             path,
@@ -154,15 +157,17 @@ class ClientService(ClientCalls[structs.TSStatus]):
         self, session_id: int, database: str, claims: Sequence[structs.PathKeys], known_version: int, session: Session
     ) -> structs.ClaimedTagKeys:
         """Extension: `tag_keys` for many paths. Without claims, it asks no other node."""
-        database, allowed = paths.stored_path(database), []
+        database = paths.stored_path(database)
+        allowed: list[PathKeys] = []
         for each in claims:
-            # The client sees that the claim had no effect, and gets the reason from `tag_keys`.
-            with suppress(RequestError):
-                allowed += [self._claim(paths.stored_path(each.path), each.keys, session)] if each.keys else []
+            if each.keys:
+                # The client sees that the claim had no effect, and gets the reason from `tag_keys`.
+                with suppress(RequestError):
+                    allowed.append(self._claim(paths.stored_path(each.path), each.keys, session))
         if allowed:
             await self._writes.databases.claim_tag_keys(allowed, self._deadline())
         known = self._node.cluster.ready_state().tag_keys
-        # Gateways share the answer among their users. So it has all owners in the database, or says nothing.
+        # A gateway shares the answer among its users. So it is never filtered: it has all keys of the database or none.
         writes_to = Permissions(self._node, session).visible([INSERT_TIMESERIES])
         is_told = known.version != known_version and (writes_to is None or writes_to(database))
         return structs.ClaimedTagKeys(
@@ -187,7 +192,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         if session.rules.rounds_integers or not any(map(is_large_integer, request.values)):
             await self._writes.of(session).execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
         elif refused := await self._clients.insert_rows(blocks_of_plans([plan]), session):
-            raise refused[0]  # Only a block has rules that refuse rounding.
+            raise refused[0]  # The row went as a block, because only a block can forbid the rounding of integers.
         return self._done
 
     async def insert_batch(

@@ -211,7 +211,7 @@ class Reader:
         return int(token.text)
 
     def count(self, what: str, least: int = 0) -> int:
-        """Parse a number of rows or levels. The interface of 2020 has 32 bits for it."""
+        """Parse a number of rows or levels. IoTDB 0.10 has 32 bits for it."""
         return self.integer(what, least, GREATEST_INT32 if self.is_strict else GREATEST_TIME)
 
     # ---- times

@@ -189,7 +189,7 @@ def undamaged(files: Sequence[Indexed], damaged: Container[str]) -> Sequence[Ind
 def next_split(
     databases: Mapping[str, Sequence[Indexed]], splits: Mapping[str, BucketSplit], most_bytes: float
 ) -> Choice | None:
-    """The newest file with buckets that are about to part."""
+    """The newest file that mixes buckets which go to different groups."""
     for path in sorted(splits):
         for file, index in reversed(databases.get(path, ())):
             if file.size <= most_bytes and len({splits[path][bucket] for bucket in index.buckets}) > 1:

@@ -60,7 +60,7 @@ class _Family:
 
 
 def split_layout(files: Layout, sources: Sequence[Sequence[str]], split: BucketSplit | None) -> Layout:
-    """Divide files so that buckets which are about to part share none. `sources` have all devices."""
+    """Divide files so that buckets which go to different groups share none. `sources` have all devices."""
     if split is None:
         return files
     found: dict[tuple[int, int], set[str]] = {}
