@@ -17,7 +17,7 @@ def introductions_of(node: Node, start: Start, *, cluster: bytes | None, known: 
     members = {each.identifier: each for each in (ME, OTHER)} if cluster else {}
     state: Any = SimpleNamespace(
         node=members.get, start_of=known.get, tombstones=frozenset(), nodes=tuple(members.values()), applied=9,
-        is_bootstrapped=cluster is not None,
+        is_bootstrapped=cluster is not None, format=2,
     )  # fmt: skip
     identity: Any = SimpleNamespace(cluster_id=cluster, start=start, recent_starts=(), format=2)
     return Introductions(lambda: node, Settings(), [], lambda: identity, lambda: state, HandClock())

@@ -33,6 +33,7 @@ def test_the_words_are_those_of_the_releases():
         "NOT_A_MEMBER": "this node is not a member of",
         "MUST_BE_DIVIDED": "this block must be divided",
         "QUERY_TIMEOUT": "query_timeout_ms",
+        "QUERY_KILLED": "KILL QUERY stopped this query",
     } == {name: words for name, words in vars(old_wording).items() if name.isupper()}
     assert ("warning: ", "no answer yet") == (WARNING, NO_ANSWER_YET)
 
