@@ -3,6 +3,7 @@
 import re
 import shutil
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from time import time_ns
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_playwright
 
 from iotdb_cluster.client.session import Session
+from tests.cli.outage_cases import OUTAGE_CASES
 from tests.gateway.rig import Http, gateway
 from tests.nodes.rig import new_nodes, one_node, running
 
@@ -229,7 +231,7 @@ def test_names_and_values_are_shown_as_they_are(visit: Visit, http: Http, sessio
     )
     page = visit(http, chart_of(device, "ticks", f"`{name}`"))
     expect(page.locator(".legend").get_by_title("9007199254740993")).to_have_text("9,007,199,254,740,993")
-    expect(page.locator(".tree .series")).to_have_text([name + value, "ticks-9,223,372,036,854,775,808"])
+    expect(page.locator(".tree .series")).to_contain_text([name + value, "ticks-9,223,372,036,854,775,808"])
     page.get_by_role("button", name="Open in SQL").click()
     expect(page.locator(".answer td.number")).to_have_text(["9007199254740993", "-9223372036854775808"])
     expect(page.locator(".answer td:last-child")).to_have_text([value] * 2)
@@ -237,6 +239,71 @@ def test_names_and_values_are_shown_as_they_are(visit: Visit, http: Http, sessio
     page.locator(".u-over").first.hover(position={"x": 5, "y": 20})
     expect(page.locator(".tip strong")).to_have_text(["9,007,199,254,740,993", value])
     assert 0 == page.locator("img[src=x], main script").count()
+
+
+def painted(page: Page, panel: int) -> list[bool]:
+    """Whether a panel has a colour at a tenth, in the first and second third of the middle, and at nine tenths.
+
+    Grids and labels are grey, and the second series is red. So only the first line and bands count.
+    """
+    script = """(panel) => {
+        const canvas = panel.querySelector("canvas");
+        const { offsetLeft, offsetWidth } = panel.querySelector(".u-over");
+        return [0.1, 0.4, 0.6, 0.9].map((share) => {
+            const { data } = canvas.getContext("2d").getImageData(offsetLeft + share * offsetWidth, 0, 1, canvas.height);
+            return data.some((red, at) => at % 4 === 0 && data[at + 3] > 20 && data[at + 1] - red > 60);
+        });
+    }"""
+    found: list[bool] = page.locator(".panel").nth(panel).evaluate(script)
+    return found
+
+
+@pytest.mark.parametrize("count", [100, 3_000], ids=["raw points", "windows"])
+def test_lines_and_bands_break_at_an_outage_until_they_are_joined(
+    visit: Visit, http: Http, session: Session, database: str, count: int
+) -> None:
+    device, times = f"root.{database}.freezer", [BEGIN + 60_000 * at for at in range(3 * count)]
+    kept = times[:count] + times[-count:]
+    columns = [[-17.0] * len(kept), ["running"] * len(kept)]
+    session.insert_tablet(device, ["inside", "state"], ["DOUBLE", "TEXT"], kept, columns)
+    session.insert_tablet(device, ["wall"], ["DOUBLE"], times, [[-16.0] * len(times)])
+    ends = "&from=2023-11-14T22:13:20Z&to=" + datetime.fromtimestamp(times[-1] / 1000, UTC).strftime("%FT%TZ")
+    page = visit(http, chart_of(device, "inside", "wall", "state") + ends)
+    expect(page.locator(".panel .keys")).to_have_text(["insidewall", "state"])
+    broken = [True, False, False, True]
+    assert [broken, broken] == [painted(page, 0), painted(page, 1)]
+    expect(page.get_by_role("button", name="Join gaps")).to_have_count(2)
+    page.get_by_role("button", name="Join gaps of state").click()
+    page.reload()
+    expect(page.locator(".panel")).to_have_count(2)
+    assert [broken, [True] * 4] == [painted(page, 0), painted(page, 1)]
+    page.get_by_role("button", name="Join gaps of inside").click()
+    expect(page.locator(".chart.busy")).to_have_count(0)
+    assert [True] * 4 == painted(page, 0)
+
+
+def test_the_console_finds_the_same_outages_as_the_terminal(visit: Visit, http: Http) -> None:
+    script = """async (cases) => {
+        const { outagesOf, stretchAt } = await import("./outages.js");
+        return cases.map((times) => outagesOf(times.map(stretchAt)).map(({ to }) => times.indexOf(to)));
+    }"""
+    found = visit(http, "/#import").evaluate(script, [times for times, _ in OUTAGE_CASES.values()])
+    assert [expected for _, expected in OUTAGE_CASES.values()] == found
+
+
+def test_units_stand_on_their_axes_and_old_values_show_their_age(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    device, now, hour = f"root.{database}.tank", time_ns() // 1_000_000, 3_600_000
+    # The newest points are equally old. That is usual only for the series with a point every four hours.
+    for name, unit, interval in (("silent", "°C", 60_000), ("slow", "<b>bar</b>", 4 * hour)):
+        session.execute(f"CREATE TIMESERIES {device}.{name} WITH DATATYPE=DOUBLE ATTRIBUTES(unit='{unit}')")
+        times = [now - 3 * hour - interval * at for at in range(5)]
+        session.insert_tablet(device, [name], ["DOUBLE"], times, [[1.5] * 5])
+    page = visit(http, chart_of(device, "silent", "slow"))
+    expect(page.locator(".panel .unit")).to_have_text(["°C", "<b>bar</b>"])
+    expect(page.locator(".tree .series")).to_have_text(["silent1.53 h ago", "slow1.5"])
+    expect(page.locator(".tree .value.old")).to_have_count(1)
 
 
 # -- SQL

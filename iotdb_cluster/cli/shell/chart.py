@@ -1,4 +1,4 @@
-"""Draws results in the terminal or as a PNG."""
+"""Draws results in the terminal or as a PNG. A curve breaks where its series lacks points."""
 
 from datetime import UTC, tzinfo
 from itertools import cycle
@@ -9,6 +9,7 @@ import plotext
 from numpy.typing import NDArray
 from rich.text import Text
 
+from iotdb_cluster.cli.shell.outages import first_after_outages
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.result import Result, import_optional
 from iotdb_cluster.client.time_texts import time_text
@@ -27,11 +28,12 @@ Curve = tuple[str, NDArray[np.datetime64], NDArray[np.float64]]
 
 
 def curves_of(result: Result) -> list[Curve]:
-    """The numeric columns over time; raises `CommandRefused` if there is nothing to draw."""
+    """The numeric columns in the order of time; raises `CommandRefused` if there is nothing to draw."""
     if not result.has_time:
         result.close()
         raise CommandRefused("only a result with times can be drawn: raw values, FILL or GROUP BY a time window")
     page = result.read()
+    order = np.argsort(page.times, kind="stable")
     curves = []
     for label, kind, column in zip(result.columns, result.types, page.columns, strict=True):
         if kind is DataType.TEXT:
@@ -39,7 +41,8 @@ def curves_of(result: Result) -> list[Curve]:
         values = column.values.astype(np.float64)
         keep = np.isfinite(values) if column.valid is None else np.isfinite(values) & column.valid
         if keep.any():
-            curves.append((label, page.times[keep].astype(f"datetime64[{result.precision}]"), values[keep]))
+            rows = order[keep[order]]
+            curves.append((label, page.times[rows].astype(f"datetime64[{result.precision}]"), values[rows]))
     if not curves:
         raise CommandRefused("there are no numbers to draw")
     return curves
@@ -52,10 +55,12 @@ def draw_in_terminal(curves: list[Curve], width: int, height: int = HEIGHT, zone
     figure.theme("simple")
     figure.plot_size(width, height)
     for (_, times, values), colour in zip(curves, cycle(COLOURS), strict=False):
-        step = max(1, len(times) // POINTS_MAX)
+        rows, breaks = _drawn_rows(times)
         marker = plotext.marker("braille", colour)
-        signal = figure.signal(times[::step].astype(np.int64).tolist(), values[::step].tolist(), marker=marker)
+        signal = figure.signal(times[rows].astype(np.int64).tolist(), values[rows].tolist(), marker=marker)
         signal.lines()
+        for position in breaks:
+            signal.line(position, active=False)
         figure.draw(signal)
     precision = Precision(np.datetime_data(curves[0][1].dtype)[0])
     low = min(times[0] for _, times, _ in curves).astype(np.int64)
@@ -66,6 +71,17 @@ def draw_in_terminal(curves: list[Curve], width: int, height: int = HEIGHT, zone
     labels = [time_text(tick, zone, precision)[shown].replace("T", " ") for tick in ticks]
     figure.ruler("x").ticks(ticks, labels)
     return Text("\n").join([_legend([label for label, _, _ in curves]), Text.from_ansi(str(figure.build()))])
+
+
+def _drawn_rows(times: NDArray[np.datetime64]) -> tuple[NDArray[np.intp], list[int]]:
+    """A sample of the rows of a curve, and the positions in the sample that are not joined to the one before."""
+    firsts = np.array(first_after_outages(times), np.intp)
+    if len(firsts) > POINTS_MAX:
+        longest = np.argsort(times[firsts] - times[firsts - 1])[-POINTS_MAX:]
+        firsts = firsts[longest]
+    sample = np.arange(0, len(times), max(1, len(times) // POINTS_MAX))
+    rows = np.unique(np.concatenate([sample, firsts - 1, firsts, [len(times) - 1]]))
+    return rows, np.searchsorted(rows, firsts).tolist()
 
 
 def _legend(labels: list[str]) -> Text:
@@ -83,7 +99,13 @@ def draw_png(curves: list[Curve], path: Path, zone: tzinfo = UTC) -> None:
     axes = figure.subplots()
     axes.xaxis_date(zone)
     for label, times, values in curves:
-        axes.plot(times, values, linewidth=0.8, label=label)
+        firsts = first_after_outages(times)
+        # matplotlib breaks a line at NaN. A point between two breaks has no line, so it needs a marker.
+        broken = np.insert(values, firsts, np.nan)
+        is_gap = np.isnan(np.pad(broken, 1, constant_values=np.nan))
+        alone = np.flatnonzero(is_gap[:-2] & is_gap[2:]).tolist()
+        broken_times = np.insert(times, firsts, times[firsts])
+        axes.plot(broken_times, broken, linewidth=0.8, marker=".", markevery=alone, label=label)
     axes.grid(visible=True, alpha=0.25)
     axes.legend(loc="best")
     figure.savefig(path, dpi=120, format="png")

@@ -1,11 +1,13 @@
-// A chart of tracks over one time axis. Numbers are lines, and share a panel if they have a similar magnitude.
+// A chart of tracks over one time axis. Numbers are lines, and share a panel if they have one unit and a similar magnitude.
 // Strings and booleans are bands of states.
 //
-// A track has `label`, `color`, `times` in the cluster's unit and `values`. A line of means also has `least` and
-// `greatest`. A band has `isStates`, and may have the state `before` its first point and the time of its `last` point.
+// A track has `label`, `color`, `times` in the cluster's unit, `values`, and the `outages` at which it breaks. A line may
+// have a `unit`, and a line of means has `least` and `greatest`.
+// A band has `isStates`, and may have the state `before` its first point and the time of its `last` point.
 
 import { toMs, toNs } from "./api.js";
 import { h, number, time } from "./dom.js";
+import { withoutOutages } from "./outages.js";
 
 export const COLORS = ["#0e9f8e", "#e26d5a", "#5b7be2", "#d9a01f", "#a163d1", "#2fa3cf", "#7d9c2c", "#d45a93"];
 // Common states get the colours that operators expect. The others get colours that mean nothing.
@@ -15,6 +17,8 @@ const STATE_COLORS = ["#5b7be2", "#d9a01f", "#a163d1", "#2fa3cf", "#d45a93", "#a
 // A line needs this share of its panel's height. Series of one name are meant to be compared, so they need less.
 const LEAST_SHARE = 0.2;
 const LEAST_SHARE_OF_SAME_NAME = 0.02;
+// With this mode of uPlot.join, a gap in a line also covers the times that only other lines have.
+const NULL_EXPAND = 2;
 const BAND_HEIGHT = 26;
 const TIME_AXIS_HEIGHT = 40;
 const FONT = "12px system-ui, sans-serif";
@@ -88,7 +92,11 @@ export class Chart {
     const { range } = this.shown;
     const [{ isStates, isSampled }] = tracks;
     const keys = tracks.map((track) => h("span", {}, dot(track.color), track.label));
-    const place = h("div", { class: isStates ? "panel band" : "panel" }, h("div", { class: "keys", style: { "padding-left": `${indent}px` } }, keys, isSampled && h("small", {}, "sampled: zoom in to see every change")));
+    const units = new Set(tracks.map(({ unit }) => unit).filter(Boolean));
+    const place = h("div", { class: isStates ? "panel band" : "panel" },
+      h("div", { class: "head" },
+        h("span", { class: "unit", style: { "min-width": `${indent}px` } }, isStates ? "" : [...units].join(", ")),
+        h("div", { class: "keys" }, keys, isSampled && h("small", {}, "sampled: zoom in to see every change"))));
     this.panels.append(place);
     const axis = { stroke: cssColor("--muted"), grid: { show: !isStates, stroke: cssColor("--line"), width: 1 }, ticks: { show: false }, font: FONT };
     const padding = isStates ? 0 : 7;
@@ -159,12 +167,14 @@ export class Chart {
     const rows = [
       ...lines.filter((line) => Math.abs(secondsOf(line) - moment) <= reach && line.track.values[line.at] !== null).map(({ track, at }) => {
         const value = track.values[at];
-        if (!track.least) return row(track.color, track.label, typeof value === "bigint" ? number(value) : String(value));
-        return row(track.color, track.label, number(value), track.least[at] === track.greatest[at] ? "" : `${number(track.least[at])} – ${number(track.greatest[at])}`);
+        const withUnit = (text) => (track.unit ? `${text} ${track.unit}` : text);
+        if (!track.least) return row(track.color, track.label, withUnit(typeof value === "bigint" ? number(value) : String(value)));
+        return row(track.color, track.label, withUnit(number(value)), track.least[at] === track.greatest[at] ? "" : `${number(track.least[at])} – ${number(track.greatest[at])}`);
       }),
       ...tracks.filter((track) => track.isStates).flatMap((track) => {
         const found = runsOf(track, this.shown.range).findLast(({ from, to }) => from <= moment && moment <= to);
-        return found ? [row(this.stateColor(track, found.state), track.label, String(found.state), found.isAssumed ? "last known" : "")] : [];
+        if (found) return [row(this.stateColor(track, found.state), track.label, String(found.state), found.isAssumed ? "last known" : "")];
+        return track.outages.some(({ from, to }) => from < moment * 1000 && moment * 1000 < to) ? [row(GREY, track.label, "no points")] : [];
       }),
     ];
     const ns = isOnBand ? BigInt(Math.round(reach > 1 ? Math.round(pointer) * 1000 : pointer * 1000)) * 1000000n : toNs(closest.track.times[closest.at]);
@@ -194,7 +204,7 @@ function extent(track) {
   return { low: all.reduce((a, b) => Math.min(a, b), Infinity), high: all.reduce((a, b) => Math.max(a, b), -Infinity) };
 }
 
-// Groups lines so that none of them looks flat beside another.
+// Groups lines of the same unit so that none of them looks flat beside another.
 function byMagnitude(lines) {
   const groups = [];
   const fits = (all) => {
@@ -205,7 +215,7 @@ function byMagnitude(lines) {
     return tracks.every(({ low, high }) => (high - low || Math.abs(high) || span) >= share * span);
   };
   for (const line of lines) {
-    const group = groups.find((tracks) => fits([...tracks, line]));
+    const group = groups.find((tracks) => (tracks[0].unit ?? "") === (line.unit ?? "") && fits([...tracks, line]));
     if (group) group.push(line);
     else groups.push([line]);
   }
@@ -217,20 +227,36 @@ function linePanel(tracks) {
   const bands = [];
   const hidden = { stroke: "transparent", points: { show: false } };
   const tables = tracks.map((track) => {
-    const values = finite(track.values);
+    const columns = track.least ? [track.values, track.greatest, track.least] : [track.values];
+    const table = withGaps(track, columns.map(finite));
+    const [times, values] = table;
     // A point between two gaps has no line, so it needs a dot.
-    const alone = new Set(track.seconds.filter((_, at) => values[at] !== null && (values[at - 1] ?? values[at + 1] ?? null) === null));
+    const alone = new Set(times.filter((_, at) => values[at] !== null && (values[at - 1] ?? values[at + 1] ?? null) === null));
     const filter = (plot, _, show) => (show ? null : plot.data[0].flatMap((seconds, at) => (alone.has(seconds) ? [at] : [])));
     series.push({ stroke: track.color, width: 1.6, points: { show: !track.least && values.length <= 60, size: 5, fill: track.color, filter } });
-    if (!track.least) return [track.seconds, values];
+    if (!track.least) return table;
     series.push({ ...hidden }, { ...hidden });
     bands.push({ series: [series.length - 1, series.length], fill: `${track.color}30` });
-    return [track.seconds, values, finite(track.greatest), finite(track.least)];
+    return table;
   });
-  return { data: uPlot.join(tables), series, bands };
+  return { data: uPlot.join(tables, tables.map((table) => table.map(() => NULL_EXPAND))), series, bands };
 }
 
-// The periods of equal state, in seconds. After the last point of the series, its state is only assumed.
+// The seconds and the columns of a line, with a row of nulls in each outage. uPlot breaks the line there.
+function withGaps({ seconds, outages }, columns) {
+  const table = [[], ...columns.map(() => [])];
+  const addRow = (...row) => row.forEach((value, at) => table[at].push(value));
+  let next = 0;
+  seconds.forEach((second, at) => {
+    const before = next;
+    while (next < outages.length && outages[next].from / 1000 < second) next += 1;
+    if (at > 0 && next > before) addRow((seconds[at - 1] + second) / 2, ...columns.map(() => null));
+    addRow(second, ...columns.map((column) => column[at]));
+  });
+  return table;
+}
+
+// The periods of equal state, in seconds, without the outages. After the last point of the series, its state is only assumed.
 function runsOf(track, range) {
   const runs = [];
   const add = (from, state) => {
@@ -244,5 +270,7 @@ function runsOf(track, range) {
   if (!final) return runs;
   final.to = Math.max(final.from, (track.last ?? range.to) / 1000);
   final.isAssumed = track.last < range.from;
-  return [...runs, { from: final.to, to: Math.max(final.to, Date.now() / 1000), state: final.state, isAssumed: true }];
+  final.endsWithPoint = final.to <= range.to / 1000;
+  runs.push({ from: final.to, to: Math.max(final.to, Date.now() / 1000), state: final.state, isAssumed: true });
+  return withoutOutages(runs, track.outages.map(({ from, to }) => ({ from: from / 1000, to: to / 1000 })));
 }

@@ -5,7 +5,7 @@ import { download, isAbort } from "./api.js";
 import { COLORS, Chart } from "./chart.js";
 import { failed, h, icon, loading, number, redraw } from "./dom.js";
 import { namesOf, selectOf, sqlPath } from "./paths.js";
-import { countOf, describe, trackOf } from "./points.js";
+import { countOf, describe, trackOf, unitOf } from "./points.js";
 import { between, endSql, endText, isLive, parseEnd, rangeBar, resolve } from "./range.js";
 import { Tree } from "./tree.js";
 
@@ -17,7 +17,7 @@ const WEEK = 6048e5;
 const LAST_HOUR = { from: "now-1h", to: "now" };
 
 export function dataPage(place, signal) {
-  let shown = []; // {names, path, color}, and after a load `summary` or `error`
+  let shown = []; // {names, path, color, isJoined}, and after a load `unit`, `summary` and `hasOutages`, or `error`
   let range = null;
   let isChosen = false; // The user chose the range. Otherwise it moves to where a new series has points.
   let isOneAxis = false;
@@ -84,7 +84,8 @@ export function dataPage(place, signal) {
 
   function save(isStep) {
     const ends = range ? [["from", endText(range.from)], ["to", endText(range.to)]] : [];
-    remember("data", [...shown.map(({ path }) => ["series", path]), ...ends, ["axis", isOneAxis && "one"]], isStep);
+    const joined = shown.filter(({ isJoined }) => isJoined).map(({ path }) => ["join", path]);
+    remember("data", [...shown.map(({ path }) => ["series", path]), ...joined, ...ends, ["axis", isOneAxis && "one"]], isStep);
     bar.show(range);
   }
 
@@ -123,7 +124,7 @@ export function dataPage(place, signal) {
   // A series that fails does not keep the others from the chart.
   async function draw(current) {
     const ends = resolve(range);
-    const results = await Promise.allSettled(shown.map(({ names }) => trackOf(names, ends, chart.width, current)));
+    const results = await Promise.allSettled(shown.map((series) => loadTrack(series, ends, current)));
     current.throwIfAborted();
     shown.forEach((series, at) => Object.assign(series, { summary: results[at].value?.summary, error: results[at].reason }));
     drawLegend();
@@ -131,6 +132,21 @@ export function dataPage(place, signal) {
     if (!tracks.length) throw shown[0].error;
     chart.show(tracks, ends, isOneAxis);
     say(tracks.some(({ summary }) => summary[0]) ? null : "There are no points in this range. “All” shows where they are.");
+  }
+
+  async function loadTrack(series, ends, current) {
+    const [track, unit] = await Promise.all([trackOf(series.names, ends, chart.width, current), series.unit ?? unitOf(series.names, current)]);
+    Object.assign(series, { unit, hasOutages: track.outages.length > 0 });
+    return { ...track, unit, outages: series.isJoined ? [] : track.outages };
+  }
+
+  function joinButton(series) {
+    if (!series.hasOutages && !series.isJoined) return null;
+    const onclick = () => { series.isJoined = !series.isJoined; load({ isStep: true }); };
+    return h("button", {
+      class: "option", title: "For a series that reports only changes", "aria-label": `Join gaps of ${labelOf(series, shown)}`,
+      "aria-pressed": String(Boolean(series.isJoined)), onclick,
+    }, "Join gaps");
   }
 
   function say(text) { note.replaceChildren(...(text ? [h("p", { class: "note", role: "status" }, text)] : [])); }
@@ -143,13 +159,18 @@ export function dataPage(place, signal) {
     chart.clear(h("div", { class: "state empty" }, h("h2", {}, title), h("p", {}, text)));
   }
 
+  function legendRow(series) {
+    const { names, color, summary = [], error } = series;
+    return h("tr", {},
+      h("td", {}, h("i", { class: "dot", style: { background: color } })),
+      h("td", { class: "name" }, names.at(-1), " ", h("small", {}, names.slice(1, -1).join(" / ")), joinButton(series)),
+      error ? h("td", { class: "problem", colSpan: 4 }, error.message) : [0, 1, 2, 3].map((at) => h("td", { class: "number", title: summary[at] }, number(summary[at]))),
+      h("td", {}, h("button", { class: "quiet", title: "Remove", "aria-label": `Remove ${names.at(-1)}`, onclick: () => toggle(names) }, icon("close"))));
+  }
+
   function drawLegend() {
     if (!shown.length) return legend.replaceChildren();
-    const rows = shown.map(({ names, color, summary = [], error }) => h("tr", {},
-      h("td", {}, h("i", { class: "dot", style: { background: color } })),
-      h("td", { class: "name" }, names.at(-1), " ", h("small", {}, names.slice(1, -1).join(" / "))),
-      error ? h("td", { class: "problem", colSpan: 4 }, error.message) : [0, 1, 2, 3].map((at) => h("td", { class: "number", title: summary[at] }, number(summary[at]))),
-      h("td", {}, h("button", { class: "quiet", title: "Remove", "aria-label": `Remove ${names.at(-1)}`, onclick: () => toggle(names) }, icon("close")))));
+    const rows = shown.map(legendRow);
     redraw(legend,
       h("table", {}, h("thead", {}, h("tr", {}, ["", "Series", "Points", "Min", "Mean", "Max", ""].map((text, at) => h("th", { class: at > 1 ? "number" : "" }, text)))), h("tbody", {}, rows)),
       range && h("div", { class: "bar" },
@@ -186,6 +207,7 @@ export function dataPage(place, signal) {
     shown = [];
     given.getAll("series").map(namesOf).forEach(add);
     shown.forEach(({ names }) => tree.reveal(names));
+    shown.forEach((series) => { series.isJoined = given.getAll("join").includes(series.path); });
     const [from, to] = ["from", "to"].map((end) => parseEnd(given.get(end) ?? ""));
     range = from !== null && to !== null && resolve({ from, to }).from < resolve({ from, to }).to ? { from, to } : null;
     isChosen = range !== null;

@@ -98,11 +98,16 @@ export function time(ns) {
 // A DATE is stored as a number such as 20240131.
 export const day = (value) => pad(value, 8).replace(/(\d\d)(\d\d)$/, "-$1-$2");
 
+const DURATION_UNITS = [["y", 31536e3], ["d", 86400], ["h", 3600], ["min", 60]];
+
+// A rough duration, such as "90 s" or "3 h".
+export function duration(seconds) {
+  const [unit, length] = DURATION_UNITS.find(([, each]) => seconds >= 2 * each) ?? ["s", 1];
+  return `${Math.floor(seconds / length)} ${unit}`;
+}
+
 export function ago(ns) {
   const seconds = Math.round((Date.now() - Number(ns) / 1e6) / 1000);
-  if (seconds < 0) return time(ns);
-  for (const [unit, length] of [["d", 86400], ["h", 3600], ["min", 60]]) {
-    if (seconds >= length) return seconds > 400 * 86400 ? time(ns).slice(0, 10) : `${Math.floor(seconds / length)} ${unit} ago`;
-  }
-  return seconds < 2 ? "now" : `${seconds} s ago`;
+  if (seconds < -1) return time(ns);
+  return seconds < 2 ? "now" : `${duration(seconds)} ago`;
 }

@@ -1,6 +1,7 @@
 // Loads the points of one series for a chart, and only as many as its width can show.
 
 import { NUMERIC, run, toCluster, toMs } from "./api.js";
+import { NEIGHBOURS, outagesOf, stretchAt, usualInterval } from "./outages.js";
 import { belowRoot, sqlPath } from "./paths.js";
 import { valueText } from "./table.js";
 
@@ -8,6 +9,7 @@ const DAY = 864e5;
 const STEPS = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1e3, 2e3, 5e3, 1e4, 15e3, 3e4, 6e4, 12e4, 3e5, 6e5, 9e5, 18e5, 36e5, 72e5, 108e5, 216e5, 432e5, DAY];
 const CHANGES_MAX = 5000;
 const CHANGE_POINTS_MAX = 200000; // The node reads all points into memory to find the changes.
+const EXTENT = ["min_time", "max_time", "count"];
 const CAST_AVG = "avg of decimals"; // Slower than avg, which refuses integers beyond 2^53.
 
 function select(names, functions, rest, options) {
@@ -29,40 +31,78 @@ export async function describe(names, signal) {
 
 export const countOf = async (names, range, signal) => firstRow(await select(names, ["count"], within(range), { signal }))[0] ?? 0;
 
-// A track for the chart, with `summary`: the count, and for numbers the minimum, mean and maximum.
-export async function trackOf(names, range, width, signal) {
-  const { type, last } = await describe(names, signal);
-  return NUMERIC.has(type) ? lineOf(names, type, range, width, signal) : { ...(await statesOf(names, type, range, width, signal)), last };
+// The attribute `unit` of a series. It is empty if there is none, or if the user may not see the schema.
+export async function unitOf(names, signal) {
+  const result = await run(`SHOW TIMESERIES ${sqlPath(names)}`, { signal });
+  const attributes = result.columns[result.names.indexOf("Attributes")][0];
+  return JSON.parse(attributes ?? "null")?.unit ?? "";
 }
 
-// Raw points if the chart is wide enough for them, else mean, minimum and maximum of each interval.
+// The usual interval of the newest points in milliseconds, or 0 if it is unknown.
+export async function newestInterval(names, signal) {
+  const { times } = await select(names, [""], `ORDER BY time DESC LIMIT ${NEIGHBOURS + 1}`, { signal });
+  return usualInterval((times ?? []).map(toMs).reverse());
+}
+
+// A track for the chart, with `summary`: the count, and for numbers the minimum, mean and maximum.
+export async function trackOf(names, range, width, signal) {
+  // The points beside the range tell the usual interval if the range has few points, and whether it begins in an outage.
+  const [{ type, last }, earlier, later] = await Promise.all([
+    describe(names, signal),
+    select(names, [""], `WHERE time < ${toCluster(range.from)} ORDER BY time DESC LIMIT ${NEIGHBOURS + 1}`, { signal }),
+    select(names, [""], `WHERE time >= ${toCluster(range.to)} LIMIT ${NEIGHBOURS + 1}`, { signal }),
+  ]);
+  const load = NUMERIC.has(type) ? lineOf : statesOf;
+  const { stretches, step = 0, ...track } = await load(names, type, range, width, signal);
+  const all = [...rawStretches(earlier).reverse(), ...stretches, ...rawStretches(later)];
+  // A line ends with its last point anyway. A band would go on.
+  const now = track.isStates && !later.times.length ? Date.now() : null;
+  const outages = outagesOf(all, { shortest: step, now }).filter(({ from, to }) => from < range.to && to > range.from);
+  if (!track.isStates) return { ...track, outages };
+  return { ...track, outages, last, before: stateOf(firstRow(earlier)[0], type) };
+}
+
+const rawStretches = ({ times }) => times.map((time) => stretchAt(toMs(time)));
+const stateOf = (value, type) => (value === null || type === "BOOLEAN" ? value : valueText(value, type));
+
+// The windows that have points: their `times`, a column for each function, and their `stretches`.
+async function windowsOf(names, functions, range, width, signal) {
+  const least = (range.to - range.from) / (width / 2);
+  const step = STEPS.find((each) => each >= least) ?? Math.ceil(least / DAY) * DAY;
+  const groups = `GROUP BY ([${toCluster(Math.floor(range.from / step) * step)}, ${toCluster(range.to)}), ${step}ms)`;
+  const { times, columns: [firsts, lasts, counts, ...columns] } = await select(names, [...EXTENT, ...functions], groups, { signal, limit: 2 * width });
+  const filled = [...counts.keys()].filter((at) => counts[at]);
+  return {
+    step,
+    times: filled.map((at) => times[at]),
+    columns: columns.map((column) => filled.map((at) => column[at])),
+    stretches: filled.map((at) => ({ first: toMs(firsts[at]), last: toMs(lasts[at]), count: counts[at] })),
+  };
+}
+
+// Raw points if the chart is wide enough for them, else mean, minimum and maximum of each window.
 async function lineOf(names, type, range, width, signal) {
   const bounds = type === "INT64" ? firstRow(await select(names, ["min_value", "max_value"], within(range), { signal })) : [];
   const avg = bounds.every((bound) => Math.abs(Number(bound)) < 2 ** 53) ? "avg" : CAST_AVG;
   const summary = firstRow(await select(names, ["count", "min_value", avg, "max_value"], within(range), { signal }));
-  const isRaw = summary[0] <= width;
-  const options = { signal, limit: 2 * width };
-  const found = await (isRaw ? select(names, [""], within(range), options) : select(names, [avg, "min_value", "max_value"], windows(range, width), options));
-  const [values, least, greatest] = found.columns;
-  return { summary, times: found.times, values, least, greatest };
+  if (summary[0] <= width) {
+    const raw = await select(names, [""], within(range), { signal, limit: 2 * width });
+    return { summary, times: raw.times, values: raw.columns[0], stretches: rawStretches(raw) };
+  }
+  const { columns: [values, least, greatest], ...windows } = await windowsOf(names, [avg, "min_value", "max_value"], range, width, signal);
+  return { summary, values, least, greatest, ...windows };
 }
 
-// Every change of state, so that a short alarm is not lost. If there are too many, the last state of each interval.
+// Every change of state, so that a short alarm is not lost. If there are too many, the last state of each window.
 async function statesOf(names, type, range, width, signal) {
-  const [count, [before]] = await Promise.all([
-    countOf(names, range, signal),
-    select(names, ["last_value"], `WHERE time < ${toCluster(range.from)}`, { signal }).then(firstRow),
-  ]);
-  let found = null;
-  if (count <= CHANGE_POINTS_MAX) found = await select(names, [count <= CHANGES_MAX ? "" : "change_points"], within(range), { signal, limit: CHANGES_MAX });
-  const isSampled = !found || found.is_cut;
-  if (isSampled) found = await select(names, ["last_value"], windows(range, width), { signal, limit: 2 * width });
-  const state = (value) => (value === null || type === "BOOLEAN" ? value : valueText(value, type));
-  return { summary: [count], isStates: true, isSampled, before: state(before), times: found.times, values: found.columns[0].map(state) };
-}
-
-function windows(range, width) {
-  const least = (range.to - range.from) / (width / 2);
-  const step = STEPS.find((each) => each >= least) ?? Math.ceil(least / DAY) * DAY;
-  return `GROUP BY ([${toCluster(Math.floor(range.from / step) * step)}, ${toCluster(range.to)}), ${step}ms)`;
+  const count = await countOf(names, range, signal);
+  const band = ({ times, columns }) => ({ summary: [count], isStates: true, times, values: columns[0].map((value) => stateOf(value, type)) });
+  if (count <= CHANGES_MAX) {
+    const raw = await select(names, [""], within(range), { signal, limit: CHANGES_MAX });
+    return { ...band(raw), stretches: rawStretches(raw) };
+  }
+  const windows = await windowsOf(names, ["last_value"], range, width, signal);
+  const changes = count <= CHANGE_POINTS_MAX ? await select(names, ["change_points"], within(range), { signal, limit: CHANGES_MAX }) : null;
+  const isSampled = !changes || changes.is_cut;
+  return { ...band(isSampled ? windows : changes), isSampled, stretches: windows.stretches, step: windows.step };
 }

@@ -5,6 +5,7 @@ import { NUMERIC, download, isAbort, run, toMs } from "./api.js";
 import { COLORS, Chart } from "./chart.js";
 import { counted, failed, h, icon, loading } from "./dom.js";
 import { sqlEditor } from "./editor.js";
+import { outagesOf, stretchAt } from "./outages.js";
 import { quoted, selectOf, sqlPath } from "./paths.js";
 import { rowCount, table } from "./table.js";
 import { Tree } from "./tree.js";
@@ -141,7 +142,7 @@ export function sqlPage(place, signal) {
       mayRepeat && result.is_cut && rowCount(result) === limit && limit < ROWS_MAX && h("button", { onclick: () => execute(statement, { limit: limit * 10 }) }, `Show up to ${counted(limit * 10, "row")}`),
       mayRepeat && h("button", { onclick: saveCsv }, icon("download"), result.is_cut ? "Download all rows as CSV" : "Download CSV")), body);
     if (!asChart) return body.append(table(result));
-    const shown = tracks.slice(0, COLORS.length).map((track, at) => ({ ...track, color: COLORS[at] }));
+    const shown = tracks.slice(0, COLORS.length).map((track, at) => ({ ...track, color: COLORS[at], outages: outagesOf(track.times.map((time) => stretchAt(toMs(time)))) }));
     const chart = new Chart({ onRange: (from, to) => chart.show(shown, { from, to }), signal: AbortSignal.any([signal, view.signal]) });
     const ends = shown.flatMap(({ times }) => [toMs(times[0]), toMs(times.at(-1))]);
     const showAll = () => chart.show(shown, { from: Math.min(...ends), to: Math.max(...ends) });

@@ -2,12 +2,19 @@
 
 import { NUMERIC, isAbort, request, run, toNs, typed } from "./api.js";
 import { ago, counted, debounced, empty, failed, h, icon, loading, number, redraw, time } from "./dom.js";
+import { OUTAGE_FACTOR } from "./outages.js";
 import { belowRoot, namesOf, sqlPath } from "./paths.js";
+import { newestInterval } from "./points.js";
 import { valueText } from "./table.js";
 
 const REFRESH_MS = 5000;
 const TYPING_MS = 250;
 const FIRST_SERIES_REQUESTS = 12;
+// Between these ages, the usual interval of a series decides whether its newest value is old. That costs a query.
+const NEVER_OLD_MS = 6e4;
+const ALWAYS_OLD_MS = 6048e5;
+
+const ageMs = (point) => Date.now() - Number(point.ns) / 1e6;
 
 // The paths of the expanded nodes. They stay expanded on other pages.
 const expanded = new Set();
@@ -42,6 +49,7 @@ export class Tree {
     Object.assign(this, { onChoose, signal, showsTypes });
     this.listings = new Map();
     this.newest = new Map();
+    this.intervals = new Map(); // by path: {ms, ns}, the usual interval and the newest time when it was measured
     this.colors = new Map();
     this.matches = null;
     this.refreshSoon = debounced(() => this.refresh(), 100);
@@ -160,18 +168,37 @@ export class Tree {
     }
     const color = this.colors.get(row.path);
     const cell = h("span", { class: "value" });
-    this.cells.push({ row, cell });
-    this.fill(row, cell);
+    const age = h("span", { class: "age" });
+    this.cells.push({ row, cell, age });
+    this.fill({ row, cell, age });
     return h("button", { ...common, class: "series", "aria-selected": String(Boolean(color)), onclick: () => this.onChoose(row.names) },
-      h("i", { class: "dot", style: color ? { background: color, "border-color": color } : {} }), name, cell);
+      h("i", { class: "dot", style: color ? { background: color, "border-color": color } : {} }), name, cell, age);
   }
 
-  fill(row, cell) {
+  fill({ row, cell, age }) {
     const point = this.newest.get(row.path);
     if (!point) return;
     const shown = NUMERIC.has(point.type) ? number(typed(point.text, point.type)) : valueText(point.text, point.type);
     cell.textContent = this.showsTypes ? point.type : shown;
     cell.title = `${point.text}, ${ago(point.ns)} (${time(point.ns)})`;
+    const isOld = !this.showsTypes && this.isOld(row.path);
+    cell.classList.toggle("old", isOld);
+    age.textContent = isOld ? ago(point.ns) : "";
+  }
+
+  // A value counts as old until the interval of its series is known.
+  isOld(path) {
+    const limit = OUTAGE_FACTOR * (this.intervals.get(path)?.ms ?? 0);
+    return ageMs(this.newest.get(path)) > Math.min(ALWAYS_OLD_MS, Math.max(NEVER_OLD_MS, limit));
+  }
+
+  // Measures the intervals of series that seem old, but only once for each newest point.
+  async loadIntervals(rows) {
+    for (const { path, names } of rows) {
+      const point = this.newest.get(path);
+      if (!point || !this.isOld(path) || ageMs(point) > ALWAYS_OLD_MS || this.intervals.get(path)?.ns === point.ns) continue;
+      this.intervals.set(path, { ms: await newestInterval(names, this.signal), ns: point.ns });
+    }
   }
 
   key(event) {
@@ -192,13 +219,15 @@ export class Tree {
     const isVisible = ({ cell }) => { const box = cell.parentNode.getBoundingClientRect(); return box.bottom > 0 && box.top < innerHeight; };
     this.isRefreshing = true;
     try {
-      await this.loadNewest(this.cells.filter(isVisible).map(({ row }) => row));
+      const rows = this.cells.filter(isVisible).map(({ row }) => row);
+      await this.loadNewest(rows);
+      if (!this.showsTypes) await this.loadIntervals(rows);
       this.list.classList.remove("stale");
     } catch (error) {
       if (!isAbort(error)) this.list.classList.add("stale");
     }
     this.isRefreshing = false;
-    this.cells.forEach(({ row, cell }) => this.fill(row, cell));
+    this.cells.forEach((each) => this.fill(each));
   }
 
   async loadNewest(rows) {
