@@ -220,6 +220,16 @@ struct RunningQuery {
   4: required string statement
 }
 
+// The refused requests of one user and address that had the same cause. The times are milliseconds since 1970.
+struct RefusedWrite {
+  1: required string user
+  2: required string address
+  3: required string cause
+  4: required i64 count
+  5: required i64 first_at_ms
+  6: required i64 last_at_ms
+}
+
 // What moves between two data groups, as one of their members has it.
 struct PullMoveAnswer {
   1: required binary content  // databases, series, files and deletions, as in an install entry
@@ -320,6 +330,9 @@ service DataExtension extends cluster.TSDataService {
   // it is empty. With `kill` they are stopped.
   list<RunningQuery> runningQueries(1: string user, 2: string id, 3: bool kill)
 
+  // From format 5 on: the writes that the node has refused lately. Those of one user, or of all if `user` is empty.
+  list<RefusedWrite> refusedWrites(1: string user, 2: binary identity)
+
   // Everything a member has applied of its group, up to entry `atLeast` or further, for a member whose files are damaged:
   // the bytes of `sendSnapshot`, whose files may be read by `readFile`. From format 5 on, `committed` is what the caller
   // has committed. The member commits that, too, because it may have no leader without the caller.
@@ -419,6 +432,9 @@ service ClientExtension extends rpc.TSIService {
 
   // Write blocks; each row is written or refused by itself.
   InsertBlocksAnswer insertBlocks(1: InsertBlocksRequest request)
+
+  // Adds a request of the session's user to SHOW REFUSED WRITES. A gateway names its client in `forwarded`, as at a login.
+  void reportRefusal(1: i64 sessionId, 2: list<string> causes, 3: map<string, string> forwarded)
 
   // The tag keys that are known. With `keys`, the devices below the path get them first, unless there are as many.
   TagKeysAnswer tagKeys(1: i64 sessionId, 2: string path, 3: list<string> keys)

@@ -4,8 +4,8 @@ import base64
 import threading
 import time
 import zlib
-from collections.abc import Callable, Generator
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Callable, Generator, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import cached_property, partial
 from http import HTTPStatus
@@ -23,8 +23,9 @@ from starlette.types import Receive, Scope, Send
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.gateway.login_queue import LoginQueue
-from iotdb_cluster.gateway.sessions import Account, Sessions
+from iotdb_cluster.gateway.sessions import Account, PooledSession, Sessions
 from iotdb_cluster.gateway.settings import GatewaySettings
+from iotdb_cluster.types.refused_writes import is_listed
 from iotdb_cluster.types.report import SECONDS
 
 log = structlog.get_logger()
@@ -111,10 +112,17 @@ class Call:
         timeout_ms = timeout_ms or self.gateway.settings.query_timeout_ms
         return self.gateway.sessions.of(account, timeout_ms, self.client)
 
-    def session_for_rows(self) -> AbstractContextManager[Session]:
-        """A session for a request that only writes rows."""
+    @contextmanager
+    def session_for_rows(self) -> Iterator[PooledSession]:
+        """A session for a request that only writes rows. An error of the block is reported for SHOW REFUSED WRITES."""
         timeout_ms = self.gateway.settings.write_timeout_ms
-        return self.gateway.sessions.of(self.account, timeout_ms, self.client, is_audited=False)
+        with self.gateway.sessions.of(self.account, timeout_ms, self.client, is_audited=False) as session:
+            try:
+                yield session
+            except (HttpRefused, RequestError) as error:
+                if isinstance(error, HttpRefused) or is_listed(error):
+                    session.report_refusal([error.message])
+                raise
 
     @property
     def client(self) -> str:

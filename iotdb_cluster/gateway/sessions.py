@@ -6,12 +6,17 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
+import structlog
+
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import FETCH_ROWS, Session, first_words
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.gateway_proof import forwarded_for
+from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, REPORTS_REFUSALS
+
+log = structlog.get_logger()
 
 IDLE_S = 60.0
 LOGIN_MAX_S = 30.0
@@ -36,7 +41,7 @@ def _login_key(account: Account) -> int:
     return hash((account.user, account.password))
 
 
-class _PooledSession(Session):
+class PooledSession(Session):
     created_at_s = logged_in_at_s = used_at_s = 0.0
     client: str | None = None
     """The address that the node knows for this session; None if it may be that of any earlier request."""
@@ -51,8 +56,18 @@ class _PooledSession(Session):
         return now_s - self.used_at_s >= IDLE_S or now_s - self.created_at_s >= AGE_MAX_S
 
     def log_in_for(self, client: str, key: str) -> None:
-        self._account.configuration = forwarded_for(client, key) if key else {}
+        self._forwarded = forwarded_for(client, key) if key else {}
+        self._account.configuration = {**self._forwarded, REPORTS_REFUSALS: "true"}
         self.open()
+
+    def report_refusal(self, causes: Sequence[str]) -> None:
+        """Add the current request to SHOW REFUSED WRITES. If that fails, the request still gets its own error."""
+        shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]
+        try:
+            self._call("reportRefusal", lambda at: (at, shown, self._forwarded), check_answer=lambda answer: None)
+        except RequestError as error:
+            # Nodes before 0.4.0 lack this method.
+            log.debug("refusal_not_reported", reason=error.message)
 
 
 class Sessions:
@@ -66,7 +81,7 @@ class Sessions:
         self._key = key
         self._now_s = now_s
         self._guard = threading.Lock()
-        self._idle: dict[tuple[Account, int], list[_PooledSession]] = {}
+        self._idle: dict[tuple[Account, int], list[PooledSession]] = {}
         self._in_use = 0
         self._accepted: BoundedCache[int, bool] = BoundedCache(ACCEPTED_MAX_COUNT)
 
@@ -79,7 +94,9 @@ class Sessions:
         return self._accepted.get(_login_key(account), False)
 
     @contextmanager
-    def of(self, account: Account, timeout_ms: int, client: str = "", *, is_audited: bool = True) -> Iterator[Session]:
+    def of(
+        self, account: Account, timeout_ms: int, client: str = "", *, is_audited: bool = True
+    ) -> Iterator[PooledSession]:
         """A logged-in session that no other request uses until the block ends.
 
         `client` is the address of the request. If it `is_audited`, the node must know that address. Thousands of
@@ -122,7 +139,7 @@ class Sessions:
         for each in kept:
             each.close()
 
-    def _take(self, account: Account, timeout_ms: int) -> _PooledSession:
+    def _take(self, account: Account, timeout_ms: int) -> PooledSession:
         now_s = self._now_s()
         with self._guard:
             if self._in_use >= self._max_count:
@@ -133,7 +150,7 @@ class Sessions:
                 return sessions.pop()
         user, password, time_zone, todays_sql = account
         dialect = "current" if todays_sql else "2020"
-        new = _PooledSession(self._nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, dialect=dialect)
+        new = PooledSession(self._nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, dialect=dialect)
         new.created_at_s = new.logged_in_at_s = now_s
         return new
 

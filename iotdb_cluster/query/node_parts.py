@@ -10,6 +10,7 @@ from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.query.caches import QueryCaches
 from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.refusal_log import RefusalLog
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
@@ -34,6 +35,7 @@ class NodeParts:
     calls: FragmentCalls
     """Calls to other nodes for series and rows."""
     caches: QueryCaches = field(default_factory=QueryCaches)
+    refusals: RefusalLog = field(default_factory=RefusalLog)
 
     @property
     def precision(self) -> Precision:

@@ -1,6 +1,6 @@
 """Logins, statements and writes: the part that all client interfaces share."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import cast
 
 import numpy as np
@@ -13,6 +13,7 @@ from iotdb_cluster.requests.ingest.parts import region_numbers
 from iotdb_cluster.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.requests.logins import Logins
 from iotdb_cluster.requests.permissions import Permissions, permitted_rows
+from iotdb_cluster.requests.refusals import record_causes
 from iotdb_cluster.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
@@ -21,6 +22,7 @@ from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.dialect import SQL, ClientProtocol
 from iotdb_cluster.types.gateway_proof import forwarded_address
 from iotdb_cluster.types.identity import GroupId, host_of
+from iotdb_cluster.types.refused_writes import REPORTS_REFUSALS
 from iotdb_cluster.types.time_zones import normalised
 
 Address = tuple[str, int]
@@ -59,7 +61,14 @@ class Clients:
         await self._learn_accounts()
         address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
         login = await self._logins.check(address, username or "", password or "")
-        return self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
+        session = self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
+        session.reports_refusals = REPORTS_REFUSALS in configuration
+        return session
+
+    def report_refusal(self, session: Session, causes: Sequence[str], forwarded: Mapping[str, str]) -> None:
+        """Record a request that a gateway has refused. Other callers cannot name another address than their own."""
+        address = forwarded_address(forwarded, self._gateway_key) or session.login.address
+        record_causes(self.node, session, address, list(causes))
 
     async def has_default_password(self, caller: Caller) -> bool:
         """True if `root` can log in with the password `root`."""

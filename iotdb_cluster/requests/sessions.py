@@ -65,6 +65,8 @@ class Session:
     last_used_ms: int = 0
     follows_redirects: bool = True
     """False if the client must not be redirected to the leaders of its devices."""
+    reports_refusals: bool = False
+    """True if the client itself reports its refused rows for SHOW REFUSED WRITES."""
     consistency: str | None = None
     """The read consistency; None for the setting `read_consistency`."""
     is_abandoned: Callable[[], bool] = lambda: False

@@ -62,7 +62,8 @@ class PartsRefused(RequestError):
     """
 
     def __init__(self, errors: Iterable[RequestError | None], answer: Any) -> None:
-        worst = max(filter(None, errors), key=lambda error: error.code == StatusCode.TIME_OUT)
+        self.errors = list(filter(None, errors))
+        worst = max(self.errors, key=lambda error: error.code == StatusCode.TIME_OUT)
         super().__init__(worst.message, code=worst.code)
         self.answer = answer
 

@@ -1,16 +1,20 @@
 """The handlers that both client interfaces share. Only the struct of their status differs."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Generic, TypeVar
 
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.requests.clients import Clients
+from iotdb_cluster.requests.refusals import record_refusals
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.statements.updates import UpdateExecutor
+from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.wording import warning_text
 
 Status = TypeVar("Status")
+RowHandler = Callable[[Any, Session], Awaitable[Any]]
 
 
 def stored(given: Sequence[str]) -> tuple[str, ...]:
@@ -23,6 +27,19 @@ class ClientCalls(Generic[Status]):
         self.sessions = clients.sessions
         self._clients, self._node, self._statements = clients, clients.node, clients.statements
         self._success, self._done, self._saying = success, done, saying
+
+    def recording_refusals(self, handler: RowHandler) -> RowHandler:
+        """A handler that writes rows as this one does, and records its errors for SHOW REFUSED WRITES."""
+
+        async def write(request: Any, session: Session) -> Any:
+            try:
+                return await handler(request, session)
+            except RequestError as error:
+                if not session.reports_refusals:
+                    record_refusals(self._node, session, error.errors if isinstance(error, PartsRefused) else [error])
+                raise
+
+        return write
 
     def close_session(self, request: object, session: Session) -> Status:
         self.sessions.close(session.id)

@@ -11,6 +11,7 @@ from iotdb_cluster.requests.sessions import Sessions
 from iotdb_cluster.rpc.dispatch import Access, Method, Service
 from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1
 from iotdb_cluster.services.backups import BackupService
+from iotdb_cluster.services.client_calls import RowHandler
 from iotdb_cluster.services.convert import status, status_of
 from iotdb_cluster.services.current.client import PROTOCOL_V3, CurrentClientService
 from iotdb_cluster.services.current.writes import CurrentWriteService
@@ -95,6 +96,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         "scanGroup": Method(queries.scan_group, NODE),
         "lastPoints": Method(queries.last_points, NODE),
         "runningQueries": Method(queries.running_queries, NODE),
+        "refusedWrites": Method(queries.refused_writes, NODE),
     }
     return Service("DataExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts))
 
@@ -105,6 +107,8 @@ def client_service(service: ClientService, backups: BackupService, devices: Devi
     batch_executed = _in_answer(structs.TSExecuteBatchStatementResp)
     not_opened = _in_answer(structs.TSOpenSessionResp, serverProtocolVersion=PROTOCOL_V1, sessionId=NO_SESSION_ID)
     not_fetched = _in_answer(structs.TSFetchResultsResp, hasResultSet=False, isAlign=False)
+    not_inserted = _in_answer(structs.InsertBlocksAnswer, refused=[])
+    recording = service.recording_refusals
     methods = {
         "openSession": Method(service.open_session, ANYONE, not_opened),
         "closeSession": Method(service.close_session, SESSION, status_of),
@@ -116,9 +120,9 @@ def client_service(service: ClientService, backups: BackupService, devices: Devi
         "createTimeseries": Method(service.create_timeseries, SESSION, status_of),
         "deleteTimeseries": Method(service.delete_timeseries, SESSION, status_of),
         "deleteStorageGroups": Method(service.delete_storage_groups, SESSION, status_of),
-        "insert": Method(service.insert, SESSION, status_of),
-        "insertBatch": Method(service.insert_batch, SESSION, batch_executed),
-        "insertRowInBatch": Method(service.insert_row_in_batch, SESSION, _one_row),
+        "insert": Method(recording(service.insert), SESSION, status_of),
+        "insertBatch": Method(recording(service.insert_batch), SESSION, batch_executed),
+        "insertRowInBatch": Method(recording(service.insert_row_in_batch), SESSION, _one_row),
         "deleteData": Method(service.delete_data, SESSION, status_of),
         "testInsertRow": _network_test(status()),
         "testInsertBatch": _network_test(structs.TSExecuteBatchStatementResp(status=status(), result=[])),
@@ -136,7 +140,8 @@ def client_service(service: ClientService, backups: BackupService, devices: Devi
         "report": Method(service.report, SESSION),
         "health": Method(service.health, ANYONE),
         "hasDefaultPassword": Method(service.has_default_password, ANYONE),
-        "insertBlocks": Method(service.insert_blocks, SESSION, _in_answer(structs.InsertBlocksAnswer, refused=[])),
+        "insertBlocks": Method(recording(service.insert_blocks), SESSION, not_inserted),
+        "reportRefusal": Method(service.report_refusal, SESSION),
         "tagKeys": Method(service.tag_keys, SESSION, _in_answer(structs.TagKeysAnswer, found=[])),
         "claimTagKeys": Method(
             service.claim_tag_keys, SESSION, _in_answer(structs.ClaimedTagKeys, version=0, separatesPolicies=False)
@@ -186,6 +191,16 @@ def current_client_service(clients: Clients, dialect: ClientProtocol) -> Service
             f"executeAggregationQuery{suffix}": Method(queries.query_aggregations, SESSION, executed),
             f"fetchResults{suffix}": Method(queries.fetch_results, SESSION, not_fetched),
         }
+    of_rows: dict[str, RowHandler] = {
+        "insertRecord": writes.insert_record,
+        "insertRecords": writes.insert_records,
+        "insertRecordsOfOneDevice": writes.insert_records_of_one_device,
+        "insertStringRecord": writes.insert_string_record,
+        "insertStringRecords": writes.insert_string_records,
+        "insertStringRecordsOfOneDevice": writes.insert_string_records,
+        "insertTablet": writes.insert_tablet,
+        "insertTablets": writes.insert_tablets,
+    }
     with_status_only: dict[str, Callable[..., Any]] = {
         "closeSession": service.close_session,
         "setTimeZone": service.set_time_zone,
@@ -195,14 +210,7 @@ def current_client_service(clients: Clients, dialect: ClientProtocol) -> Service
         "createMultiTimeseries": service.create_multi_timeseries,
         "createAlignedTimeseries": service.create_aligned_timeseries,
         "deleteTimeseries": service.delete_timeseries,
-        "insertRecord": writes.insert_record,
-        "insertRecords": writes.insert_records,
-        "insertRecordsOfOneDevice": writes.insert_records_of_one_device,
-        "insertStringRecord": writes.insert_string_record,
-        "insertStringRecords": writes.insert_string_records,
-        "insertStringRecordsOfOneDevice": writes.insert_string_records,
-        "insertTablet": writes.insert_tablet,
-        "insertTablets": writes.insert_tablets,
+        **{name: service.recording_refusals(handler) for name, handler in of_rows.items()},
         "deleteData": service.delete_data,
         "executeBatchStatement": service.execute_batch,
         "closeOperation": service.close_operation,

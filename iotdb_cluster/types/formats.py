@@ -68,6 +68,8 @@ class Feature(Enum):
 
     DEVICE_SCANS = FORMAT_5, "scans and listings of many devices"
 
+    REFUSED_WRITES = FORMAT_5, "requests for the writes that another node has refused"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

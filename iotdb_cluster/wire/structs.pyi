@@ -175,6 +175,7 @@ class Introduction(_Struct):
     time_ms: int | None = ...
     newest_format: int | None = ...
     release: str | None = ...
+    is_disk_low: bool | None = ...
 
 class LastPointsRequest(_Struct):
     header: Node
@@ -188,7 +189,7 @@ class Links(_Struct):
     answering: Sequence[int]
     silent: Sequence[int]
     should_lead: bool
-    spare_mb: int | None
+    spare_mb: int | None = ...
 
 class Node(_Struct):
     ip: str
@@ -268,6 +269,14 @@ class RefusedRows(_Struct):
     plan: int
     status: TSStatus
     rows: bytes
+
+class RefusedWrite(_Struct):
+    user: str
+    address: str
+    cause: str
+    count: int
+    first_at_ms: int
+    last_at_ms: int
 
 class RowsAnswer(_Struct):
     reader: int

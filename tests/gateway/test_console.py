@@ -250,7 +250,8 @@ def painted(page: Page, panel: int) -> list[bool]:
         const canvas = panel.querySelector("canvas");
         const { offsetLeft, offsetWidth } = panel.querySelector(".u-over");
         return [0.1, 0.4, 0.6, 0.9].map((share) => {
-            const { data } = canvas.getContext("2d").getImageData(offsetLeft + share * offsetWidth, 0, 1, canvas.height);
+            const left = offsetLeft + share * offsetWidth;
+            const { data } = canvas.getContext("2d").getImageData(left, 0, 1, canvas.height);
             return data.some((red, at) => at % 4 === 0 && data[at + 3] > 20 && data[at + 1] - red > 60);
         });
     }"""

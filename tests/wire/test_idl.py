@@ -121,7 +121,7 @@ def test_other_fields_have_no_defaults() -> None:
 def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_of_the_data_port() -> None:
     shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "probe", "report", "checkLog"}
     queries = {"findSeries", "gather", "extent", "openRows", "fetchRows", "scanGroup", "lastPoints", "runningQueries"}
-    queries |= {"offerStore", "pullMove", "nearlyFull", "committedHistory"}
+    queries |= {"offerStore", "pullMove", "nearlyFull", "committedHistory", "refusedWrites"}
     described_methods = {}
     for name, mirrored in (("MetaExtension", "TSMetaService"), ("DataExtension", "TSDataService")):
         service = described_service(getattr(EXTENSION, name))
@@ -142,6 +142,7 @@ def test_the_extension_adds_to_the_client_port_what_a_client_may_do_without() ->
         "hasDefaultPassword",
         "query",
         "insertBlocks",
+        "reportRefusal",
         "tagKeys",
         "claimTagKeys",
         *for_devices,

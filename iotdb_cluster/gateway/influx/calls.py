@@ -101,10 +101,12 @@ class Collectors:
                 text = f"a request has at most {LINES_MAX_COUNT} lines: send smaller batches"
                 raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
             refused = self._writer.write(session, database or NO_DATABASE, call.body, precision, policy).refused
+            first = sorted(refused)[:SHOWN_LINES]
+            if refused:
+                session.report_refusal([f"line {number}: {refused[number]}" for number in first])
         if not refused:
             return Response(status_code=HTTPStatus.NO_CONTENT, headers=VERSION_HEADERS)
         # Collectors look for the words `partial write` and `dropped=`.
-        first = sorted(refused)[:SHOWN_LINES]
         shown = "; ".join(f"line {number}: {refused[number]}" for number in first)
         more = f"; and {len(refused) - SHOWN_LINES} more" if len(refused) > SHOWN_LINES else ""
         error = HttpRefused(HTTPStatus.BAD_REQUEST, f"partial write: {shown}{more} dropped={len(refused)}")

@@ -9,12 +9,14 @@ from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.predicates import Predicate
+from iotdb_cluster.query.refusal_log import Writer
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.timeseries.read.last_points import LastPoints, SeriesTable
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
+from iotdb_cluster.types.refused_writes import RefusedWrite
 from iotdb_cluster.types.schema import DataType
 
 Read = tuple[str, int, int]
@@ -168,6 +170,9 @@ class FragmentCalls(Protocol):
         self, at: Node, user: str, query_id: str, timeout_ms: int, *, kill: bool
     ) -> Sequence[RunningQuery]:
         """The open queries of a node's clients. `OpenQueries.running` explains the arguments."""
+
+    async def refused_writes(self, at: Node, writer: Writer | None, timeout_ms: int) -> Sequence[RefusedWrite]:
+        """Since format 5. The writes that a node has refused lately: those of one user, or all."""
 
     def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
         """Close the readers of a query. No answer is awaited, because idle readers are closed anyway."""

@@ -1,5 +1,6 @@
 """Executes the SQL statements of sessions: queries, and changes of data and accounts."""
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -17,6 +18,7 @@ from iotdb_cluster.query.show.schema import SchemaListing
 from iotdb_cluster.query.show.server import show_server
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
+from iotdb_cluster.requests.refusals import record_refusals, show_refused_writes
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
 from iotdb_cluster.requests.statements.continuous_query_show import show_continuous_queries, show_losses
@@ -30,6 +32,8 @@ from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.time_zones import zone_of
+
+_INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
 
 
 class QueryInBatch(RequestError):
@@ -58,6 +62,14 @@ class Statements:
 
     def parsed(self, text: str, session: Session, *, tree_code: StatusCode | None = None) -> sql.Statement:
         """Parse a statement. `tree_code` is the error code for a text that parses but makes no sense."""
+        try:
+            return self._parsed(text, session, tree_code)
+        except RequestError as error:
+            if _INSERT.match(text):
+                record_refusals(self._node, session, [error])
+            raise
+
+    def _parsed(self, text: str, session: Session, tree_code: StatusCode | None = None) -> sql.Statement:
         try:
             zone, node = zone_of(session.time_zone), self._node
             return parse(text, session.rules, zone=zone, now=node.now(), precision=node.precision)
@@ -161,6 +173,8 @@ class Statements:
             return await show_continuous_queries(self._node, session, context.deadline)
         if statement.what == "continuous query losses":
             return await show_losses(self._node, session, context.deadline)
+        if statement.what == "refused writes":
+            return await show_refused_writes(self._node, session)
         if statement.what == "queries":
             return await self._running.answer(session)
         return await show_server(statement.what, self._node, session.rules.columns_of, session.user)
@@ -203,7 +217,7 @@ class Statements:
         inserts: dict[int, sql.InsertRows] = {}
         for number, text in enumerate(texts):
             try:
-                statement = self.parsed(text, session)
+                statement = self._parsed(text, session)
                 if isinstance(statement, sql.InsertRows):
                     Permissions(self._node, session).check(statement)
                     inserts[number] = statement
@@ -217,6 +231,9 @@ class Statements:
             except RequestError as error:
                 result.outcomes[number] = error
         await self._insert(inserts, result, session)
+        refused = [error for text, error in zip(texts, result.outcomes, strict=True) if error and _INSERT.match(text)]
+        if refused:
+            record_refusals(self._node, session, refused)
         return result
 
     async def _insert(self, inserts: dict[int, sql.InsertRows], result: BatchResult, session: Session) -> None:

@@ -33,6 +33,7 @@ from iotdb_cluster.requests.ingest.literals import LiteralRows
 from iotdb_cluster.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.requests.ingest.typed_rows import blocks_of_typed_rows
 from iotdb_cluster.requests.permissions import Permissions
+from iotdb_cluster.requests.refusals import record_refusals
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
 from iotdb_cluster.requests.statements.continuous_queries import (
@@ -111,6 +112,14 @@ class UpdateExecutor:
 
     async def carry_out(self, statement: sql.Statement) -> None:
         """Execute a statement. Raises `NotPermitted`, and `Unsupported` for an unknown one."""
+        try:
+            await self._check_and_execute(statement)
+        except RequestError as error:
+            if isinstance(statement, sql.InsertRows):
+                record_refusals(self._node, self._session, [error])
+            raise
+
+    async def _check_and_execute(self, statement: sql.Statement) -> None:
         with self._audit(statement):
             if isinstance(statement, account_sql.AccountChange):
                 # On a node that is behind, a dropped user could change the password of a new user of that name.

@@ -14,6 +14,7 @@ from iotdb_cluster.query.fragments.service import Fragments
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.node_parts import NodeParts
+from iotdb_cluster.query.refusal_log import Writer
 from iotdb_cluster.query.remote.calls import (
     ExtentAnswer,
     ExtentRequest,
@@ -39,6 +40,7 @@ from iotdb_cluster.services.peers.raft import Caller
 from iotdb_cluster.timeseries.read.last_points import LastPoints
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
+from iotdb_cluster.types.refused_writes import RefusedWrite
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
 
@@ -154,6 +156,14 @@ class RemoteFragments:
         found = await self._peers.transport.call(at, Port.DATA, "runningQueries", arguments, timeout_ms)
         return [RunningQuery(each.id, each.started, each.elapsed_ms, each.statement) for each in found]
 
+    async def refused_writes(self, at: Node, writer: Writer | None, timeout_ms: int) -> Sequence[RefusedWrite]:
+        arguments = ("", b"") if writer is None else (writer.user, writer.identity)
+        found = await self._peers.transport.call(at, Port.DATA, "refusedWrites", arguments, timeout_ms)
+        return [
+            RefusedWrite(each.user, each.address, each.cause, each.count, each.first_at_ms, each.last_at_ms)
+            for each in found
+        ]
+
     def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
         self._peers.end_query(at, group, query_id)
 
@@ -170,6 +180,7 @@ class FragmentService:
     def __init__(self, node: NodeParts, open_queries: OpenQueries) -> None:
         self._fragments = Fragments(node)
         self._open_queries = open_queries
+        self._refusals = node.refusals
 
     async def find_series(self, request: structs.FindSeriesRequest, caller: Caller) -> structs.FindSeriesAnswer:
         slot_count = max(request.slot_count or 0, SLOT_COUNT)
@@ -231,6 +242,10 @@ class FragmentService:
     def running_queries(self, user: str, query_id: str, kill: bool, caller: Caller) -> Sequence[structs.RunningQuery]:
         found = self._open_queries.running(user, query_id, kill=kill)
         return [structs.RunningQuery(**asdict(each)) for each in found]
+
+    def refused_writes(self, user: str, identity: bytes, caller: Caller) -> Sequence[structs.RefusedWrite]:
+        found = self._refusals.entries(Writer(user, bytes(identity)) if user else None)
+        return [structs.RefusedWrite(**asdict(each)) for each in found]
 
 
 class _ReadStruct(Protocol):

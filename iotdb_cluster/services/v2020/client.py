@@ -5,7 +5,7 @@ Converts structs to requests and back.
 `services/methods.py` says who may call each handler. If a session is needed, the handler gets it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -251,6 +251,12 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 refused.values(), structs.InsertBlocksAnswer(status=first, refused=refused_rows(0, refused))
             )
         return structs.InsertBlocksAnswer(status=self._done, refused=[])
+
+    def report_refusal(
+        self, session_id: int, causes: Sequence[str], forwarded: Mapping[str, str], session: Session
+    ) -> None:
+        """Extension: a gateway adds a request to SHOW REFUSED WRITES."""
+        self._clients.report_refusal(session, causes, forwarded)
 
     async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
         """Delete points up to a time, included. Patterns without a match are ignored if others have one."""

@@ -1,0 +1,61 @@
+"""The recent refused writes of one node, in bounded memory."""
+
+import re
+import threading
+from typing import NamedTuple
+
+from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, RefusedWrite
+
+ENTRIES_MAX_COUNT = 500
+ENTRIES_OF_CLIENT_MAX_COUNT = 20
+"""So one broken collector cannot push out the entries of all others."""
+
+_NUMBER = re.compile(r"(?<![\w.`-])-?[0-9][0-9.:TZ+-]*")
+"""A value, a time or a line number, but no part of a path."""
+
+
+class Writer(NamedTuple):
+    """A user. `identity` differs for a later user of the same name."""
+
+    user: str
+    identity: bytes
+
+
+class _Key(NamedTuple):
+    writer: Writer
+    address: str
+    cause_without_numbers: str
+
+
+class RefusalLog:
+    """Thread-safe. Causes that differ only in their numbers share an entry. The entry that is unused longest goes."""
+
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        self._entries: dict[_Key, RefusedWrite] = {}
+        """In the order of their latest requests."""
+
+    def add(self, writer: Writer, address: str, causes: list[str], now_ms: int) -> None:
+        """Count one request. It counts once for each entry, however many of its rows had that cause."""
+        shown = [cause[:CAUSE_MAX_CHARACTERS] for cause in causes]
+        by_key = {_Key(writer, address, _NUMBER.sub("0", cause)): cause for cause in shown}
+        with self._guard:
+            for key, cause in by_key.items():
+                known = self._entries.pop(key, None)
+                if known is None:
+                    self._make_room(writer, address)
+                    known = RefusedWrite(writer.user, address, cause, 0, now_ms, now_ms)
+                count = known.count + 1
+                self._entries[key] = RefusedWrite(writer.user, address, cause, count, known.first_at_ms, now_ms)
+
+    def entries(self, writer: Writer | None) -> list[RefusedWrite]:
+        """Those of one user, or all."""
+        with self._guard:
+            return [entry for key, entry in self._entries.items() if writer in (None, key.writer)]
+
+    def _make_room(self, writer: Writer, address: str) -> None:
+        own = [key for key in self._entries if key.address == address and key.writer == writer]
+        if len(own) >= ENTRIES_OF_CLIENT_MAX_COUNT:
+            del self._entries[own[0]]
+        elif len(self._entries) >= ENTRIES_MAX_COUNT:
+            del self._entries[next(iter(self._entries))]
