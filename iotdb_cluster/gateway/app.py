@@ -47,6 +47,7 @@ def application(gateway: Gateway) -> Starlette:
         "GET /api/tree": tree.children,
         "GET /api/search": tree.search,
         "POST /api/sql": statements.run,
+        "POST /api/sql/split": statements.split,
         "POST /api/uploads": uploads.create,
         "PUT /api/uploads/{id}": uploads.append,
         "DELETE /api/uploads/{id}": uploads.delete,

@@ -14,10 +14,10 @@ from typer.testing import CliRunner, Result
 
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.cli.shell.completion import SqlCompleter
-from iotdb_cluster.cli.shell.script import first_of, is_complete
 from iotdb_cluster.cli.shell.statements import HELP
 from iotdb_cluster.cli.shell.table import lines_of_label, show_table
 from iotdb_cluster.cli.text import short_names
+from iotdb_cluster.client.script import first_of, is_complete
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, NoLeader, OutcomeUnknown
 from iotdb_cluster.import_export.importer import loader

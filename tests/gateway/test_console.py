@@ -15,7 +15,8 @@ from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_play
 from iotdb_cluster.client.session import Session
 from tests.cli.outage_cases import OUTAGE_CASES
 from tests.gateway.rig import Http, gateway
-from tests.nodes.rig import new_nodes, one_node, running
+from tests.nodes.rig import IP, RunningNode, new_nodes, one_node, running
+from tests.standard_sql.port.rig import sql_port, write_works
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 QUIET = ["--disable-gpu", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
@@ -259,7 +260,7 @@ def painted(page: Page, panel: int) -> list[bool]:
     return found
 
 
-@pytest.mark.parametrize("count", [100, 3_000], ids=["raw points", "windows"])
+@pytest.mark.parametrize("count", [100, pytest.param(3_000, marks=pytest.mark.long)], ids=["raw points", "windows"])
 def test_lines_and_bands_break_at_an_outage_until_they_are_joined(
     visit: Visit, http: Http, session: Session, database: str, count: int
 ) -> None:
@@ -373,10 +374,99 @@ def test_a_ttl_without_a_unit_is_counted_first_and_warned_of(
 
 def test_a_link_changes_no_data(visit: Visit, http: Http, machine: str, database: str) -> None:
     page = visit(http, "/#sql")
-    for sql in (f"CREATE DATABASE root.{database}", f"SELECT oil INTO root.{database}.d(oil) FROM {machine}"):
+    create = f"CREATE DATABASE root.{database}"
+    for sql in (create, f"SELECT oil INTO root.{database}.d(oil) FROM {machine}", f"SHOW DATABASES ; {create}"):
         page.goto(f"{http.url}/#sql?{urlencode({'sql': sql})}")
         expect(page.get_by_label("SQL", exact=True)).to_have_value(sql)
         expect(page.get_by_role("status")).to_contain_text("This statement has not run")
+
+
+def test_a_script_runs_in_order_and_ends_at_an_error_or_a_declined_question(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    device, page = f"root.{database}.d", visit(http, "/#sql")
+    insert = f"INSERT INTO {device}(time, s) VALUES "
+    select = f"SELECT s FROM {device}"
+    run(page, f"{insert}(1, 'a;b');\n-- Look.\n{select}; {select} LIMIT many; {insert}(2, 'c')")
+    expect(page.get_by_role("note")).to_have_text("1 later statement has not run.")
+    expect(page.get_by_role("status")).to_contain_text(["Done", "1 row in"])
+    expect(page.locator(".answer td:last-child")).to_have_text(["a;b"])
+    expect(page.locator(".editor mark")).to_have_text("many")
+    run(page, f"DELETE FROM {device}.s; {insert}(3, 'd')")
+    page.get_by_role("button", name="Cancel").click()
+    expect(page.get_by_role("note")).to_have_text("1 later statement has not run.")
+    assert [(1, "a;b")] == list(session.query(f"SELECT s FROM {device}"))
+    page.get_by_role("button", name="Run").click()
+    page.get_by_role("button", name="Run it").click()
+    expect(page.get_by_role("status")).to_contain_text(["Done", "Done"])
+    assert [(3, "d")] == list(session.query(f"SELECT s FROM {device}"))
+
+
+@pytest.mark.long
+def test_standard_sql_has_its_tables_beside_the_editor_and_a_chart(
+    visit: Visit, node: RunningNode, session: Session
+) -> None:
+    write_works(session)
+    with sql_port(node) as port, gateway([node.client_address], pg_address=(IP, port.number)) as http:
+        page = visit(http, "/#sql", timezone_id="Europe/Berlin")
+        page.get_by_label("Dialect").select_option("standard")
+        page.get_by_label("Find a table or column").fill("lab.probe")
+        page.get_by_role("treeitem", name="Probe").click()
+        page.get_by_role("treeitem", name="pH").click()
+        page.get_by_role("button", name="Run").click()
+        expect(page.locator(".answer td")).to_have_text(["2024-03-31 01:00:00", "7.5"])
+        means = "SELECT site || '<i>' AS site, median(strokes) FROM works.press GROUP BY 1 ORDER BY 1"
+        run(page, f"SELECT time, site, temperature FROM works.press ORDER BY site; {means}")
+        expect(page.get_by_role("status")).to_contain_text(["500 rows in", "2 rows in"])
+        page.get_by_role("button", name="Chart").first.click()
+        page.reload()
+        expect(page.locator(".panel .keys span")).to_have_text(["bonn / temperature", "ulm / temperature"])
+        expect(page.locator(".bars span")).to_have_text(["bonn<i>", "124.5", "ulm<i>", "124.5"])
+        with page.expect_download() as download:
+            page.get_by_role("button", name="Download CSV").first.click()
+        assert 501 == len(download.value.path().read_text().splitlines())
+        run(page, "SELECT nothing FROM works.press")
+        expect(page.get_by_role("alert")).to_contain_text("nothing")
+
+
+# -- administration
+
+
+def test_the_administration_page_shows_each_user_what_that_user_may_see(visit: Visit, tmp_path: Path) -> None:
+    with (
+        one_node(tmp_path, require_read_schema=True) as node,
+        gateway([node.client_address]) as http,
+        Session([node.client_address], dialect="current") as session,
+    ):
+        for statement in (
+            "CREATE DATABASE root.plant",
+            "CREATE TIMESERIES root.plant.d.s DOUBLE",
+            "CREATE DATABASE root.cellar WITH TTL=2592000000",
+            "CREATE CQ hourly BEGIN SELECT avg(s) INTO root.means.d(s) FROM root.plant.d GROUP BY(1h) END",
+            "CREATE USER `carla-1` 'a secret'",
+            "GRANT READ_DATA ON root.lab.** TO USER `carla-1`",
+        ):
+            session.execute(statement)
+        assert 400 == http.post("/write", "m v=<img/src=x>", db="plant").status
+        page = visit(http, "/#admin")
+
+        def section(name: str) -> Locator:
+            return page.get_by_role("region", name=name)
+
+        expect(section("Problems")).to_contain_text("Everything is in order")
+        expect(section("Last backup")).to_contain_text("no backup yet")
+        expect(section("Refused writes").locator("tbody tr")).to_contain_text(["<img/src=x>"])
+        expect(section("Continuous queries").locator("td")).to_contain_text(["hourly", "active", "root"])
+        expect(section("TTLs").locator("td")).to_contain_text(["root.cellar", "30 days"])
+        page.get_by_label("Privileges of carla-1").click()
+        expect(section("Users")).to_contain_text("root.lab.**: READ_DATA")
+        page.get_by_role("button", name="Log out").click()
+        log_in(page, "carla-1", "a secret")
+        expect(page.locator(".title")).to_contain_text("as of")
+        expect(section("Continuous queries")).to_contain_text("You may not see this")
+        expect(section("Users").locator("td:first-child")).to_have_text(["carla-1"])
+        assert not re.search("plant|cellar", page.locator("main").inner_text())
+        expect(section("Refused writes")).to_contain_text("No write")
 
 
 # -- users
@@ -427,11 +517,18 @@ def test_a_phone_has_everything_within_its_width(visit: Visit, http: Http, machi
     phone = {"viewport": {"width": 360, "height": 800}, "is_mobile": True, "has_touch": True}
     page = visit(http, chart_of(machine, "pressure", "temperature"), **phone)
     expect(counts(page)).to_have_text(["6000"] * 2)
-    for name, part in {"Data": ".legend", "SQL": ".editor", "Import": ".drop", "Cluster": ".tiles"}.items():
+    parts = {"Data": ".legend", "SQL": ".editor", "Import": ".drop", "Cluster": ".tiles", "Admin": ".users"}
+    for name, part in parts.items():
         if name != "Data":
             page.get_by_role("navigation").get_by_role("link", name=name).tap()
         expect(page.locator(part)).to_be_visible()
         assert page.evaluate("document.documentElement.scrollWidth") <= 360
+    page.get_by_role("navigation").get_by_role("link", name="SQL").tap()
+    run(page, f"SELECT oil FROM {machine} LIMIT 2; SELECT * FROM {machine} LIMIT 2; SHOW TIMESERIES {machine}.oil")
+    expect(page.locator(".answer .rows")).to_have_count(3)
+    expect(page.locator(".answer .rows.stacked")).to_have_count(2)
+    is_cut_off = "(each) => each.scrollWidth > each.clientWidth || each.getBoundingClientRect().right > 360"
+    assert [] == page.locator(".answer td").evaluate_all(f"(all) => all.filter({is_cut_off}).map((td) => td.innerText)")
 
 
 # -- import

@@ -28,6 +28,7 @@ def test_the_page_may_load_nothing_from_elsewhere(http: Http) -> None:
         "GET /api/tree",
         "GET /api/search",
         "POST /api/sql",
+        "POST /api/sql/split",
         "POST /api/uploads",
         "PUT /api/uploads/1",
         "DELETE /api/uploads/1",
@@ -93,3 +94,23 @@ def test_the_dialect_is_the_current_one_unless_the_request_names_another(
     sql = f"SELECT * FROM root.{database}"
     assert [] == http.post("/api/sql", sql).json["columns"]
     assert [[1.5]] == http.post("/api/sql", sql, headers={**ROOT, "Sql": "2020"}).json["columns"]
+
+
+@pytest.mark.parametrize(
+    ("dialect", "text", "expected"),
+    [
+        ("current", "-- a; b\nSELECT `x;y` FROM root;; SHOW 'a;b' /* ; */;", ["SELECT `x;y` FROM root", "SHOW 'a;b'"]),
+        ("2020", "SHOW VERSION; SHOW 'a;b'", ["SHOW VERSION", "SHOW 'a;b'"]),
+        ("standard", 'SELECT $$;$$ AS ";"; /* /* ; */ ; */ SELECT 2', ['SELECT $$;$$ AS ";"', "SELECT 2"]),
+    ],
+)
+def test_a_script_is_split_by_the_rules_of_its_dialect(
+    http: Http, dialect: str, text: str, expected: list[str]
+) -> None:
+    assert expected == http.post("/api/sql/split", text, dialect=dialect).json["statements"]
+
+
+def test_a_script_that_cannot_be_split_is_refused(http: Http) -> None:
+    assert "at most 1,000 statements" in http.post("/api/sql/split", "FLUSH;" * 1_001).json["message"]
+    assert "unterminated string" in http.post("/api/sql/split", "SELECT ';", dialect="standard").json["message"]
+    assert 400 == http.post("/api/sql/split", "FLUSH", dialect="oracle").status

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from rich.console import Console
 
-from iotdb_cluster.cli.shell.script import COMMAND, first_of
 from iotdb_cluster.cli.shell.table import show_table
 from iotdb_cluster.client.advice import hints_for, notes_for
 from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.script import COMMAND, first_of
 from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.import_export.exporter.formats import PARQUET, WRITERS

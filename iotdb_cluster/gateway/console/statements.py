@@ -2,6 +2,7 @@
 
 import math
 from http import HTTPStatus
+from itertools import islice
 from typing import Any
 
 import pyarrow as pa
@@ -9,13 +10,20 @@ from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.client.advice import hints_for, notes_for
 from iotdb_cluster.client.confirmations import confirmation_for
+from iotdb_cluster.client.script import statements_in
 from iotdb_cluster.client.session import FETCH_ROWS, Session
 from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.gateway.requests import Call, HttpRefused
 from iotdb_cluster.gateway.result_formats import JSON_MAX_BYTES, shown_bytes
+from iotdb_cluster.standard_sql.errors import PgError
+from iotdb_cluster.standard_sql.protocol.tokens import split_statements
+from iotdb_cluster.types.dialect import SqlDialect
 
 ROW_LIMIT = 1_000
+STANDARD = "standard"
+SCRIPT_MAX_BYTES = 1024 * 1024
+STATEMENTS_MAX_COUNT = 1_000
 SAFE_INTEGER = 2**53 - 1
 """JavaScript rounds larger numbers."""
 
@@ -28,13 +36,45 @@ def run(call: Call) -> Response:
     """
     limit = call.number("limit", ROW_LIMIT)
     with call.session(for_user_sql=True) as session:
-        try:
-            sql = call.body.decode()
-        except UnicodeDecodeError as error:
-            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the statement is not UTF-8: {error}") from None
+        sql = _text_of(call)
         if call.parameter("advice") != "true":
             return JSONResponse(_execute(session, sql, limit))
         return JSONResponse(_advised(session, sql, limit, is_confirmed=call.parameter("confirmed") == "true"))
+
+
+def split(call: Call) -> Response:
+    """POST `/api/sql/split?dialect=`: the `statements` of the body, without the comments between them. Nothing runs."""
+    with call.session():
+        text = _text_of(call)
+    if len(call.body) > SCRIPT_MAX_BYTES:
+        raise _too_long(f"{SCRIPT_MAX_BYTES:,} bytes")
+    statements = _statements_of(text, call.parameter("dialect", SqlDialect.CURRENT))
+    if len(statements) > STATEMENTS_MAX_COUNT:
+        raise _too_long(f"{STATEMENTS_MAX_COUNT:,} statements")
+    return JSONResponse({"statements": statements})
+
+
+def _statements_of(text: str, dialect: str) -> list[str]:
+    if dialect == STANDARD:
+        try:
+            return split_statements(text)
+        except PgError as error:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, error.message) from None
+    if dialect not in tuple(SqlDialect):
+        raise HttpRefused(HTTPStatus.BAD_REQUEST, f"dialect is {dialect[:40]!r}: choose current, 2020 or {STANDARD}")
+    return list(islice(statements_in(text, SqlDialect(dialect)), STATEMENTS_MAX_COUNT + 1))
+
+
+def _too_long(limit: str) -> HttpRefused:
+    text = f"a script has at most {limit} here, so nothing has run: pipe it into iotdb-cluster sql"
+    return HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
+
+
+def _text_of(call: Call) -> str:
+    try:
+        return call.body.decode()
+    except UnicodeDecodeError as error:
+        raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the statement is not UTF-8: {error}") from None
 
 
 def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> dict[str, Any]:

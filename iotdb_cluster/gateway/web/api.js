@@ -87,6 +87,7 @@ export async function* events(path, options) {
 // The console counts in milliseconds, the cluster in its own unit. Only a BigInt holds all digits of nanoseconds.
 export const toCluster = (ms) => BigInt(ms) * BigInt(perMs);
 export const toNs = (time) => BigInt(time) * BigInt(1e6 / perMs);
+export const fromNs = (ns) => ns / BigInt(1e6 / perMs);
 export const toMs = (time) => Number(toNs(time) / 1000n) / 1000;
 
 // Runs any statement. The result of a query has `names`, `types`, `columns`, `is_cut`, and `times` in the cluster's unit.
@@ -104,9 +105,11 @@ export function typed(value, type) {
 
 export const NUMERIC = new Set(["INT32", "INT64", "FLOAT", "DOUBLE"]);
 
-// With the guard, a spreadsheet does not take a string such as "=1+1" for a formula.
-export async function download(sql, name, dialect) {
-  const response = await send("POST", "/rest/v2/query", { parameters: { guard: true }, body: { sql }, dialect, accept: "text/csv" });
+export const download = (sql, name, dialect) => saveResponse("/rest/v2/query", { body: { sql }, dialect }, name);
+
+// Saves a result as a CSV file. With the guard, a spreadsheet does not take a string such as "=1+1" for a formula.
+export async function saveResponse(path, options, name) {
+  const response = await send("POST", path, { ...options, parameters: { guard: true }, accept: "text/csv" });
   if (!response.headers.get("Content-Type")?.startsWith("text/csv")) await json(response);
   const link = document.createElement("a");
   link.href = URL.createObjectURL(await response.blob());

@@ -1,6 +1,7 @@
 // The frame of the console: login, pages, theme.
 
 import { pageName } from "./address.js";
+import { adminPage } from "./admin.js";
 import { checkLogin, isLoginNeeded, logIn, logOut, user } from "./api.js";
 import { clusterPage, watchCluster } from "./cluster.js";
 import { dataPage } from "./data.js";
@@ -10,7 +11,7 @@ import { forgetStatements, sqlPage } from "./sql.js";
 import { forgetTree } from "./tree.js";
 
 // A page gets its element, and a signal that aborts when the user leaves it.
-const PAGES = { data: ["Data", dataPage], sql: ["SQL", sqlPage], import: ["Import", importPage], cluster: ["Cluster", clusterPage] };
+const PAGES = { data: ["Data", dataPage], sql: ["SQL", sqlPage], import: ["Import", importPage], cluster: ["Cluster", clusterPage], admin: ["Admin", adminPage] };
 let frame = new AbortController();
 let page = new AbortController();
 

@@ -40,8 +40,10 @@ const dot = (color) => h("i", { class: "dot", style: { background: color } });
 const tick = (value) => (Math.abs(value) >= 1e12 || (value && Math.abs(value) < 1e-6) ? Number(value.toPrecision(6)).toExponential() : value.toLocaleString("en", { maximumFractionDigits: 9, useGrouping: Math.abs(value) >= 10000 }));
 
 export class Chart {
-  constructor({ onRange, signal }) {
+  // `heightAround` gives the pixels that the rest of the page needs beside so many tracks.
+  constructor({ onRange, heightAround, signal }) {
     this.onRange = onRange;
+    this.heightAround = heightAround;
     this.plots = [];
     this.stateColors = new Map();
     this.panels = h("div", {});
@@ -75,7 +77,7 @@ export class Chart {
     const lines = shown.tracks.filter((track) => !track.isStates);
     const bands = shown.tracks.filter((track) => track.isStates);
     const groups = shown.isOneAxis && lines.length ? [lines] : byMagnitude(lines);
-    const room = innerWidth > 800 ? innerHeight - 280 - 33 * shown.tracks.length - 52 * bands.length : 300;
+    const room = innerWidth > 800 ? innerHeight - this.heightAround(shown.tracks.length) - 52 * bands.length : 300;
     const height = Math.round(Math.max(130, Math.min(420, room / groups.length - 26)));
     const digits = Math.max(3, ...lines.flatMap(({ low, high }) => [low, high].filter(Number.isFinite).map((end) => tick(Number(end.toPrecision(3))).length)));
     const indent = Math.min(110, 16 + 7 * digits);
@@ -272,5 +274,5 @@ function runsOf(track, range) {
   final.isAssumed = track.last < range.from;
   final.endsWithPoint = final.to <= range.to / 1000;
   runs.push({ from: final.to, to: Math.max(final.to, Date.now() / 1000), state: final.state, isAssumed: true });
-  return withoutOutages(runs, track.outages.map(({ from, to }) => ({ from: from / 1000, to: to / 1000 })));
+  return withoutOutages(runs, track.outages.map(({ from, to }) => ({ from: from / 1000, to: to / 1000 }))).filter(({ from }) => from <= range.to / 1000);
 }

@@ -2,6 +2,7 @@
 
 import { isAbort, request } from "./api.js";
 import { bytes, failed, h, loading, number } from "./dom.js";
+import { listing } from "./table.js";
 
 const PAGE_REFRESH_MS = 2000;
 const BADGE_REFRESH_MS = 5000;
@@ -71,24 +72,28 @@ function draw(place, now, previous) {
     databases.length ? h("h2", {}, databases.length > DATABASES_SHOWN ? `The largest of ${number(databases.length)} databases` : "Databases") : null,
     databases.length ? databaseTable(databases.slice(0, DATABASES_SHOWN), nameOf) : null,
     cluster.moves.length ? h("h2", {}, "Moving slots") : null,
-    cluster.moves.length ? h("div", { class: "card rows" }, h("table", {},
-      h("thead", {}, h("tr", {}, ["From", "To", "Slots", "State", "Copied"].map((text, at) => h("th", { class: at === 2 ? "number" : "" }, text)))),
-      h("tbody", {}, cluster.moves.map((move) => {
-        const [copied, all] = ["copied_bytes", "total_bytes"].map((name) => move.copies.reduce((a, copy) => a + copy[name], 0));
-        return h("tr", {}, h("td", {}, nameOf(move.source)), h("td", {}, nameOf(move.target)), h("td", { class: "number" }, move.slots), h("td", {}, move.state), move.state === "copying" && !move.copies.length ? h("td", {}, "the source prepares its files") : h("td", {}, h("progress", { max: all || 1, value: copied }), ` ${bytes(copied)}`));
-      })))) : null,
+    cluster.moves.length ? moveTable(cluster.moves, nameOf) : null,
     h("h2", {}, "Groups"),
-    h("div", { class: "card rows" }, h("table", {},
-      h("thead", {}, h("tr", {}, ["Group", "Leader", "Term", "Committed", "Members and their lag"].map((text, at) => h("th", { class: at === 2 || at === 3 ? "number" : "" }, text)))),
-      h("tbody", {}, cluster.groups.map((group) => h("tr", {},
-        h("td", {}, group.group === "meta" ? "meta" : `data of ${nameOf(group.header)}`),
-        h("td", {}, isLed(group) ? nameOf(group.leader) : h("b", { class: "problem" }, "none")),
-        h("td", { class: "number" }, group.term),
-        h("td", { class: "number" }, number(group.commit)),
-        h("td", {}, members[group.group].map((id) => member(group, id))))))))));
+    listing(["Group", "Leader", { number: "Term" }, { number: "Committed" }, "Members and their lag"], cluster.groups.map((group) => [
+      group.group === "meta" ? "meta" : `data of ${nameOf(group.header)}`,
+      isLed(group) ? nameOf(group.leader) : h("b", { class: "problem" }, "none"),
+      group.term,
+      number(group.commit),
+      members[group.group].map((id) => member(group, id)),
+    ]))));
 }
 
-function problemList(problems) {
+function moveTable(moves, nameOf) {
+  const progress = (move) => {
+    if (move.state === "copying" && !move.copies.length) return "the source prepares its files";
+    const [copied, all] = ["copied_bytes", "total_bytes"].map((name) => move.copies.reduce((a, copy) => a + copy[name], 0));
+    return [h("progress", { max: all || 1, value: copied }), ` ${bytes(copied)}`];
+  };
+  const rows = moves.map((move) => [nameOf(move.source), nameOf(move.target), move.slots, move.state, progress(move)]);
+  return listing(["From", "To", { number: "Slots" }, "State", "Copied"], rows);
+}
+
+export function problemList(problems) {
   if (!problems.length) return h("p", { class: "card fine" }, "Everything is in order.");
   const row = ({ kind, severity, message }) => h("li", { class: `card ${severity}` }, h("b", {}, severity), h("span", {}, message), h("code", {}, kind));
   return h("ul", { class: "problems", role: "alert" }, problems.map(row));
@@ -97,13 +102,13 @@ function problemList(problems) {
 const sizeOf = (database) => Object.values(database.region_bytes).reduce((a, b) => a + b, 0);
 
 function databaseTable(databases, nameOf) {
-  return h("div", { class: "card rows databases" }, h("table", {},
-    h("thead", {}, h("tr", {}, ["Database", "Size", "Still to move", "Regions, by data group"].map((text, at) => h("th", { class: at === 1 || at === 2 ? "number" : "" }, text)))),
-    h("tbody", {}, databases.map(([path, each]) => h("tr", {},
-      h("td", {}, path),
-      h("td", { class: "number" }, bytes(sizeOf(each))),
-      h("td", { class: "number" }, each.moving_bytes ? bytes(each.moving_bytes) : "–"),
-      h("td", {}, Object.entries(each.region_bytes).map(([header, size]) => h("span", { class: "member" }, `${nameOf(Number(header))} · ${bytes(size)}`))))))));
+  const rows = databases.map(([path, each]) => [
+    path,
+    bytes(sizeOf(each)),
+    each.moving_bytes ? bytes(each.moving_bytes) : "–",
+    Object.entries(each.region_bytes).map(([header, size]) => h("span", { class: "member" }, `${nameOf(Number(header))} · ${bytes(size)}`)),
+  ]);
+  return listing(["Database", { number: "Size" }, { number: "Still to move" }, "Regions, by data group"], rows, "databases");
 }
 
 function nodeCard(node, own, cluster, rate, calls) {

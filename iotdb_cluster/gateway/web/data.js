@@ -12,6 +12,8 @@ import { Tree } from "./tree.js";
 const SHOWN_MAX = COLORS.length;
 const REFRESH_MS = 5000;
 const REFRESH_MAX_MS = 300000;
+const FRAME_HEIGHT = 280;
+const LEGEND_ROW_HEIGHT = 35;
 const HOUR = 36e5;
 const WEEK = 6048e5;
 const LAST_HOUR = { from: "now-1h", to: "now" };
@@ -25,7 +27,7 @@ export function dataPage(place, signal) {
   let timer;
 
   const tree = new Tree({ onChoose: toggle, signal });
-  const chart = new Chart({ onRange: (from, to) => choose(between(from, to)), signal });
+  const chart = new Chart({ onRange: (from, to) => choose(between(from, to)), heightAround: (tracks) => FRAME_HEIGHT + LEGEND_ROW_HEIGHT * tracks, signal });
   const bar = rangeBar({ onRange: choose, onAll: () => load({ isStep: true, findRange: wholeRange }) });
   const note = h("div", {});
   const card = h("div", { class: "card chart" }, bar.element, note, chart.element);

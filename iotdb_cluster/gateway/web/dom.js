@@ -32,6 +32,16 @@ export const loading = (text = "Loading") => h("p", { class: "state loading" }, 
 export const empty = (...children) => h("p", { class: "state empty" }, ...children);
 export const failed = (error, retry) => h("div", { class: "state failed", role: "alert" }, h("p", {}, error.message), retry && h("button", { onclick: retry }, "Try again"));
 
+// The bar beside a page. On a phone, it shows its content only after a click on its title.
+export function sideBar(title, content, onToggle) {
+  const toggle = () => {
+    opener.ariaExpanded = String(opener.ariaExpanded !== "true");
+    onToggle?.();
+  };
+  const opener = h("button", { class: "opener", "aria-expanded": "false", onclick: toggle }, icon("tree"), h("span", {}, title), icon("right"));
+  return h("aside", {}, opener, content);
+}
+
 // Calls `action` once the calls have paused for `ms`.
 export function debounced(action, ms) {
   let timer;
@@ -44,6 +54,7 @@ const ICONS = {
   import: "M12 16V5M7 10l5-5 5 5M4 20h16",
   download: "M12 4v11M7 10l5 5 5-5M4 20h16",
   cluster: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM12 12l8-4.5M12 12v9M12 12L4 7.5",
+  admin: "M9 4h6v3H9zM9 5H5v16h14V5h-4M9 14l2 2 4-4",
   theme: "M20 14.5A8 8 0 019.5 4 8 8 0 1020 14.5z",
   leave: "M14 4h5v16h-5M4 12h11M8 8l-4 4 4 4",
   left: "M15 5l-7 7 7 7",

@@ -12,8 +12,10 @@ const KEYWORDS = (
   "SHOW COUNT DEVICES CHILD PATHS NODES CLUSTER QUERIES FUNCTIONS STORAGE TTL SET UNSET EXPLAIN FLUSH KILL USER ROLE GRANT REVOKE TO ON OF PRIVILEGES " +
   "ALTER ADD DROP LIST BOOLEAN INT32 INT64 FLOAT DOUBLE TEXT STRING BLOB TIMESTAMP DATE"
 ).split(" ");
+const STANDARD_KEYWORDS = "DISTINCT JOIN ASOF LEFT RIGHT FULL USING OVER PARTITION WITHIN FILTER INTERVAL UNION".split(" ");
 const FUNCTIONS = "avg count sum min_value max_value first_value last_value min_time max_time stddev abs round diff derivative now".split(" ");
 const WORDS = [...[...KEYWORDS, "root", "time"].map((label) => ({ label })), ...FUNCTIONS.map((name) => ({ label: `${name}()`, insert: `${name}()`, tabStops: [name.length + (name === "now" ? 2 : 1)] }))];
+const STANDARD_WORDS = [..."SELECT FROM WHERE GROUP ORDER HAVING LIMIT BETWEEN DESC".split(" "), ...STANDARD_KEYWORDS].map((label) => ({ label }));
 const NAME = /(?:[\p{L}\p{N}_]+|`(?:[^`]|``)+`)/u.source;
 const PATH_BEFORE = new RegExp(`(?<![\\w.])(root(?:\\.${NAME})*)\\.(\`[^\`]*|[\\p{L}\\p{N}_]*)$`, "u");
 
@@ -22,11 +24,12 @@ languages.sql = {
   string: /'(?:[^']|'')*'|"(?:[^"]|"")*"/g,
   path: new RegExp(`\\broot\\b(?:\\.(?:${NAME}|\\*)+)*|\`(?:[^\`]|\`\`)*\``, "gu"),
   function: /\b(?!(?:by|values|in|and|or|not|where)\b)[a-z_]\w*(?=\()/i,
-  keyword: new RegExp(`(?<!\\.)\\b(?:${KEYWORDS.join("|")})\\b(?!\\.)`, "i"),
+  keyword: new RegExp(`(?<!\\.)\\b(?:${[...KEYWORDS, ...STANDARD_KEYWORDS].join("|")})\\b(?!\\.)`, "i"),
   number: /\b\d{4}-\d\d-\d\d(?:T[\d:.]+(?:Z|[+-][\d:]+)?)?|\b\d[\w.]*|\b(?:true|false)\b/i,
 };
 
-export function sqlEditor(place, { onChange, onRun }) {
+// `tableWords` returns the names of tables and columns while the text is standard SQL, and else null.
+export function sqlEditor(place, { onChange, onRun, tableWords }) {
   const completion = autoComplete({ filter: strictFilter });
   const editor = createEditor(place, { language: "sql", wordWrap: true }, cursorPosition(), completion);
   const { textarea } = editor;
@@ -62,12 +65,17 @@ export function sqlEditor(place, { onChange, onRun }) {
     return known.path === path ? known.names : [];
   }
 
+  function words() {
+    const names = tableWords();
+    return names ? [...STANDARD_WORDS, ...names] : WORDS;
+  }
+
   registerCompletions(["sql"], {
     sources: [({ lineBefore, pos }) => {
       const [, path, prefix] = PATH_BEFORE.exec(lineBefore.slice(-300)) ?? [];
       const typed = prefix ?? /(?<![\w.'"`])[a-z_]\w+$/i.exec(lineBefore.slice(-300))?.[0];
       if (typed === undefined) return null;
-      const options = path ? namesBelow(path, prefix.replace("`", "")).map((name) => ({ label: typed[0] === "`" ? `\`${name}\`` : name, insert: quoted(name) })) : WORDS;
+      const options = path ? namesBelow(path, prefix.replace("`", "")).map((name) => ({ label: typed[0] === "`" ? `\`${name}\`` : name, insert: quoted(name) })) : words();
       // After a complete word, Enter begins a new line.
       return options.some(({ label }) => label.toLowerCase() === typed.toLowerCase()) ? null : { from: pos - typed.length, options };
     }],
@@ -79,10 +87,10 @@ export function sqlEditor(place, { onChange, onRun }) {
     get before() { return editor.value.slice(0, textarea.selectionStart); },
     insert: (text) => insertText(editor, text),
     focus: () => textarea.focus(),
-    // Underlines the token at a line and column, which count characters from 1, and puts the cursor there.
-    markError(line, column) {
-      const lines = editor.value.split("\n");
-      const before = [...lines.slice(0, line - 1), [...(lines[line - 1] ?? "")].slice(0, column - 1).join("")].join("\n");
+    // Underlines a token of the statement at `offset`, and puts the cursor there. Line and column count from 1.
+    markError(offset, line, column) {
+      const lines = editor.value.slice(offset).split("\n");
+      const before = editor.value.slice(0, offset) + [...lines.slice(0, line - 1), [...(lines[line - 1] ?? "")].slice(0, column - 1).join("")].join("\n");
       const [token] = /^(?:[\p{L}\p{N}_]+|\S|)/u.exec(editor.value.slice(before.length));
       marks.replaceChildren(before, h("mark", {}, token || " "), editor.value.slice(before.length + token.length));
       textarea.focus();

@@ -4,7 +4,10 @@ const PLAIN = /^[A-Za-z_][A-Za-z0-9_]*$/;
 // Alone, these words mean something else than a series.
 const RESERVED = /^(and|or|not|from|select|where|root|time|timestamp|last|null|true|false|case|nan|now|infinity|distinct)$/i;
 
-export const quoted = (name) => (PLAIN.test(name) && !RESERVED.test(name) ? name : `\`${name.replaceAll("`", "``")}\``);
+export const backticked = (name) => `\`${name.replaceAll("`", "``")}\``;
+export const quoted = (name) => (PLAIN.test(name) && !RESERVED.test(name) ? name : backticked(name));
+// False for an expression, such as the name of the column `avg(root.plant.press.load)`.
+export const isPlainPath = (text) => /^root(\.([\p{L}\p{N}_]+|`([^`]|``)+`))+$/u.test(text);
 export const sqlPath = (names) => ["root", ...names.slice(1).map(quoted)].join(".");
 // The same path for the SELECT clause of a query FROM root.
 export const belowRoot = (names) => names.slice(1).map(quoted).join(".");

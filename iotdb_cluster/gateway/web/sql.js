@@ -1,25 +1,26 @@
-// Page "SQL": an editor with the schema beside it. A result appears as a table or a chart, and can be saved as CSV.
+// Page "SQL": an editor with the schema beside it. Its statements run in order, until one fails.
 
 import { pageName, parameters, remember } from "./address.js";
-import { NUMERIC, download, isAbort, run, toMs } from "./api.js";
-import { COLORS, Chart } from "./chart.js";
-import { counted, failed, h, icon, loading } from "./dom.js";
+import { isAbort } from "./api.js";
+import { counted, failed, h, loading } from "./dom.js";
 import { sqlEditor } from "./editor.js";
-import { outagesOf, stretchAt } from "./outages.js";
+import { DIALECTS, engineOf, isStandard, statementsOf } from "./engines.js";
 import { quoted, selectOf, sqlPath } from "./paths.js";
-import { rowCount, table } from "./table.js";
+import { resultView } from "./result.js";
+import { rowCount } from "./table.js";
+import { Tables } from "./tables.js";
 import { Tree } from "./tree.js";
 
 const FIRST_ROWS = 1000;
-const ROWS_MAX = 100000;
 const HISTORY_MAX = 30;
-const DIALECTS = { current: "Current dialect", 2020: "Dialect of 2020" };
 const WARNING = "warning: ";
+const SESSION_WARNING = `${WARNING}each statement has a session of its own here, so this SET does not affect the others`;
 const HAS_PASSWORD = /\b(create|alter)\b[^]*\buser\b/i;
 const EXAMPLES = ["SHOW DATABASES", "SHOW TIMESERIES root.** LIMIT 100", "SELECT LAST ** FROM root"].map((sql) => ({ sql, dialect: "current" }));
 
-// Only such a statement may run without a click, or a second time: a link must not change data.
-const onlyReads = (sql) => /^\s*(select|show|count|list|explain)\s/i.test(sql) && !/into\b/i.test(sql);
+const onlyReads = (statement) => engineOf(statement).onlyReads(statement);
+const status = (text) => h("p", { role: "status" }, text);
+const note = (text) => h("p", { class: "note", role: text.startsWith(WARNING) ? "alert" : "note" }, text);
 // Earlier releases stored plain strings, all in the 2020 dialect.
 const history = () => JSON.parse(localStorage.getItem("sql-history") ?? "[]").map((each) => (each.sql ? each : { sql: each, dialect: "2020" }));
 
@@ -27,34 +28,53 @@ export function forgetStatements() {
   for (const key of ["sql", "sql-draft", "sql-history"]) localStorage.removeItem(key);
 }
 
+// A script is the whole text of the editor with its dialect: {sql, dialect}. A step is the place of one of its statements.
 export function sqlPage(place, signal) {
   const tree = new Tree({ onChoose: insertSeries, signal, showsTypes: true });
+  const tables = new Tables({ onChoose: insertColumn, signal });
   const box = h("div", { class: "editor" });
-  const button = h("button", { class: "primary", onclick: () => (running ? running.abort() : execute()), title: "Ctrl+Enter" }, "Run");
-  const dialect = h("select", { "aria-label": "Dialect", onchange: saveDraft }, Object.entries(DIALECTS).map(([value, text]) => h("option", { value }, text)));
+  const button = h("button", { class: "primary", onclick: () => (running ? running.abort() : runScript(typed())), title: "Ctrl+Enter" }, "Run");
+  const dialect = h("select", { "aria-label": "Dialect", onchange: followDialect }, Object.entries(DIALECTS).map(([value, text]) => h("option", { value }, text)));
   const past = h("select", { class: "past", "aria-label": "History" });
-  const message = h("div", { class: "message" });
-  const answer = h("section", { class: "answer" });
-  place.append(tree.element, h("div", { class: "content" },
-    h("div", { class: "card" }, box, h("div", { class: "bar" }, button, dialect, past, h("span", { class: "hint" }, "Ctrl+Enter runs, Tab completes"))), message, answer));
-  const editor = sqlEditor(box, { onChange: saveDraft, onRun: () => running || execute() });
+  const output = h("div", { class: "output" });
+  place.append(tree.element, tables.element, h("div", { class: "content" },
+    h("div", { class: "card" }, box, h("div", { class: "bar" }, button, dialect, past, h("span", { class: "hint" }, "Ctrl+Enter runs, Tab completes"))), output));
+  const editor = sqlEditor(box, { onChange: saveDraft, onRun: () => running || runScript(typed()), tableWords: () => (isStandard(typed()) ? tables.words : null) });
   let running = null;
-  let view = new AbortController();
+  let shown = new AbortController(); // It aborts when the output is replaced.
   let isChart = false;
 
   const typed = () => ({ sql: editor.text.replace(/[;\s]+$/, ""), dialect: dialect.value });
+  const hasOwnText = () => editor.text.trim() && EXAMPLES.every(({ sql }) => sql !== editor.text);
   function saveDraft() { localStorage.setItem("sql-draft", JSON.stringify({ sql: HAS_PASSWORD.test(editor.text) ? "" : editor.text, dialect: dialect.value })); }
 
-  function open(statement) {
-    dialect.value = Object.hasOwn(DIALECTS, statement.dialect) ? statement.dialect : "current";
-    editor.text = statement.sql;
+  function open(script) {
+    dialect.value = Object.hasOwn(DIALECTS, script.dialect) ? script.dialect : "current";
+    editor.text = script.sql;
+    followDialect();
+  }
+
+  function followDialect() {
+    const showsTables = isStandard(typed());
+    if (showsTables && !hasOwnText()) editor.text = ""; // The examples are in IoTDB's SQL.
+    if (showsTables) tables.reload();
+    tree.element.hidden = showsTables;
+    tables.element.hidden = !showsTables;
     saveDraft();
   }
 
-  function insertSeries(names) {
-    if (editor.text.trim() && EXAMPLES.every(({ sql }) => sql !== editor.text)) return editor.insert(/\bfrom\s+$/i.test(editor.before) ? sqlPath(names.slice(0, -1)) : quoted(names.at(-1)));
-    editor.text = `${selectOf([names])}\nORDER BY time DESC LIMIT 100`;
+  // `query` replaces an editor without a text of the user. Else `source` is inserted after FROM, and `name` elsewhere.
+  function insert({ query, source, name }) {
+    if (hasOwnText()) return editor.insert(/\b(from|join)\s+$/i.test(editor.before) ? source : name);
+    editor.text = `${query}\nORDER BY time DESC LIMIT 100`;
     editor.focus();
+  }
+
+  function insertSeries(names) { insert({ query: selectOf([names]), source: sqlPath(names.slice(0, -1)), name: quoted(names.at(-1)) }); }
+
+  function insertColumn(table, column) {
+    const columns = ["*", "time"].includes(column) ? column : `time, ${column}`;
+    insert({ query: `SELECT ${columns}\nFROM ${table}`, source: table, name: column });
   }
 
   function drawHistory() {
@@ -63,92 +83,118 @@ export function sqlPage(place, signal) {
     past.onchange = () => { open(all[past.selectedIndex - 1]); past.selectedIndex = 0; editor.focus(); };
   }
 
+  function addToHistory(script) {
+    const all = [script, ...history().filter(({ sql }) => sql !== script.sql)];
+    localStorage.setItem("sql-history", JSON.stringify(all.filter(({ sql }) => !HAS_PASSWORD.test(sql)).slice(0, HISTORY_MAX)));
+    drawHistory();
+  }
+
   function save({ sql, dialect }, isStep) {
     const pairs = [["sql", sql], ["dialect", dialect !== "current" && dialect], ["view", isChart && "chart"]];
     remember("sql", HAS_PASSWORD.test(sql) ? [] : pairs, isStep);
   }
 
-  async function execute(statement = typed(), { limit = FIRST_ROWS, confirmed = false } = {}) {
-    if (!statement.sql.trim()) return;
+  // Runs `work` with a signal that the button Stop aborts. Earlier work is stopped.
+  async function stoppable(work) {
     running?.abort();
     const mine = new AbortController();
     running = mine;
     button.textContent = "Stop";
-    message.replaceChildren(loading("Running"));
-    clearAnswer();
-    save(statement, true);
-    try {
-      const begun = performance.now();
-      const result = await run(statement.sql, { dialect: statement.dialect, limit, advice: true, confirmed, signal: AbortSignal.any([signal, mine.signal]) });
-      if (result.confirm) ask(statement, result.confirm);
-      else finish(statement, result, limit, performance.now() - begun);
-    } catch (error) {
-      if (running === mine) showError(statement, error);
-    }
+    await work(AbortSignal.any([signal, mine.signal]));
     if (running !== mine) return;
     running = null;
     button.textContent = "Run";
   }
 
-  function finish(statement, result, limit, ms) {
-    const took = `${Math.ceil(ms).toLocaleString("en")} ms`;
-    const rows = result.columns && counted(rowCount(result), "row");
-    say(!rows ? `Done in ${took}` : result.is_cut ? `The first ${rows}, in ${took}. The result has more.` : `${rows} in ${took}`);
-    message.append(...result.hints.map((hint) => h("p", { class: "note", role: hint.startsWith(WARNING) ? "alert" : "note" }, hint)));
-    if (rows && rowCount(result)) showResult(statement, result, limit);
-    if (!onlyReads(statement.sql)) tree.reload();
-    const all = [statement, ...history().filter(({ sql }) => sql !== statement.sql)];
-    localStorage.setItem("sql-history", JSON.stringify(all.filter(({ sql }) => !HAS_PASSWORD.test(sql)).slice(0, HISTORY_MAX)));
-    drawHistory();
+  function runScript(script, { isFromLink = false } = {}) {
+    if (!script.sql.trim()) return;
+    shown.abort();
+    shown = new AbortController();
+    const list = h("div", {}, loading("Running"));
+    output.replaceChildren(list);
+    save(script, !isFromLink);
+    stoppable(async (stop) => {
+      try {
+        const statements = await statementsOf(script, stop);
+        list.replaceChildren();
+        if (!statements.length) list.append(status("There is no statement."));
+        else if (isFromLink && !statements.every(onlyReads)) list.append(status("This statement has not run, because it may change data. Check it, then press Run."));
+        else await runInOrder(script, statements, list, stop);
+      } catch (error) {
+        list.replaceChildren(isAbort(error) ? status("Stopped") : failed(error));
+      }
+    });
   }
 
-  // Asks before a statement destroys data. Enter and Escape cancel.
-  function ask(statement, question) {
-    const dialog = h("dialog", { class: "card", "aria-label": "Confirm", onclose: () => { dialog.remove(); if (dialog.returnValue === "run") execute(statement, { confirmed: true }); } },
-      h("form", { method: "dialog" },
-        h("h2", {}, question), h("pre", {}, statement.sql), h("p", { class: "hint" }, `${DIALECTS[statement.dialect]}. This cannot be undone.`),
-        h("div", { class: "bar" }, h("span", { class: "gap" }), h("button", { autofocus: true }, "Cancel"), h("button", { class: "primary danger", value: "run" }, "Run it"))));
-    say("The statement has not run.");
-    place.append(dialog);
-    dialog.showModal();
+  async function runInOrder(script, statements, list, stop) {
+    const lifetime = AbortSignal.any([signal, shown.signal]);
+    let done = 0;
+    for (const statement of statements) {
+      const step = { script, statement, lifetime, message: h("div", { class: "message" }), answer: h("div", { class: "answer" }) };
+      list.append(h("section", { class: "step" }, statements.length > 1 && h("pre", {}, statement.sql), step.message, step.answer));
+      if (!(await runStep(step, FIRST_ROWS, stop))) break;
+      done += 1;
+    }
+    const left = statements.length - done - 1;
+    if (left > 0) list.append(note(`${counted(left, "later statement has", "later statements have")} not run.`));
+    if (done) addToHistory(script);
+    if (!statements.slice(0, done + 1).every(onlyReads)) tree.reload();
   }
 
-  function say(text) { message.replaceChildren(h("p", { role: "status" }, text)); }
+  // True if the statement has succeeded.
+  async function runStep(step, limit, stop, confirmed = false) {
+    const { statement, message, answer } = step;
+    step.view?.abort();
+    answer.replaceChildren();
+    message.replaceChildren(loading("Running"));
+    try {
+      const begun = performance.now();
+      const result = await engineOf(statement).run(statement, { limit, confirmed, signal: stop });
+      if (result.confirm) {
+        message.replaceChildren(status("The statement has not run."));
+        return (await ask(statement, result.confirm, stop)) && runStep(step, limit, stop, true);
+      }
+      showResult(step, result, limit, performance.now() - begun);
+      return true;
+    } catch (error) {
+      showError(step, error);
+      return false;
+    }
+  }
 
-  function showError({ sql }, error) {
-    if (isAbort(error)) return say(onlyReads(sql) ? "Stopped" : "Stopped waiting. The statement may still take effect.");
+  function showResult(step, result, limit, ms) {
+    const { script, statement, message, answer } = step;
+    const hints = engineOf(statement).changesSession(statement) ? [...result.hints, SESSION_WARNING] : result.hints;
+    message.replaceChildren(status(summaryOf(result, ms)), ...hints.map(note));
+    if (!result.columns || !rowCount(result)) return;
+    step.view = new AbortController();
+    answer.append(...resultView(statement, result, {
+      limit,
+      isChart,
+      onView: (chosen) => { isChart = chosen; save(script, false); },
+      onMore: (more) => running || stoppable((stop) => runStep(step, more, stop)),
+      signal: AbortSignal.any([step.lifetime, step.view.signal]),
+    }));
+  }
+
+  function showError({ script, statement, message }, error) {
+    if (isAbort(error)) return message.replaceChildren(status(onlyReads(statement) ? "Stopped" : "Stopped waiting. The statement may still take effect."));
     message.replaceChildren(failed(error));
     const found = /line (\d+), column (\d+)/.exec(error.message);
-    if (found && sql === typed().sql) editor.markError(Number(found[1]), Number(found[2]));
+    if (found && script.sql === typed().sql) editor.markError(statement.offset, Number(found[1]), Number(found[2]));
   }
 
-  function clearAnswer() {
-    view.abort();
-    view = new AbortController();
-    answer.replaceChildren();
-  }
-
-  function showResult(statement, result, limit) {
-    clearAnswer();
-    const tracks = tracksOf(result);
-    const asChart = isChart && tracks.length > 0;
-    const tab = (name, value) => h("button", { "aria-pressed": String(value === asChart), onclick: () => { isChart = value; save(statement, false); showResult(statement, result, limit); answer.querySelector("[aria-pressed=true]").focus(); } }, name);
-    const saveCsv = () => { say("Downloading …"); download(statement.sql, "result.csv", statement.dialect).then(() => say("Downloaded"), (error) => message.replaceChildren(failed(error))); };
-    const mayRepeat = onlyReads(statement.sql);
-    const body = h("div", { class: asChart ? "card chart" : "card" });
-    answer.append(h("div", { class: "bar" },
-      tracks.length > 0 && [tab("Table", false), tab("Chart", true)],
-      h("span", { class: "gap" }),
-      mayRepeat && result.is_cut && rowCount(result) === limit && limit < ROWS_MAX && h("button", { onclick: () => execute(statement, { limit: limit * 10 }) }, `Show up to ${counted(limit * 10, "row")}`),
-      mayRepeat && h("button", { onclick: saveCsv }, icon("download"), result.is_cut ? "Download all rows as CSV" : "Download CSV")), body);
-    if (!asChart) return body.append(table(result));
-    const shown = tracks.slice(0, COLORS.length).map((track, at) => ({ ...track, color: COLORS[at], outages: outagesOf(track.times.map((time) => stretchAt(toMs(time)))) }));
-    const chart = new Chart({ onRange: (from, to) => chart.show(shown, { from, to }), signal: AbortSignal.any([signal, view.signal]) });
-    const ends = shown.flatMap(({ times }) => [toMs(times[0]), toMs(times.at(-1))]);
-    const showAll = () => chart.show(shown, { from: Math.min(...ends), to: Math.max(...ends) });
-    chart.element.ondblclick = showAll;
-    body.append(chart.element, h("small", {}, tracks.length > shown.length ? `The first ${shown.length} of ${tracks.length} series. ` : "", "Drag to zoom in, double-click to zoom out."));
-    showAll();
+  // Asks before a statement destroys data, and resolves to true if it may run. Enter and Escape cancel.
+  function ask(statement, question, stop) {
+    return new Promise((resolve) => {
+      const dialog = h("dialog", { class: "card", "aria-label": "Confirm", onclose: () => { dialog.remove(); resolve(dialog.returnValue === "run"); } },
+        h("form", { method: "dialog" },
+          h("h2", {}, question), h("pre", {}, statement.sql), h("p", { class: "hint" }, `${DIALECTS[statement.dialect]}. This cannot be undone.`),
+          h("div", { class: "bar" }, h("span", { class: "gap" }), h("button", { autofocus: true }, "Cancel"), h("button", { class: "primary danger", value: "run" }, "Run it"))));
+      stop.addEventListener("abort", () => dialog.close());
+      place.append(dialog);
+      dialog.showModal();
+    });
   }
 
   function followAddress() {
@@ -157,9 +203,7 @@ export function sqlPage(place, signal) {
     isChart = given.get("view") === "chart";
     if (sql === null) return open(JSON.parse(localStorage.getItem("sql-draft")) ?? EXAMPLES[0]);
     open({ sql, dialect: given.get("dialect") });
-    if (onlyReads(sql)) return execute();
-    clearAnswer();
-    say("This statement has not run, because it may change data. Check it, then press Run.");
+    runScript(typed(), { isFromLink: true });
   }
 
   addEventListener("hashchange", () => pageName() === "sql" && followAddress(), { signal });
@@ -169,16 +213,9 @@ export function sqlPage(place, signal) {
   followAddress();
 }
 
-// A track for each column, and with ALIGN BY DEVICE for each device. None if the result is not a set of series over time.
-function tracksOf({ times, names, types, columns }) {
-  if (!times || names[0]?.toLowerCase() === "timeseries") return [];
-  const devices = names[0] === "Device" ? columns[0] : null;
-  const order = times.map((_, at) => at).sort((a, b) => toMs(times[a]) - toMs(times[b]));
-  const tracks = [...Map.groupBy(order, (at) => devices?.[at])].flatMap(([device, rows]) => names.flatMap((name, place) => {
-    const filled = rows.filter((at) => columns[place][at] !== null);
-    const isStates = ["BOOLEAN", "TEXT", "STRING"].includes(types[place]);
-    if ((devices && !place) || !filled.length || !(isStates || NUMERIC.has(types[place]))) return [];
-    return [{ label: (device ? `${device}.${name}` : name).replace(/\broot\./g, ""), isStates, times: filled.map((at) => times[at]), values: filled.map((at) => columns[place][at]) }];
-  }));
-  return tracks.some((track) => track.times.length > 1) ? tracks : [];
+function summaryOf(result, ms) {
+  const took = `${Math.ceil(ms).toLocaleString("en")} ms`;
+  if (!result.columns) return `Done in ${took}`;
+  const rows = counted(rowCount(result), "row");
+  return result.is_cut ? `The first ${rows}, in ${took}. The result has more.` : `${rows} in ${took}`;
 }

@@ -1,7 +1,7 @@
 // The tree of series with their newest values. It loads one level and one page at a time; the gateway does the search.
 
 import { NUMERIC, isAbort, request, run, toNs, typed } from "./api.js";
-import { ago, counted, debounced, empty, failed, h, icon, loading, number, redraw, time } from "./dom.js";
+import { ago, counted, debounced, empty, failed, h, icon, loading, number, redraw, sideBar, time } from "./dom.js";
 import { OUTAGE_FACTOR } from "./outages.js";
 import { belowRoot, namesOf, sqlPath } from "./paths.js";
 import { newestInterval } from "./points.js";
@@ -56,8 +56,7 @@ export class Tree {
     this.list = h("div", { class: "tree", role: "tree", "aria-label": "Series", onkeydown: (event) => this.key(event), onscroll: this.refreshSoon });
     const search = debounced(() => this.search(input.value.trim()), TYPING_MS);
     const input = h("input", { type: "search", placeholder: "Find a series", "aria-label": "Find a series", oninput: search });
-    const opener = h("button", { class: "opener", "aria-expanded": "false", onclick: () => { opener.ariaExpanded = String(opener.ariaExpanded !== "true"); this.refreshSoon(); } }, icon("tree"), h("span", {}, "Series"), icon("right"));
-    this.element = h("aside", {}, opener, input, this.list);
+    this.element = sideBar("Series", [input, this.list], this.refreshSoon);
     const timer = setInterval(() => showsTypes || this.refresh(), REFRESH_MS);
     signal.addEventListener("abort", () => { clearInterval(timer); search.cancel(); this.refreshSoon.cancel(); });
     this.draw();

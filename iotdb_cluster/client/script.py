@@ -1,12 +1,14 @@
 """Splits a text into statements, and tells whether a statement is complete."""
 
+from collections.abc import Iterator
 from datetime import UTC
 from time import time_ns
 
 from iotdb_cluster.errors import RequestError, SqlError
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.rules import RULES, Rules
 from iotdb_cluster.sql.tokens import pieces
+from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.precision import Precision
 
 COMMAND = "\\"
@@ -29,6 +31,16 @@ def first_of(text: str, rules: Rules, start: int = 0) -> tuple[str, int]:
         if kind not in ("comment", "semicolon") or (text.startswith("/*", begin) and not text.endswith("*/", 0, end)):
             first, last = begin if first is None else first, end
     raise AssertionError("the last piece is the end")
+
+
+def statements_in(text: str, dialect: SqlDialect) -> Iterator[str]:
+    """All statements and commands of a text, as `first_of` finds them."""
+    position = 0
+    while True:
+        statement, position = first_of(text, RULES[dialect], position)
+        if not statement:
+            return
+        yield statement
 
 
 def is_complete(text: str, rules: Rules) -> bool:
