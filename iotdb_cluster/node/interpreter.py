@@ -1,4 +1,4 @@
-"""How the threads of a node share the interpreter lock."""
+"""Checks that Python has the interpreter lock."""
 
 import sys
 
@@ -6,13 +6,9 @@ import structlog
 
 log = structlog.get_logger()
 
-SWITCH_INTERVAL_S = 0.0005
-"""A write takes the lock about 30 times. Beside a query, Python's default would let it wait 5 ms each time."""
 
-
-def share_interpreter_lock() -> None:
-    """Make a busy thread pass the lock on soon. Warn if there is no lock, because caches and schemas rely on it."""
-    sys.setswitchinterval(SWITCH_INTERVAL_S)
+def warn_without_lock() -> None:
+    """Caches and schemas rely on the interpreter lock."""
     is_lock_enabled = getattr(sys, "_is_gil_enabled", None)  # Before Python 3.13, the lock is always on.
     if is_lock_enabled is not None and not is_lock_enabled():
         log.warning(

@@ -24,7 +24,7 @@ from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.node.config import password_cost
 from iotdb_cluster.node.gateway import GatewaySupervisor
-from iotdb_cluster.node.interpreter import share_interpreter_lock
+from iotdb_cluster.node.interpreter import warn_without_lock
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
 from iotdb_cluster.node.peer_connection import Connector
 from iotdb_cluster.node.sql_port import SqlPortSupervisor
@@ -284,7 +284,7 @@ def run_node(settings: Settings, ready: Callable[[], None] | None = None, **opti
     `options` are those of `NodeProcess`.
     """
     keep_freed_memory()
-    share_interpreter_lock()
+    warn_without_lock()
     allow_open_files()
     process = NodeProcess(settings, **options)
     for number in (signal.SIGTERM, signal.SIGINT):

@@ -2,6 +2,7 @@
 
 import secrets
 from collections.abc import Callable, Coroutine, Iterable, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 from enum import Enum
 from time import perf_counter
@@ -16,11 +17,14 @@ from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import drive
 from iotdb_cluster.rpc.frames import MessageRefused
+from iotdb_cluster.switch_interval import SHORT_INTERVAL
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.wire.codec import ApplicationError, Call, Codec
 from iotdb_cluster.wire.header import Header, MessageKind, Protocol
 
 log = structlog.get_logger()
+
+_USUAL_INTERVAL = nullcontext()
 
 
 class Access(Enum):
@@ -79,6 +83,8 @@ class Service:
     """Returns the last argument of the handler, or raises if the caller may not call."""
     kind_of: Callable[[RequestError, Any], ErrorKind | None] = lambda error, connection: None
     """Returns the kind of an error, if the caller on this connection is to be told."""
+    writes: frozenset[str] = frozenset()
+    """The methods that write or replicate points. Any other may be a long query, which must let them run often."""
 
     def exception_type(self, error: RequestError, connection: Any) -> int:
         """The type of the TApplicationException for an error of a handler."""
@@ -152,10 +158,11 @@ class Dispatcher:
             return self._unknown_method(call, call.method)
         begun_at_s = perf_counter()
         try:
-            result = self._service.begin(call, connection, self._refused)
-            if type(result) is CoroutineType:
-                result = drive(result, self._clock)
-            reply = self._codec.encode_reply(call, result)
+            with _USUAL_INTERVAL if call.method in self._service.writes else SHORT_INTERVAL:
+                result = self._service.begin(call, connection, self._refused)
+                if type(result) is CoroutineType:
+                    result = drive(result, self._clock)
+                reply = self._codec.encode_reply(call, result)
         except RequestError as error:
             self._refused(call.method, error)
             return self._exception(call, self._service.exception_type(error, connection), str(error))

@@ -1,6 +1,6 @@
 """Every method of every port: its handler, who may call it, and how it answers an error."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
@@ -30,6 +30,9 @@ ANYONE, SESSION, NODE, MIRRORED = Access
 
 _OPERATOR_METHODS = ("report", "setReplicas", "resetPassword")
 """The methods for callers with the secret that also accept the certificate of a client."""
+
+_REPLICATING = frozenset({"propose", "executeNonQueryPlan", "appendEntries", "appendEntry", "sendHeartBeat"})
+"""The methods that a write causes between nodes."""
 
 NO_SESSION_ID = -1
 UNKNOWN_ZONE = "Unknown time zone"
@@ -70,7 +73,9 @@ def meta_service(parts: ClusterPorts) -> Service:
         "queryNodeStatus": Method(service.query_node_status, ANYONE),
         "checkAlive": Method(service.check_alive, ANYONE),
     }
-    return Service("MetaExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts))
+    return Service(
+        "MetaExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts), writes=_REPLICATING
+    )
 
 
 def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
@@ -98,7 +103,9 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         "runningQueries": Method(queries.running_queries, NODE),
         "refusedWrites": Method(queries.refused_writes, NODE),
     }
-    return Service("DataExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts))
+    return Service(
+        "DataExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts), writes=_REPLICATING
+    )
 
 
 def client_service(service: ClientService, backups: BackupService, devices: DeviceService) -> Service:
@@ -156,7 +163,9 @@ def client_service(service: ClientService, backups: BackupService, devices: Devi
         "restorePlans": Method(backups.restore, SESSION),
         "mergeSchema": Method(backups.merge_schema, SESSION),
     }
-    return Service("ClientExtension", methods, partial(_admit_client, service.sessions, by_id=True))
+    return Service(
+        "ClientExtension", methods, partial(_admit_client, service.sessions, by_id=True), writes=_inserts_among(methods)
+    )
 
 
 def current_client_service(clients: Clients, dialect: ClientProtocol) -> Service:
@@ -219,7 +228,9 @@ def current_client_service(clients: Clients, dialect: ClientProtocol) -> Service
     }
     methods |= {name: Method(handler, SESSION, refused) for name, handler in with_status_only.items()}
     methods |= dict.fromkeys(_NETWORK_TESTS, _network_test(service.statuses.success))
-    return Service("IClientRPCService", methods, partial(_admit_client, service.sessions))
+    return Service(
+        "IClientRPCService", methods, partial(_admit_client, service.sessions), writes=_inserts_among(methods)
+    )
 
 
 _NETWORK_TESTS = (
@@ -230,6 +241,10 @@ _TEMPLATE_CALLS = (
     "createSchemaTemplate", "appendSchemaTemplate", "pruneSchemaTemplate", "setSchemaTemplate", "unsetSchemaTemplate",
     "dropSchemaTemplate", "createTimeseriesUsingSchemaTemplate",
 )  # fmt: skip
+
+
+def _inserts_among(methods: Iterable[str]) -> frozenset[str]:
+    return frozenset(name for name in methods if name.startswith("insert"))
 
 
 def _admit_to_cluster(parts: ClusterPorts, access: Access, call: Call, caller: Caller) -> Caller:

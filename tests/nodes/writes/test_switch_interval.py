@@ -1,0 +1,39 @@
+"""The interpreter lock changes hands quickly beside a query, but not among writers alone."""
+
+import sys
+import threading
+
+from bench import writers
+from iotdb_cluster import switch_interval
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.rpc.dispatch import Service
+from iotdb_cluster.switch_interval import SHORT_INTERVAL_S, USUAL_INTERVAL_S
+from tests.nodes.rig import one_node
+
+
+def test_the_interval_is_short_until_the_last_query_has_ended(monkeypatch):
+    intervals = {}
+    monkeypatch.setattr(
+        sys, "setswitchinterval", lambda seconds: intervals.setdefault(threading.get_ident(), []).append(seconds)
+    )
+    short_interval = switch_interval._ShortInterval()
+    with short_interval:
+        with short_interval:
+            pass
+        assert [SHORT_INTERVAL_S] == intervals[threading.get_ident()]
+    assert [SHORT_INTERVAL_S, USUAL_INTERVAL_S] == intervals[threading.get_ident()]
+
+
+def test_only_calls_that_are_no_writes_shorten_the_interval(tmp_path, monkeypatch):
+    begin, is_short = Service.begin, {}
+
+    def noting(self, call, *more):
+        is_short[call.method] = sys.getswitchinterval() < USUAL_INTERVAL_S / 2
+        return begin(self, call, *more)
+
+    with one_node(tmp_path) as node, Session([node.client_address], dialect="current") as session:
+        monkeypatch.setattr(Service, "begin", noting)
+        next(writers.single_rows(node.client_address[1], "plant"))
+        next(writers.tablets(node.client_address[1], "plant", is_current=True))
+        assert 2 == len(list(session.query("SELECT LAST s0 FROM root.plant.*")))
+    assert (False, False, True) == (is_short["insert"], is_short["insertTablet"], is_short["query"])
