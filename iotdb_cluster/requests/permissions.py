@@ -15,6 +15,7 @@ from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import Grantee
 from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.block import are_inside
 from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
 
 SET_STORAGE_GROUP = "SET_STORAGE_GROUP"
@@ -193,10 +194,15 @@ def permitted_rows(rows: RowBlocks, permissions: Permissions) -> RowBlocks:
     """The rows whose values all belong to series that the user may write. The others are refused."""
     if permissions.is_unlimited:
         return rows
+    granted = permissions.places(INSERT_TIMESERIES)
     may = permissions.on_paths(INSERT_TIMESERIES)
     blocks, refusals = [], list(rows.refusals)
     for each in rows.blocks:
         block = each.block
+        # Usually one grant covers all devices. They are sorted, so that can be seen without a loop over them.
+        if any(are_inside(block.devices, path) for path in granted):
+            blocks.append(each)
+            continue
         doubtful = [place for place, device in enumerate(block.devices) if not may(device)]
         if not doubtful:
             blocks.append(each)
