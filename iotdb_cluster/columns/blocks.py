@@ -350,13 +350,14 @@ class MergedOrder:
         """The pieces of the parts that contain some rows, and the positions of these rows in the joined pieces."""
         if len(taken) == self._starts[-1]:
             return self._pieces(self._starts[:-1], self._starts[1:]), taken
-        ascending = np.sort(taken)
+        parts = self._part_of[taken]
+        ascending = np.sort(_edges_of_runs(taken, parts))
         at = np.searchsorted(ascending, self._starts)
-        begins = ascending[np.minimum(at[:-1], len(taken) - 1)]
+        begins = ascending[np.minimum(at[:-1], len(ascending) - 1)]
         ends = np.where(at[1:] > at[:-1], ascending[at[1:] - 1] + 1, begins)
         lengths: Positions = ends - begins
         shifts: Positions = np.cumsum(lengths, dtype=np.intp) - lengths - begins
-        return self._pieces(begins, ends), taken + shifts[self._part_of[taken]]
+        return self._pieces(begins, ends), taken + shifts[parts]
 
     def _pieces(self, begins: Positions, ends: Positions) -> "list[_Piece]":
         """The pieces from `begins` to `ends`, which are positions in the joined parts. Empty ones are left out."""
@@ -373,6 +374,14 @@ class MergedOrder:
 
 _Piece = tuple[Mapping[ColumnKey, Column], int, int]
 """Consecutive rows of a part: its columns, the first row and the end. For sparse rows, the columns are cut already."""
+
+
+def _edges_of_runs(rows: Positions, parts: NDArray[np.int32]) -> Positions:
+    """Keep only both ends of each run of consecutive rows of one part. They include its least and greatest row."""
+    continues = (rows[1:] == rows[:-1] + 1) & (parts[1:] == parts[:-1])
+    is_edge = np.ones(len(rows), np.bool_)
+    is_edge[1:-1] = ~(continues[:-1] & continues[1:])
+    return rows[is_edge]
 
 
 def _sparse_columns(
@@ -463,19 +472,17 @@ def _neighbours(codes: Ends, times: Times) -> tuple[Mask, Mask]:
 
 def _common_devices(parts: Sequence[DeviceRows]) -> tuple[tuple[str, ...], Ends]:
     """All devices, sorted, and the position of its device for each row."""
-    different: dict[tuple[str, ...], Ends] = {}
-    previous: tuple[str, ...] | None = None
-    for part in parts:
-        if part.devices is not previous:
-            previous = part.devices
-            if previous not in different:
-                different[previous] = np.arange(len(previous), dtype=ENDS)
-    devices = previous or ()
-    if len(different) > 1:
-        devices = tuple(sorted({name for names in different for name in names}))
-        places = {name: place for place, name in enumerate(devices)}
-        different = {names: np.fromiter(map(places.__getitem__, names), ENDS, len(names)) for names in different}
-    codes = _concatenated([different[part.devices] for part in parts], ENDS)
+    # Hashing a tuple visits each of its names. So each tuple is hashed once, and is known by a number afterwards.
+    different: dict[tuple[str, ...], int] = {}
+    numbers = [different.setdefault(part.devices, len(different)) for part in parts]
+    if len(different) == 1:
+        devices = parts[0].devices
+        places = [np.arange(len(devices), dtype=ENDS)]
+    else:
+        devices = tuple(sorted(set[str]().union(*different)))
+        place_of = dict(zip(devices, range(len(devices)), strict=True)).__getitem__
+        places = [np.fromiter(map(place_of, names), ENDS, len(names)) for names in different]
+    codes = _concatenated([places[number] for number in numbers], ENDS)
     starts = np.cumsum([0, *map(len, parts)], dtype=ENDS)[:-1]
     ends = _concatenated([part.ends for part in parts], ENDS) + starts.repeat([len(part.ends) for part in parts])
     return devices, codes.repeat(counts_of(ends))

@@ -194,7 +194,8 @@ class MemoryTable:
         if len(rows) == 1:
             # As a block of its own, a row would take ten times as much memory.
             return self.add_row(_single_row(rows), clean)
-        grown = 0 if self._row_devices.isdisjoint(rows.devices) else self.settle()
+        follows_waiting_rows = bool(self.rows) and not self._row_devices.isdisjoint(rows.devices)
+        grown = self.settle() if follows_waiting_rows else 0
         if is_sparse(rows.points, len(rows), len(rows.columns)):
             rows = replace(rows, columns=SparseColumns.of(len(rows), cells_of(rows.columns, len(rows))))
         return grown + self._append(rows, clean)
