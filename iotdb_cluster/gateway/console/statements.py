@@ -24,6 +24,8 @@ ROW_LIMIT = 1_000
 STANDARD = "standard"
 SCRIPT_MAX_BYTES = 1024 * 1024
 STATEMENTS_MAX_COUNT = 1_000
+NUMBER_BYTES = 16
+"""The estimated size of a number in JSON."""
 SAFE_INTEGER = 2**53 - 1
 """JavaScript rounds larger numbers."""
 
@@ -87,6 +89,7 @@ def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> d
         if is_transient(error) or not (hints := hints_for(session, sql, found_nothing=True)):
             raise
         raise RequestError("\n".join([error.message, *hints]), code=error.code) from error
+    # A query is empty without rows. A delete is empty if it got here with a question, which then names no series.
     is_empty = not any(found["columns"]) if found else question is not None
     hints = notes_for(session, sql, found_nothing=is_empty, columns=len(found.get("names", ())))
     return {**found, "hints": hints}
@@ -105,11 +108,12 @@ def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
     size, is_cut = 0, False
     with result:
         for number, row in enumerate(result):
-            if is_cut := number == limit or size > JSON_MAX_BYTES:
+            is_cut = number == limit or size > JSON_MAX_BYTES
+            if is_cut:
                 break
             for column, value, kind in zip(columns, row, kinds, strict=True):
                 column.append(_exact(value, kind))
-                size += len(value) if isinstance(value, str) else 16
+                size += len(value) if isinstance(value, str) else NUMBER_BYTES
     times = columns.pop(0) if result.has_time else None
     return {"names": result.columns, "types": types, "times": times, "columns": columns, "is_cut": is_cut}
 
