@@ -85,7 +85,7 @@ def may_match(
             return may_match(inner, least, greatest, data_type, negated=not negated)
         case And(left, right) | Or(left, right):
             one, other = (may_match(each, least, greatest, data_type, negated=negated) for each in (left, right))
-            return one & other if isinstance(condition, And) is not negated else one | other
+            return one & other if _needs_both(condition, negated=negated) else one | other
         case Compare(op, FilterKind.VALUE, constant):
             op, value = _OPPOSITE[op] if negated else op, constant.value
             if op is CompareOp.EQ:
@@ -116,17 +116,26 @@ def is_time_range(condition: Filter) -> bool:
     return False
 
 
+def _needs_both(condition: And | Or, *, negated: bool) -> bool:
+    """True if a point must match both sides. By De Morgan's laws, a negated OR is an AND of its negated sides."""
+    return isinstance(condition, Or if negated else And)
+
+
 def _bounds(condition: Filter, *, negated: bool) -> tuple[int, int]:
     match condition:
         case Not(inner):
             return _bounds(inner, negated=not negated)
         case And(left, right) | Or(left, right):
-            one, other = _bounds(left, negated=negated), _bounds(right, negated=negated)
-            if isinstance(condition, And) is not negated:
-                return max(one[0], other[0]), min(one[1], other[1])
-            if one[0] > one[1]:
-                return other
-            return one if other[0] > other[1] else (min(one[0], other[0]), max(one[1], other[1]))
+            left_first, left_last = _bounds(left, negated=negated)
+            right_first, right_last = _bounds(right, negated=negated)
+            if _needs_both(condition, negated=negated):
+                return max(left_first, right_first), min(left_last, right_last)
+            # A side that matches no time must not widen the other one.
+            if left_first > left_last:
+                return right_first, right_last
+            if right_first > right_last:
+                return left_first, left_last
+            return min(left_first, right_first), max(left_last, right_last)
         case GroupByWindows(_, _, start, end) if not negated:
             return start, end
         case Compare(op, FilterKind.TIME, constant):
@@ -190,7 +199,7 @@ def _compare_integers(op: CompareOp, values: Values, constant: Any) -> Mask:
     """Compare integers with any number. A fraction is replaced by an integer that gives the same result."""
     if isinstance(constant, float):
         if math.isnan(constant) or math.isinf(constant):
-            above = not constant < 0
+            above = not constant < 0  # NaN counts as above all numbers.
             return np.full(len(values), _OPERATORS[op](0, 1 if above else -1), dtype=np.bool_)
         if not constant.is_integer():
             if op in (CompareOp.EQ, CompareOp.NEQ):

@@ -47,7 +47,10 @@ _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
 _LENGTH = struct.Struct(">i")
 _FLOAT = struct.Struct("<f")
 _SHOWN_CHARACTERS = 60
-_LARGE_DIGITS, _INT64_CHARACTERS = 16, 20
+_LARGE_DIGITS = 16
+"""An integer beyond 2^53 has at least so many digits."""
+_INT64_CHARACTERS = 20
+"""An INT64 has at most so many characters, with its sign."""
 
 
 def converted(text: str, data_type: DataType, measurement: str) -> Value:
@@ -218,7 +221,7 @@ def fitting(numbers: Values, data_type: DataType) -> NDArray[np.bool_]:
     least, end = _WHOLE[data_type]
     fits = (numbers == np.floor(numbers)) & (numbers >= least) & (numbers < end)
     if numbers.dtype.kind == "f":
-        # Larger ones may have been other integers before they became decimal numbers.
+        # A larger float may be the rounded form of another integer, so it does not count as exact.
         fits &= np.abs(numbers) <= 2.0 ** (np.finfo(numbers.dtype).nmant + 1)
     return fits
 

@@ -152,13 +152,14 @@ def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
 
 
 def _with_advice(report: Report) -> Report:
-    """If the nodes are uneven, name the databases with a part that is too large for any data group to be even."""
+    """If the nodes are uneven, advise spreading each database that has a region above a group's even share."""
     shares, total = [report.share_of(node) for node in report.slots], sum(report.group_bytes.values())
     if report.change or min(shares) >= _UNEVEN * max(shares):
         return report
     groups = "AUTO" if supports(report.cluster_format or FORMAT_2, Feature.AUTO_GROUPS) else BUCKETS
     for path, each in report.databases.items():
-        if each.group_limit < len(shares) and max(each.region_bytes.values()) > max(WEIGHED_BYTES, total / len(shares)):
+        can_spread = each.group_limit < len(shares)
+        if can_spread and max(each.region_bytes.values()) > max(WEIGHED_BYTES, total / len(shares)):
             advice = (
                 f"{path} keeps the nodes unbalanced: they hold between {min(shares):.0%} and {max(shares):.0%} of the "
                 "data. This statement spreads it over all nodes, also over later ones: "
@@ -171,7 +172,7 @@ def _with_advice(report: Report) -> Report:
 def _damaged_groups(
     state: MetaState, groups: DataGroups, is_under_repair: Callable[[GroupId], bool]
 ) -> tuple[NodeId, ...]:
-    """A replica that could not be opened is not among `groups` until it is repaired."""
+    """The groups with a damaged file. Those that could not be opened are not among `groups` until they are repaired."""
     in_use = {NodeId(member.group) for member in groups if member.store.damage is not None}
     repairing = {node.identifier for node in state.nodes if is_under_repair(GroupId(node.identifier))}
     return tuple(sorted(in_use | repairing))

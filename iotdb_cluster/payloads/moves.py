@@ -214,6 +214,7 @@ def read_group_slots(reader: PayloadReader) -> GroupSlots:
 
 def _encode_slots(slots: Iterable[Slot]) -> bytes:
     """Runs of `i32 first | i32 count`, ascending."""
+    # Within a run, the difference between a slot and its position is constant.
     runs = [list(run) for _, run in groupby(enumerate(sorted(set(slots))), key=lambda at: at[1] - at[0])]
     return pairs([(run[0][1], len(run)) for run in runs])
 

@@ -1,7 +1,7 @@
 """Patterns of paths.
 
 `*` matches one node, `**` one or more, and `a*` a name that begins with `a`. A pattern of the current dialect must
-match the whole path. One of 2020 also matches all paths below a match.
+match the whole path. One of the 2020 dialect also matches all paths below a match.
 
 Plans and stores know only the patterns of the 2020 dialect, whose only wildcard is `*`.
 """
@@ -92,13 +92,16 @@ def _places_at(pattern: Pattern, nodes: tuple[str, ...]) -> "Places":
 
 
 class Places(NamedTuple):
-    """How far a pattern has come at a node of the tree."""
+    """The state of matching a pattern against a path, node by node.
+
+    `**` can take any number of nodes, so several positions in the pattern may be possible at once.
+    """
 
     nodes: tuple[str, ...]
     needed: int
-    """A path matches if it has used so many of the nodes."""
+    """A path matches once it has consumed so many nodes of the pattern."""
     counts: frozenset[int]
-    """How many of them the path may have used. Empty if nothing at or below it matches."""
+    """Each number of the pattern's nodes that the path may have consumed. Empty if nothing at or below it matches."""
 
     def after(self, node: str) -> "Places":
         """The places at a child."""

@@ -66,7 +66,7 @@ class MoveReport:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseReport:
-    """Where a database is. Sizes are those of one replica, and estimates: within a tenth or 4 KB, a second late."""
+    """Where a database is. Sizes count one replica. They are accurate to 10 % or 4 KB, and lag by a second."""
 
     group_limit: int
     """The most data groups that it may use."""
@@ -205,7 +205,7 @@ class Report:
     cut_off_from: tuple[NodeId, ...] = ()
     """The nodes that run, but cannot call this one or cannot be called by it."""
     damaged_groups: tuple[NodeId, ...] = ()
-    """The data groups with a damaged file on this node. The name of the file would reveal that of a database."""
+    """The data groups with a damaged file on this node. File names are left out: they reveal the names of databases."""
     disputed_groups: tuple[NodeId, ...] = ()
     """The groups that this node has left, but whose replica it keeps: no majority decides between two histories."""
     leftover_groups: tuple[NodeId, ...] = ()
@@ -225,7 +225,7 @@ class Report:
 
     @property
     def age(self) -> tuple[LogIndex, LogIndex]:
-        """By the meta log of its node. Newer reports compare as greater."""
+        """How far the meta log of the reporting node has come. A newer report compares as greater."""
         version = -1 if self.table_version is None else self.table_version
         return version, -1 if self.meta is None else self.meta.last_applied
 
@@ -269,6 +269,7 @@ class Report:
         """Parse a report. Unknown fields are ignored."""
         try:
             raw = json.loads(text)
+            # Releases of formats 1 and 2 do not name their format. Only the second has a unit of time.
             raw.setdefault("newest_format", FORMAT_2 if "timestamp_precision" in raw else FORMAT_1)
             return cast(Report, _parse_report(raw))
         except (ValueError, KeyError, TypeError, AttributeError) as error:

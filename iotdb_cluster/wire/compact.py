@@ -52,8 +52,9 @@ class CompactWalk(Walk):
     def message_header(self) -> Header:
         self.byte()  # the protocol, which the caller knows already
         code = self.byte()
-        if code & ((1 << VERSION_BITS) - 1) != VERSION:
-            raise MalformedInput(f"version {code & ((1 << VERSION_BITS) - 1)} of the compact protocol")
+        version = code & ((1 << VERSION_BITS) - 1)
+        if version != VERSION:
+            raise MalformedInput(f"version {version} of the compact protocol")
         kind = kind_of_message(code >> VERSION_BITS)
         seqid = self._varint(32)
         return Header(Protocol.COMPACT, kind, self.text(METHOD_NAME_BYTES), seqid - (1 << 32) if seqid >> 31 else seqid)
@@ -124,9 +125,10 @@ def _write_varint(out: bytearray, number: int) -> None:
 
 
 def _write_integer(out: bytearray, number: int, bits: int) -> None:
-    if number >> bits - 1 not in (0, -1):
+    sign = number >> (bits - 1)
+    if sign not in (0, -1):
         raise OverflowError(f"{number} does not fit into {bits} bits")
-    _write_varint(out, (number << 1) ^ (number >> bits - 1))
+    _write_varint(out, (number << 1) ^ sign)
 
 
 def _write_bytes(out: bytearray, data: bytes) -> None:
@@ -141,8 +143,9 @@ def _write_struct(out: bytearray, struct: Struct, values: Sequence[Any]) -> None
             continue
         is_bool = field.type.kind == Kind.BOOL
         code = (FALSE, TRUE)[value] if is_bool else CODES[field.type.kind]
-        if 0 < field.id - previous_id < 16:
-            out.append(field.id - previous_id << 4 | code)
+        distance = field.id - previous_id
+        if 0 < distance < 16:
+            out.append(distance << 4 | code)
         else:
             out.append(code)
             _write_integer(out, field.id, 16)

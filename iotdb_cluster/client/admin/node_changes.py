@@ -31,7 +31,7 @@ REFUSED_S = 5.0
 """A refusal is final after this time. An election may cause shorter ones."""
 
 PASSING = frozenset({StatusCode.STILL_EXECUTING_STATUS, NoLeader.code, OutcomeUnknown.code, Unreachable.code})
-"""Errors that end by themselves. Asking again is safe, because the same number again changes nothing."""
+"""Errors that end by themselves. A retry is safe, because setting the same number of replicas twice changes nothing."""
 
 
 class RemovalResult(IntEnum):
@@ -44,6 +44,8 @@ class RemovalResult(IntEnum):
 
 
 class _Watch:
+    """Reports progress through `say`, without repeating a line."""
+
     say: Callable[[str], None]
     _said = ""
 
@@ -116,7 +118,8 @@ class Removal(_Watch):
                 self._tell(f"{address_text(address)}: {error.message}")
                 continue
             except RequestError as refusal:
-                self._refused_since_s = time.monotonic() if self._refused_since_s is None else self._refused_since_s
+                if self._refused_since_s is None:
+                    self._refused_since_s = time.monotonic()
                 self._reason = refusal.message
                 self._tell(f"{address_text(address)}: {refusal.message}")
                 continue

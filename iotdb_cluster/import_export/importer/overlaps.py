@@ -99,7 +99,9 @@ class Overlaps:
         used, codes = np.unique(rows.keys, return_inverse=True)
         keys = [reader.keys[key] for key in used.tolist()]
         found = [np.zeros(0, _POINT)]
-        for each in rows.values if keys else ():
+        if not keys:
+            return found[0]
+        for each in rows.values:
             is_valid = mask_of(each.array.is_valid())
             devices = [key.device or each.column.device for key in keys], codes[is_valid]
             measurements = [key.measurement or each.column.measurement for key in keys], codes[is_valid]

@@ -197,7 +197,8 @@ def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType
     devices = sorted({split_series(each)[0] for each in series})
     wanted = {path_text(each): each for each in series}
     found: dict[str, DataType] = {}
-    for above in devices if len(devices) <= _DEVICES_ASKED_MAX else [path_above(devices)]:
+    asked = devices if len(devices) <= _DEVICES_ASKED_MAX else [path_above(devices)]
+    for above in asked:
         with session.query(f"SHOW TIMESERIES {path_text(above)}") as result:
             path, name = result.columns.index("timeseries"), result.columns.index("dataType")
             found |= {wanted[row[path]]: STORED_AS[row[name]] for row in result if row[path] in wanted}

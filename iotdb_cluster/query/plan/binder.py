@@ -357,7 +357,8 @@ class _QueryBinder(ScopeBinder):
 
         for item in items:
             paths = paths_in(item.expression)
-            for part in of_parts(Path(paths[0])) if paths else parts:
+            own_parts = of_parts(Path(paths[0])) if paths else parts
+            for part in own_parts:
                 for label, each in self._labelled(item, partial(of_part, part)):
                     if label in places:
                         found[part][places[label]] = each

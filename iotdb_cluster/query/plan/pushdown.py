@@ -30,7 +30,8 @@ def without_times(condition: Expression | None, rules: Rules) -> tuple[Predicate
         return None, None
     times: list[Predicate | None] = []
     rest: list[Expression] = []
-    for term in condition.arguments if isinstance(condition, Call) and condition.name == "and" else (condition,):
+    terms = condition.arguments if isinstance(condition, Call) and condition.name == "and" else (condition,)
+    for term in terms:
         found, is_whole = push_down(term, {}, rules) if _compares_time(term) else (None, False)
         if is_whole:
             times.append(found)

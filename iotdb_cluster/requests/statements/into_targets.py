@@ -103,7 +103,8 @@ def target_patterns(query: Query) -> tuple[str, ...]:
         names = [
             name for each in into.measurements for name in (rest if each == REST else [_LEVEL.sub(WILDCARD, each)])
         ]
-        for device in [nodes, [*nodes, ANY_NODES]] if into.nodes[-1] == REST else [nodes]:
+        devices = [nodes, [*nodes, ANY_NODES]] if into.nodes[-1] == REST else [nodes]
+        for device in devices:
             found += [".".join([*device, name]) for name in names]
     return tuple(dict.fromkeys(found))
 

@@ -58,7 +58,8 @@ class Schemas:
 
     def find(self, schema: str | None, name: str, search_path: Sequence[str]) -> Table:
         """The table that a query names. Raises `PgError`."""
-        for written in [schema] if schema else search_path:
+        searched = [schema] if schema else search_path
+        for written in searched:
             tables = self.tables(_matching(written, self.databases()))
             if (found := tables.get(_matching(name, tables))) is not None:
                 return found

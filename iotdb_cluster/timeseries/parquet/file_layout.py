@@ -65,7 +65,8 @@ def split_layout(files: Layout, sources: Sequence[Sequence[str]], split: BucketS
         return files
     found: dict[tuple[int, int], set[str]] = {}
     for number, (_, devices) in enumerate(files):
-        for device in set[str]().union(*sources) if devices is None else devices:
+        in_file = set[str]().union(*sources) if devices is None else devices
+        for device in in_file:
             found.setdefault((number, split[bucket_of(device)]), set()).add(device)
     return [(files[key[0]][0], frozenset(found[key])) for key in sorted(found)]
 

@@ -147,7 +147,8 @@ def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[i
     else:
         names = next((line for line in lines if len(line.cells) > 1), None)
     data_line = names.last_number + 1 if names else rows[0].number if rows else 1
-    for line in [line for line in lines if line.number >= data_line][:_UNIT_LINES_MAX] if rows else ():
+    after_names = [line for line in lines if line.number >= data_line] if rows else []
+    for line in after_names[:_UNIT_LINES_MAX]:
         if line.number >= rows[0].number or not _describes_columns(line.cells, rows[0].cells, anchor):
             break
         data_line = line.last_number + 1
