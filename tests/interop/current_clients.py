@@ -15,6 +15,9 @@ from tests.interop.original_clients import NotToBeHad
 HERE = Path(__file__).parent / "current"
 KEPT = Path(__file__).parents[2] / "build" / "interop"
 INSTALL_S = 300
+TELEGRAF_VERSION = "1.37.2"
+TELEGRAF_PLUGINS = "inputs.mock,inputs.opcua,inputs.modbus,outputs.influxdb,outputs.influxdb_v2"
+TELEGRAF_INSTALL_S = 1_500
 JAVA = {"java": "default-jre-headless", "javac": "default-jdk-headless", "mvn": "maven"}
 
 IN_VERSION_1_3 = (
@@ -92,6 +95,18 @@ def go(module: str = "go") -> Client:
     return Client(install)
 
 
+def telegraf() -> Path:
+    """Telegraf, with only the plugins that its test and the recipes of the manual need."""
+    if shutil.which("go") is None:
+        raise NotToBeHad("go is not installed")
+    directory = KEPT / f"telegraf-{TELEGRAF_VERSION}"
+    if not (directory / "telegraf").exists():
+        package = f"github.com/influxdata/telegraf/cmd/telegraf@v{TELEGRAF_VERSION}"
+        command = ["env", f"GOBIN={directory}", "go", "install", "-tags", f"custom,{TELEGRAF_PLUGINS}", package]
+        _run(command, timeout_s=TELEGRAF_INSTALL_S)
+    return directory / "telegraf"
+
+
 def rust() -> Client:
     """The Rust client, which takes one node."""
 
@@ -123,10 +138,10 @@ CLIENTS_OF_ONE_NODE = {
 """They have no way to another node when theirs dies."""
 
 
-def _run(command: list[str | Path]) -> None:
+def _run(command: list[str | Path], *, timeout_s: int = INSTALL_S) -> None:
     KEPT.mkdir(parents=True, exist_ok=True)
     try:
-        done = subprocess.run([*map(str, command)], capture_output=True, text=True, timeout=INSTALL_S, check=False)
+        done = subprocess.run([*map(str, command)], capture_output=True, text=True, timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
         raise NotToBeHad(f"{command[0]} did not end within {INSTALL_S} s") from None
     if done.returncode:

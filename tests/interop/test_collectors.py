@@ -1,4 +1,4 @@
-"""Unmodified collectors write through the gateway. Each test runs if its tool is on the PATH."""
+"""Unmodified collectors write through the gateway. Telegraf is built; the others run if they are on the PATH."""
 
 import json
 import os
@@ -13,6 +13,7 @@ import pytest
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.gateway.rig import Http
+from tests.interop.current_clients import TELEGRAF_INSTALL_S, telegraf
 from tests.nodes.rig import free_ports, wait_for
 
 pytestmark = pytest.mark.process
@@ -116,13 +117,14 @@ OUTPUTS = {
 }
 
 
-@tool("telegraf", "https://github.com/influxdata/telegraf")
+@pytest.mark.long
+@pytest.mark.timeout(TELEGRAF_INSTALL_S + 60)
 @pytest.mark.parametrize(("output", "database"), [("influxdb", "telegraf"), ("influxdb_v2", "telegraf2")])
 def test_telegraf(http: Http, session: Session, tmp_path: Path, output: str, database: str) -> None:
     config = tmp_path / "telegraf.conf"
     config.write_text(f"{TELEGRAF}[[outputs.{output}]]\n  {OUTPUTS[output].format(url=http.url)}\n")
     written = f"SELECT state, temperature FROM root.{database}.machine.`press 1`"
-    with running(["telegraf", "--config", str(config)], tmp_path / "log"):
+    with running([str(telegraf()), "--config", str(config)], tmp_path / "log"):
         wait_for(lambda: len(rows(session, written)) >= 3, "Telegraf writes")
     assert 'it\'s "fine"' == rows(session, written)[0][1]
     assert " E! " not in (tmp_path / "log").read_text()
