@@ -49,7 +49,9 @@ class Databases:
         self._guarded = GuardedExpiries(context, cluster, group_client)
 
     async def _to_meta_group(self, plans: Sequence[bytes], deadline: Deadline) -> None:
-        for outcome in await self._group_client.leader(META_GROUP, plans, deadline) if plans else ():
+        if not plans:
+            return
+        for outcome in await self._group_client.leader(META_GROUP, plans, deadline):
             if outcome is not None:
                 raise outcome
 

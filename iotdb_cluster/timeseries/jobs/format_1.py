@@ -209,7 +209,9 @@ def _without_deleted(rows: DeviceRows, deletions: Sequence[Deletion]) -> DeviceR
         nodes = old_nodes(device)
         for pattern, until in patterns:
             measurement = pattern.measurement_of(nodes)
-            for key in valid if measurement is not None else ():
+            if measurement is None:
+                continue
+            for key in valid:
                 if measurement in (WILDCARD, key[0]):
                     valid[key][low:high] &= rows.times[low:high] > until
     columns = {key: Column(column.values, valid[key]) for key, column in rows.columns.items()}
