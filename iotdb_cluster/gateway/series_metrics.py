@@ -14,9 +14,9 @@ from prometheus_client.registry import Collector
 from starlette.responses import Response
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.gateway.names import sql_nodes
 from iotdb_cluster.gateway.requests import Call, HttpRefused
-from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.paths import ROOT, name_of, split_series, stored_path
+from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, split_series, stored_path
 
 SERIES_MAX_COUNT = 10_000
 """More are refused rather than cut off, because a series that is left out could never raise its alarm."""
@@ -53,6 +53,9 @@ def _patterns_of(call: Call) -> list[str]:
         raise HttpRefused(
             HTTPStatus.BAD_REQUEST, f"name the series by 1 to {PATHS_MAX_COUNT} patterns, as in ?path=root.plant.**"
         )
+    for pattern in patterns:
+        if "" in nodes_of(pattern) or ".".join(nodes_of(pattern)) != pattern:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the path {pattern[:80]!r} has an empty node")
     return patterns
 
 
@@ -68,8 +71,8 @@ def _check_count(count: int) -> None:
 def _newest_points(session: Session, pattern: str) -> Iterator[tuple[str, _Newest]]:
     """The matching series that the user may read, and that have a point."""
     labels = _labels_by_series(session, pattern)
-    above, last = map(current_path_text, split_series(pattern))
-    with session.query(f"SELECT LAST {last} FROM {above}") as result:
+    *upper, last = sql_nodes(pattern)
+    with session.query(f"SELECT LAST {last} FROM {'.'.join([ROOT, *upper])}") as result:
         points = list(islice(result, SERIES_MAX_COUNT + 1))
     _check_count(len(points))
     if any(path not in labels for _, path, _, _ in points):
@@ -85,8 +88,8 @@ def _newest_points(session: Session, pattern: str) -> Iterator[tuple[str, _Newes
 
 
 def _labels_by_series(session: Session, pattern: str) -> dict[str, dict[str, str]]:
-    labels = {}
-    with session.query(f"SHOW TIMESERIES {current_path_text(pattern)} LIMIT {SERIES_MAX_COUNT + 1}") as listed:
+    labels, written = {}, ".".join([ROOT, *sql_nodes(pattern)])
+    with session.query(f"SHOW TIMESERIES {written} LIMIT {SERIES_MAX_COUNT + 1}") as listed:
         path_at, database_at, tags_at = map(listed.columns.index, ("Timeseries", "Database", "Tags"))
         for row in listed:
             labels[row[path_at]] = _labels_of(row[path_at], row[database_at], json.loads(row[tags_at] or "{}"))
@@ -101,8 +104,8 @@ def _number_of(text: str, type_name: str) -> float | None:
 
 
 def _labels_of(path: str, database: str, tags: Mapping[str, str]) -> dict[str, str]:
-    device, measurement = split_series(stored_path(path))
-    labels = {"database": database, "device": current_path_text(device), "measurement": name_of(measurement)}
+    device, measurement = split_series(path)
+    labels = {"database": database, "device": device, "measurement": name_of(measurement)}
     for key, value in sorted(tags.items()):
         name = re.sub(r"[^A-Za-z0-9_]", "_", key)
         while name in labels or name in _TAKEN_LABELS or not name[:1].isalpha():

@@ -42,6 +42,7 @@ def test_each_series_has_its_newest_value_and_time(http, database):
     }
     assert expected == found["iotdb_series_value", "t"][0]
     assert 2 == len(scraped(http, f"root.{database}.`kiln-1`.*.n"))
+    assert 2 == len(scraped(http, f"root.{database}.kiln*.*.n"))
     assert {} == scraped(http, f"root.{database}.none.*")
 
 

@@ -211,8 +211,8 @@ def _without_deleted(rows: DeviceRows, deletions: Sequence[Deletion]) -> DeviceR
             measurement = pattern.measurement_of(nodes)
             if measurement is None:
                 continue
-            for key in valid:
+            for key, is_valid in valid.items():
                 if measurement in (WILDCARD, key[0]):
-                    valid[key][low:high] &= rows.times[low:high] > until
+                    is_valid[low:high] &= rows.times[low:high] > until
     columns = {key: Column(column.values, valid[key]) for key, column in rows.columns.items()}
     return DeviceRows(rows.devices, rows.ends, rows.times, columns).with_values()
