@@ -8,7 +8,7 @@ import pytest
 
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.query.scan.sources import LocalRows
-from iotdb_cluster.query.show.schema import SchemaListing
+from iotdb_cluster.query.show.series_rows import SeriesRows
 from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire.codec import ApplicationError
@@ -205,8 +205,8 @@ def test_of_each_device_only_the_first_rows_are_read(node, session, database, po
 def test_show_builds_only_the_rows_that_the_limit_leaves(press, monkeypatch):
     session, device = press
     built = []
-    original = SchemaListing._series_row
-    monkeypatch.setattr(SchemaListing, "_series_row", lambda *args: built.append(args) or original(*args))
+    original = SeriesRows.row
+    monkeypatch.setattr(SeriesRows, "row", lambda *args: built.append(args) or original(*args))
     everything = session.rows(f"SHOW TIMESERIES {device}.**")
     del built[:]
     assert everything[1:2] == session.rows(f"SHOW TIMESERIES {device}.** LIMIT 1 OFFSET 1")
