@@ -9,11 +9,13 @@ from pathlib import Path
 import psutil
 import pytest
 
+from iotdb_cluster.client import cluster_secrets
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.gateway.console import import_process, imports, uploads
+from tests.certificates import as_settings, issued
 from tests.gateway.rig import ROOT, Http, gateway
-from tests.nodes.rig import RunningNode, wait_for
+from tests.nodes.rig import ALONE, IP, RunningNode, new_nodes, running, wait_for
 
 CSV = b"time,level\n2024-03-04T08:00:00Z,1.5\n2024-03-04T08:00:01Z,2.5\n"
 
@@ -89,6 +91,22 @@ def test_an_upload_belongs_to_its_user_and_writes_only_where_the_user_may(
     assert 404 == put(http, reserve(http, len(CSV)), CSV, 0, dora)
     refused = outcome(http, uploaded(http, dora), {"prefix": f"root.{database}.d"}, headers=dora)
     assert f"{user} lacks" in refused["error"]
+
+
+@pytest.mark.long
+def test_a_large_file_reaches_a_node_that_requires_certificates(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It is large enough for the importer to work with its full batches, within the limit on memory."""
+    monkeypatch.setattr(cluster_secrets, "_known_tls", {})
+    nodes = new_nodes(tmp_path, 1, **ALONE, **as_settings(issued(tmp_path, "a", IP)), tls_client_certificates=True)
+    cluster_secrets.remember_configuration(nodes[0].settings)
+    rows = 1_000_000
+    csv = b"time,a,b\n" + b"".join(b"%d,%d,1.5\n" % (1_710_410_400 + row, row) for row in range(rows))
+    with running(nodes), gateway([nodes[0].client_address]) as http:
+        path = reserve(http, len(csv))
+        assert 200 == put(http, path, csv, 0)
+        assert 2 * rows == outcome(http, path, {"prefix": "root.plant.d"})["result"]["points"]
 
 
 def test_uploads_are_bounded_and_leave_no_files(

@@ -145,6 +145,24 @@ def test_a_string_of_parquet_that_is_not_utf_8_is_refused(tmp_path):
         imported(parquet_file(tmp_path, pa.array([b"a", b"\xff"]).view(pa.string())))
 
 
+def test_invalid_metadata_of_a_parquet_column_is_refused(read, tmp_path):
+    optional, required = b"\x25\x02\x18\x04note", b"\x25\x00\x18\x04note"
+    data = parquet_file(tmp_path, ["a", None], store_schema=False).read_bytes()
+    with pytest.raises(MalformedInput, match="is not a Parquet file that can be read"):
+        read(data.replace(optional, required))
+
+
+def test_parquet_may_have_empty_row_groups_but_needs_a_plain_column(tmp_path):
+    table = pq.read_table(parquet_file(tmp_path, ["a", "a"]))
+    with pq.ParquetWriter(tmp_path / "file", table.schema) as writer:
+        for part in (table[:0], table[:1], table[:0], table[1:]):
+            writer.write_table(part)
+    assert {"note": ["a", "a"]} == imported(tmp_path / "file").values
+    pq.write_table(pa.table({"a": [[1]], "b": [[2]]}), tmp_path / "file")
+    with pytest.raises(MalformedInput, match="no columns besides lists and structs"):
+        imported(tmp_path / "file")
+
+
 def test_a_skipped_list_of_parquet_is_not_read(tmp_path):
     times = pa.array(steps("2024-03-14", 2), pa.timestamp("ms", "UTC"))
     pq.write_table(pa.table({"a": [[1], [2]], "b": [{"temp": 1}] * 2, "time": times, **TEMP}), tmp_path / "file")

@@ -36,6 +36,8 @@ class ParquetLimitExceeded(Exception):
 def batches_of(source: Path, file: Any) -> Iterator[pa.RecordBatch]:
     """The columns of an open `ParquetFile`, without lists and structs. `source` is the path of the file."""
     leaves = _flat_leaves(file)
+    if not leaves:
+        raise pa.ArrowInvalid("it has no columns besides lists and structs")
     strings = [at for at in leaves if file.schema.column(at).physical_type == "BYTE_ARRAY"]
     steps: list[pa.RecordBatch] = []
     rows = size = 0
@@ -43,6 +45,7 @@ def batches_of(source: Path, file: Any) -> Iterator[pa.RecordBatch]:
         source, metadata=file.metadata, read_dictionary=strings, buffer_size=READ_BYTES, pre_buffer=False
     ) as with_dictionaries:
         for number in range(file.metadata.num_row_groups):
+            _check_metadata(file, number, leaves)
             _check_unpacked_size(file.metadata.row_group(number), leaves, source.stat().st_size)
             step_rows = _step_rows(with_dictionaries, number, leaves)
             for step in file.reader.iter_batches(step_rows, [number], column_indices=leaves, use_threads=False):
@@ -60,6 +63,14 @@ def _flat_leaves(file: Any) -> list[int]:
     """The positions of the columns with one value for a row. No series holds the others, and a list has no bound."""
     paths = file.reader.column_paths
     return [at for at, path in enumerate(paths) if len(path) == 1 and not file.schema.column(at).max_repetition_level]
+
+
+def _check_metadata(file: Any, number: int, leaves: list[int]) -> None:
+    """Raise `OSError` for invalid metadata of a column, for which `row_group.column` would abort the process.
+
+    A reader of no rows checks the same metadata, and unpacks no page.
+    """
+    next(file.reader.iter_batches(0, [number], column_indices=leaves, use_threads=False), None)
 
 
 def _check_unpacked_size(row_group: Any, leaves: list[int], file_bytes: int) -> None:
@@ -103,4 +114,4 @@ def _longest_repeated_string(file: Any, number: int, at: int) -> int:
 def _without_dictionaries(step: pa.RecordBatch) -> pa.RecordBatch:
     """Decode the categories of pandas, so that the size of a step is what the importer will hold."""
     columns = [each.dictionary_decode() if pa.types.is_dictionary(each.type) else each for each in step.columns]
-    return pa.RecordBatch.from_arrays(columns, step.schema.names) if columns else step
+    return pa.RecordBatch.from_arrays(columns, step.schema.names)
