@@ -1,7 +1,10 @@
 """A database with AUTO groups follows the nodes, but only when that is safe."""
 
+from unittest.mock import patch
+
 import pytest
 
+from iotdb_cluster.controllers.moves import controller
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow
@@ -52,9 +55,11 @@ def test_it_waits_for_free_disk_and_for_all_replicas(lacks):
     else:
         scene.crash(other)
     scene.run_ms(5_000)
-    scene.remove(leaving)
-    scene.run_ms(20_000)
+    with patch.object(controller, "log") as log:
+        scene.remove(leaving)
+        scene.run_ms(20_000)
     assert 2 == group_count(scene)
+    assert lacks != "disk" or "regrouping_waits" in [each.args[0] for each in log.warning.call_args_list]
     other.disk.capacity_bytes = roomy
     if not other.is_alive:
         other.start()

@@ -4,6 +4,7 @@ The leader of the meta group proposes the intent and the decision. The leaders o
 Each leader only looks at applied entries, so a new leader continues where the last one stopped.
 """
 
+import sys
 from typing import NamedTuple
 
 import structlog
@@ -137,7 +138,7 @@ class MoveController:
         if placement.due or wanted != placement.wanted:
             payload = placement_payload(PlacementPlan(placement.round, wanted))
             self._context.runtime.propose(META_GROUP, Proposal((payload,), (None,)))
-        elif self._logged_round != placement.round:
+        elif self._logged_round != placement.round and _would_regroup_with_room(state, roster):
             self._logged_round = placement.round
             databases = placement.to_regroup(roster.table, roster.staying)
             log.warning("regrouping_waits", databases=databases, reason="a node is silent, joining, or short of disk")
@@ -215,3 +216,9 @@ class MoveController:
     def _propose(self, group: GroupId, key: object, payload: Payload, now_ms: int) -> None:
         if self._repeats.allows(key, now_ms):
             self._context.runtime.propose(group, Proposal((payload,), (None,)))
+
+
+def _would_regroup_with_room(state: MetaState, roster: Roster) -> bool:
+    """False if nothing waits: one bucket may be so large that a further group would not make the nodes more even."""
+    unlimited = dict.fromkeys(roster.staying, sys.maxsize)
+    return state.placement.plan(roster.table, roster.staying, state.moves, unlimited) != state.placement.wanted
