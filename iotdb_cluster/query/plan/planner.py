@@ -80,7 +80,7 @@ class QueryPlanner:
         if runs is not None and await runs.has_many():
             return await self._bound_to_runs(binder, runs, may_read, require)
         catalog = await self._catalog.matching(binder.patterns, self._rules)
-        if runs is not None and not runs.remember(sum(map(len, catalog.values()))):
+        if runs is not None and not runs.remember(sum(map(len, catalog.values()))) and await runs.can_list():
             return await self._bound_to_runs(binder, runs, may_read, require)
         catalog = _readable(catalog, may_read)
         if more := binder.device_patterns(catalog):

@@ -60,12 +60,16 @@ class RunFinder:
         self._patterns = tuple(patterns)
         self._small = self._node.caches.of(SmallPatterns)
 
+    async def can_list(self) -> bool:
+        """False for a series of a spread database. Its path means only itself, but a listing also looks below it."""
+        return not (self._rules.matches_below and await self._catalog.spread_series(self._patterns))
+
     async def has_many(self) -> bool:
         """False also if the patterns had few matches the last time."""
         if self._small.get((self._patterns, self._rules)):
             return False
-        if self._rules.matches_below and await self._catalog.spread_series(self._patterns):
-            return False  # Such a path means only itself, but a listing would also find what lies below it.
+        if not await self.can_list():
+            return False
         count = 0
         for pattern in self._patterns:
             listing = Listing(pattern, self._rules.matches_below, Kind.SERIES, summed_level=0, limit=FEW_SERIES + 1)

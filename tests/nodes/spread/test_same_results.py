@@ -352,7 +352,7 @@ def test_create_timeseries_looks_into_all_groups(nodes, sessions, old):
     assert [(4,)] == rows(sessions[0], "COUNT TIMESERIES root.taken.**")
 
 
-def test_a_series_and_a_device_that_writes_made_stay_independent(nodes, sessions, old):
+def test_a_series_and_a_device_that_writes_made_stay_independent(nodes, sessions, old, monkeypatch):
     session, db = sessions[0], "root.twins"
     path = next(twins(nodes, session, db))
     name = path.rpartition(".")[2]
@@ -370,6 +370,9 @@ def test_a_series_and_a_device_that_writes_made_stay_independent(nodes, sessions
         wait_for(lambda groups=groups: has_settled(nodes, db, groups), "the buckets have moved")
         assert [(1, 1, 2)] == rows(session, f"SELECT * FROM {db}.**") == rows(old, f"SELECT * FROM {db}")
         assert [path, f"{path}.x"] == [row[0] for row in rows(session, f"SHOW TIMESERIES {db}.**")]
+        with monkeypatch.context() as many:
+            many.setattr(series_runs, "FEW_SERIES", 0)
+            assert [path] == [row[1] for row in rows(old, f"SELECT LAST {name} FROM {db}.d")]
         for each in (session, old):
             assert [(1, 1)] == rows(each, f"SELECT {name} FROM {db}.d")
             assert [(1, 2)] == rows(each, f"SELECT * FROM {path}")
