@@ -17,7 +17,7 @@ from tests.process.conftest import wait_for
 
 PROJECT = Path(__file__).resolve().parents[2]
 
-COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5", 5: "12547455"}
+COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5", 5: "77369cbc"}
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`."""
 
 RELEASE_0_3_0 = "1738ebf3"
