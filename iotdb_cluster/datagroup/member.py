@@ -136,6 +136,10 @@ class DataGroupMember(RaftMember):
 
         Raise `NotLeader` if this member does not lead, and `OutcomeUnknown` after a timeout.
         """
+        if not self.raft.is_leader:
+            # The sender takes any outcome for the leader's, and asks this member first from then on. So a follower
+            # must not refuse plans because of its own state, such as a full disk or a fence that has ended since.
+            raise NotLeader(f"this member does not lead group {self.group}", self.raft.leader)
         moving = self.moves.refusals(plans)
         if moving:
             served = [data for position, data in enumerate(plans) if position not in moving]

@@ -16,8 +16,9 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import drive
+from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.types.entries import EntryKind
-from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan, Plan
 
 MOVED, HERE = "root.moved", "root.here"
@@ -32,7 +33,7 @@ class LateLeader(DataGroupMember):
         self.group = GroupId(7)
         self.slots = HeldSlots([slot_of(MOVED), slot_of(HERE)], lambda path: False, list)
         self.room: Any = SimpleNamespace(refusal=lambda raft: None)
-        self.raft: Any = None
+        self.raft: Any = SimpleNamespace(is_leader=True)
         self._late = [GroupStep(step, 1, (slot_of(MOVED),)) for step in steps]
         nobody: Any = None
 
@@ -67,6 +68,16 @@ def test_a_delete_in_a_released_slot_is_sent_to_its_new_group(kind: Any) -> None
 def test_expiry_in_a_released_slot_reports_the_move() -> None:
     (outcome,) = outcomes(LateLeader(MoveStep.FENCE, MoveStep.RELEASE), ExpirePlan(MOVED, 9))
     assert isinstance(outcome, SlotMoving), outcome
+
+
+def test_a_follower_names_the_leader_instead_of_reporting_a_move() -> None:
+    """The follower may be cut off from its group, and never learn that the fence has ended."""
+    follower = LateLeader()
+    follower.slots.apply(GroupStep(MoveStep.FENCE, 1, (slot_of(MOVED),)))
+    follower.raft = SimpleNamespace(is_leader=False, leader=NodeId(2))
+    with pytest.raises(NotLeader) as refusal:
+        outcomes(follower, ExpirePlan(MOVED, 9))
+    assert NodeId(2) == refusal.value.leader
 
 
 def outcomes(member: DataGroupMember, *plans: Plan) -> list[Any]:

@@ -29,7 +29,7 @@ class Member(DataGroupMember):
     def __init__(self, *outcomes: Outcome) -> None:
         self._outcomes = list(outcomes)
         self.room: Any = SimpleNamespace(refusal=lambda raft: None)
-        self.raft: Any = SimpleNamespace(term=1)
+        self.raft: Any = SimpleNamespace(is_leader=True, term=1)
         self.moves: Any = SimpleNamespace(refusals=lambda plans: {})
         known = {"s": Measurement(*S)}
         self._planner = Planner(

@@ -12,9 +12,9 @@ GROUP_SEEDS = {
 CLUSTER_SEEDS = {
     92: "syncs of a slow disk went on after the faults had ended, and used up the time to converge",
     149: "readers were counted as left open before they had been idle for long enough",
-    217: "the same",
     406: "the same",
     721: "the same",
+    217: "the same; and a follower with a full disk refused writes, so a node outside its group never found the leader",
     376: "a query that arrived 13 s late opened a reader just before the readers were counted",
     256: "a node that was removed while it joined took a new identifier and came back; the watch lost sight of its log",
     296: "an initial member was removed before it had bootstrapped its group, which then never had a majority",

@@ -81,6 +81,20 @@ def test_a_node_outside_a_group_does_not_wait_for_its_dead_header_at_every_write
         assert Fate.ACKED is scene.write_via(outside, scene.database).fate
 
 
+def test_a_node_outside_a_group_finds_the_successor_of_a_leader_with_a_full_disk() -> None:
+    scene = SpreadScene(4, devices=1).begin()
+    group = scene.owner(scene.database)
+    (outside,) = set(scene.nodes) - set(replicas_of(scene, group))
+    full = scene.leader(group)
+    assert Fate.ACKED is scene.write_via(outside, scene.database).fate  # From now on, it asks this leader first.
+
+    full.fill_disk()
+    scene.until(lambda: not scene.member(full, group).raft.is_leader)
+
+    attempt = scene.write_via(outside, scene.database)
+    assert Fate.ACKED is attempt.fate, attempt
+
+
 def test_a_node_that_dies_while_the_only_spare_node_leaves_is_replaced() -> None:
     """The removal waits for the dead node, and the three nodes that stay are too few to remove that one."""
     scene = MovingScene(4, databases=4).boot()
