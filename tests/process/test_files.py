@@ -32,7 +32,9 @@ def test_pandas_reads_the_files_that_a_node_flushes_by_itself(cluster_of):
     frame = pandas.concat(files)
     assert {"device", "time", "temperature"} == set(frame.columns)
     expected = dict(zip(TIMES.tolist(), VALUES.tolist(), strict=True))
-    found = dict(zip(frame["time"].astype("datetime64[ms, UTC]").astype("int64"), frame["temperature"], strict=True))
+    # In a large file the column is a struct. These values have too many digits to be scaled, so all are in `plain`.
+    values = [cell["plain"] if isinstance(cell, dict) else cell for cell in frame["temperature"]]
+    found = dict(zip(frame["time"].astype("datetime64[ms, UTC]").astype("int64"), values, strict=True))
     assert found
     assert found.items() <= expected.items()
 
