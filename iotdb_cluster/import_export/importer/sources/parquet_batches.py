@@ -51,12 +51,23 @@ def batches_of(source: Path, file: Any) -> Iterator[pa.RecordBatch]:
             for step in file.reader.iter_batches(step_rows, [number], column_indices=leaves, use_threads=False):
                 step = _without_dictionaries(step)
                 if steps and (rows + len(step) > BATCH_ROWS or size + step.nbytes > BATCH_BYTES):
-                    yield pa.concat_batches(steps)
-                    steps, rows, size = [], 0, 0
+                    yield _take_all(steps)
+                    rows = size = 0
                 steps.append(step)
                 rows, size = rows + len(step), size + step.nbytes
+                # A full batch does not wait for the next step, which would be in memory beside it.
+                if rows >= BATCH_ROWS:
+                    yield _take_all(steps)
+                    rows = size = 0
     if steps:
-        yield pa.concat_batches(steps)
+        yield _take_all(steps)
+
+
+def _take_all(steps: list[pa.RecordBatch]) -> pa.RecordBatch:
+    """Join the steps, and empty their list, so that they do not stay in memory beside their copy."""
+    batch = steps[0] if len(steps) == 1 else pa.concat_batches(steps)
+    steps.clear()
+    return batch
 
 
 def _flat_leaves(file: Any) -> list[int]:
