@@ -49,7 +49,7 @@ READING = frozenset({"SELECT", "SHOW", "COUNT", "LIST", "EXPLAIN"})
 _MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
 """A query with this word may be a SELECT INTO. No other query changes anything."""
 
-_FIRST_WORDS = re.compile(r"(?:\s++|--[^\n]*+|/\*.*?\*/)*(\w*)\s*(\w*)", re.DOTALL)
+_FIRST_WORDS = re.compile(r"(?:\s++|--[^\n]*+|/\*.*?\*/)*+(\w*)\s*(\w*)", re.DOTALL)
 
 Time = int | datetime
 """A number since 1970 UTC in the unit of the cluster, usually milliseconds, or a datetime. Without a zone it is in the
