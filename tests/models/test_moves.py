@@ -55,6 +55,7 @@ def test_a_follower_always_gets_the_files_of_an_install() -> None:
     assert result.complete and {} == result.violations and result.stuck is None
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("rule", install_offers.RULES)
 def test_a_group_stops_without_a_rule_of_offers(rule: str) -> None:

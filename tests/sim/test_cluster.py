@@ -16,6 +16,7 @@ ROOT = Path(__file__).parent.parent.parent
 QUICK_BUG = "spoken_before_the_sync"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_same_seed_in_two_processes_is_the_same() -> None:
     code = f"from tests.sim.cluster.play import play; print(play({MOVING_EVERY}).digest)"

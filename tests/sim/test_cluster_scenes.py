@@ -248,6 +248,7 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(
     assert starts == victim.starts - 1, "it stopped before the restart of `check_everything`"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", ["identity", "raft/"])
 def test_a_damaged_file_is_refused_and_named(path: str) -> None:
     scene = Scene(log_keep_entries=10).boot()

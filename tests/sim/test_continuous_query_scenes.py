@@ -268,6 +268,7 @@ def test_a_query_that_goes_on_fills_its_dropped_target_again():
     plant.check()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hours", [-2, 2], ids=["behind", "ahead"])
 def test_a_leader_with_a_wrong_clock_follows_the_time_of_the_others(hours):
     plant = Plant().begin()

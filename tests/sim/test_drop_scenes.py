@@ -222,6 +222,7 @@ def is_empty_after_the_moves(scene, over):
     scene.rest()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("step", [MoveStep.FENCE, MoveStep.INSTALL, MoveStep.OPEN])
 def test_a_drop_during_a_step_of_a_move(step):
     scene = DropScene().begin()
@@ -357,6 +358,7 @@ BUGS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", BUGS)
 def test_a_planted_bug_is_found(name):
     owner, attribute, replacement, story = BUGS[name]

@@ -146,6 +146,7 @@ def test_a_query_learns_from_another_node_that_its_slot_has_moved_so_that_it_can
             query.count(series)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("knows", [True, False], ids=["known", "not known yet"])
 def test_a_query_begins_again_if_the_group_of_its_series_has_ended(knows: bool) -> None:
     scene = MovingScene(5).boot()
@@ -210,6 +211,7 @@ def move_of(path: str) -> int:
     return int(path.rsplit("/move-", 1)[1].split("-")[0])
 
 
+@pytest.mark.long
 def test_a_damaged_file_of_a_slot_that_has_moved_is_pulled_again_with_all_that_belongs_to_it() -> None:
     scene = MovingScene(log_keep_entries=10).boot()
     for _ in range(3):
@@ -258,6 +260,7 @@ def test_a_file_that_is_damaged_before_its_install_is_entered_is_pulled_again() 
     scene.check_everything()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_a_file_that_is_damaged_before_its_install_is_replayed_is_pulled_again(is_lost: bool) -> None:
     scene = MovingScene().boot()
@@ -345,6 +348,7 @@ def test_a_second_node_joins_while_slots_move_to_the_first_and_an_initial_member
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_block_for_all_databases_is_divided_at_a_fence() -> None:
     scene = MovingScene().boot()
     scene.write_everywhere()
@@ -355,5 +359,6 @@ def test_a_block_for_all_databases_is_divided_at_a_fence() -> None:
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_rows_of_many_devices_wait_for_a_fence_and_are_all_there_behind_it() -> None:
     assert fault_of_blocks(0) is None

@@ -46,6 +46,7 @@ def play(cut):
     return scene
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("cut", CUTS)
 def test_writes_resume_and_groups_return_to_their_headers_afterwards(cut):

@@ -44,6 +44,7 @@ def test_a_chosen_number_stays_until_auto_is_chosen():
     scene.check_everything()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lacks", ["disk", "a node"])
 def test_it_waits_for_free_disk_and_for_all_replicas(lacks):
     scene = scene_of(6, 3)

@@ -97,11 +97,13 @@ def play(seed, directory):
     assert before == {path: points_of(scene, f"{path}_old") for path in databases}, "points differ"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))])
 def test_a_restored_database_has_every_acknowledged_point(seed, tmp_path):
     play(seed, tmp_path)
 
 
+@pytest.mark.long
 def test_an_offer_without_the_newest_points_is_found(monkeypatch, tmp_path):
     offer_store = DataGroupMember.offer_store
     monkeypatch.setattr(DataGroupMember, "offer_store", lambda self, at_least, deadline: offer_store(self, 1, deadline))
@@ -109,6 +111,7 @@ def test_an_offer_without_the_newest_points_is_found(monkeypatch, tmp_path):
         play(0, tmp_path)
 
 
+@pytest.mark.long
 def test_a_database_that_appears_before_its_points_is_found(monkeypatch, tmp_path):
     begun = MetaState._after_restore_begun
 

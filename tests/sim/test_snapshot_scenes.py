@@ -75,6 +75,7 @@ def test_pulled_files_are_removed_once_entries_come_by_the_log() -> None:
     assert [] == [path for path in pulled if node.disk.exists(path)]
 
 
+@pytest.mark.long
 def test_a_follower_without_room_is_offered_few_snapshots(monkeypatch: pytest.MonkeyPatch) -> None:
     offers: list[int] = []
     encoded, make_room = SnapshotSender.encoded, snapshots.make_room

@@ -64,6 +64,7 @@ def test_answers_equal_those_of_the_real_server(today, file):
     assert set() == mended, "these are no differences any more: take them off the list"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["aggregates", "devices", "expressions", "gaps", "more", "windows"])
 def test_answers_do_not_depend_on_data_groups_or_batch_sizes(trio, name, monkeypatch):

@@ -96,6 +96,7 @@ def test_one_node_answers_as_the_original_does_or_better(tmp_path):
         assert {} == differences_at(node)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_node_of_three_answers_as_the_original_does_or_better(tmp_path):
     """It has no replica of a third of what it is asked for."""
