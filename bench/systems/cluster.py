@@ -150,8 +150,9 @@ class EarlierRelease(Cluster):
         if storage_format < 2 or storage_format not in COMMITS:
             raise SystemExit(f"release:{storage_format} cannot be measured: choose a format from 2 to {max(COMMITS)}")
         super().__init__(directory / "cluster", nodes)
-        self.name = f"{'release' if nodes == 1 else self.name} of format {storage_format}"
-        self.source_directory = Release.unpacked(storage_format, directory).tree
+        release = Release.unpacked(storage_format, directory)
+        self.name = f"{self.name} of {release.version}"
+        self.source_directory = release.tree
 
     def _start_nodes(self) -> None:
         for file in self.directory.glob("node*/conf/iotdb-cluster.yaml"):

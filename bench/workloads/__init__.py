@@ -49,7 +49,7 @@ WORKLOADS = {
     "sparse": Workload(cardinality.sparse),
     "series": Workload(cardinality.series),
     "fleet": Workload(fleets.fleet),
-    "polled": Workload(fleets.polled, (3,)),
+    "polled": Workload(fleets.polled, (3,), release_nodes=3),
     "databases": Workload(cardinality.databases),
     "commands": Workload(commands.commands),
     "failover": Workload(membership.failover, (3,), ()),

@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 import tarfile
+import tomllib
 from contextlib import ExitStack
 from dataclasses import dataclass
 from io import BytesIO
@@ -33,6 +34,10 @@ class Release:
     tree: Path
     format: int
 
+    @property
+    def version(self):
+        return tomllib.loads((self.tree / "pyproject.toml").read_text())["project"]["version"]
+
     @classmethod
     def unpacked(cls, number, directory, commit=None):
         tree = directory / f"format-{number}"
@@ -41,7 +46,7 @@ class Release:
         with tarfile.open(fileobj=BytesIO(archive.stdout)) as files:
             files.extractall(tree)
         # Without its own metadata, it would report the version of the installed release.
-        version = (tree / "pyproject.toml").read_text().partition('\nversion = "')[2].partition('"')[0]
+        version = cls(tree, number).version
         (tree / f"iotdb_cluster-{version}.dist-info").mkdir()
         (tree / f"iotdb_cluster-{version}.dist-info/METADATA").write_text(f"Name: iotdb-cluster\nVersion: {version}\n")
         for package in FORMER_DEPENDENCIES.get(number, ()):
