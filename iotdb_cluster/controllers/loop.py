@@ -114,7 +114,8 @@ class ControlLoop:
             self._moves.check_meta_group(meta, roster, now_ms)
         for member in self._groups:
             if self._has_settled_members(member, roster, now_ms):
-                self._move_leadership(member, now_ms)
+                self._leave_full_disk(member, now_ms)
+                self._return_to_header(member, now_ms)
             self._moves.check_data_group(meta, member, now_ms)
         self._reports.send()
 
@@ -204,18 +205,21 @@ class ControlLoop:
         meta = self._cluster.member
         return [*self._groups] if meta is None else [*self._groups, meta]
 
-    def _move_leadership(self, member: DataGroupMember, now_ms: int) -> None:
-        """Hand a group over to a member with room on its disk, or back to its header."""
-        should_lead = self.reachability.should_lead
-        caught_up = self._caught_up(member.raft, now_ms)
-        candidates = [peer for peer in caught_up if should_lead(peer) and not member.raft.backs_off_from(peer)]
-        successor = member.room.better_leader(member.raft, candidates, now_ms)
+    def _leave_full_disk(self, member: DataGroupMember, now_ms: int) -> None:
+        """Hand a group over to a member with room on its disk.
+
+        The group takes no writes until then. So a member that was cut off a moment ago is better than none.
+        """
+        if not member.room.should_hand_over(now_ms):
+            return
+        successor = self._connected_successor(member)
         if successor is not None:
             log.warning("leadership_handed_over", group=member.group, to=successor, reason="the disk is nearly full")
             member.step(TransferLeadership(successor))
-            return
+
+    def _return_to_header(self, member: DataGroupMember, now_ms: int) -> None:
         header = self._leadership.successor(member.group, member.raft, now_ms)
-        if header is None or not should_lead(header):
+        if header is None or not self.reachability.should_lead(header):
             return
         if not member.room.is_full(header) and not member.flushing.awaits_follower:
             log.info("leadership_handed_over", group=member.group, to=header, reason="it is the header")

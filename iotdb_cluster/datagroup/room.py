@@ -5,8 +5,6 @@ to their leader when they have less. The leader refuses writes if the members wi
 half of the reserve, a follower refuses even inserts from its leader, and jobs that need more space must wait.
 """
 
-from collections.abc import Collection
-
 import structlog
 
 from iotdb_cluster.errors import DiskNearlyFull, MalformedInput
@@ -80,17 +78,14 @@ class DiskRoom:
             )
         return None
 
-    def better_leader(self, raft: Raft, caught_up: Collection[NodeId], now_ms: int) -> NodeId | None:
-        """The member that should lead instead, if this disk is nearly full. First gives others time to report."""
+    def should_hand_over(self, now_ms: int) -> bool:
+        """True if this leader's disk is nearly full, and the others have had time to report that theirs are, too."""
         if not self.is_short:
             self._short_leader_since_ms = None
-            return None
+            return False
         if self._short_leader_since_ms is None:
             self._short_leader_since_ms = now_ms
-        voters = raft.membership.voters if raft.membership is not None else frozenset()
-        candidates = sorted(peer for peer in voters.intersection(caught_up) if not self.is_full(peer))
-        waited_ms = now_ms - self._short_leader_since_ms
-        return candidates[0] if candidates and waited_ms >= REPORT_VALID_MS else None
+        return now_ms - self._short_leader_since_ms >= REPORT_VALID_MS
 
     def is_full(self, peer: NodeId) -> bool:
         return self._context.clock.now_ms() < self._full_until_ms.get(peer, 0)

@@ -76,6 +76,22 @@ def test_a_leader_that_is_cut_off_hands_over_although_all_others_were_cut_off_a_
     assert all(scene.write_via(first, group).fate is Fate.ACKED for group in scene.space.databases)
 
 
+@pytest.mark.slow
+def test_a_leader_with_a_full_disk_hands_over_although_all_others_were_cut_off_a_moment_ago():
+    scene = MovingScene(databases=4).boot()
+    scene.write_everywhere()
+    full, first, second = scene.nodes
+    scene.network.split([first.place], [second.place])
+    scene.run_ms(6_000)
+    scene.network.heal()
+    full.fill_disk()
+
+    scene.run_ms(8_000)
+
+    assert full not in [scene.leader(group) for group in scene.data_groups()]
+    assert all(scene.write_via(first, group).fate is Fate.ACKED for group in scene.space.databases)
+
+
 def data_members(scene):
     return [member for _, member in scene.members() if member.group != META_GROUP]
 

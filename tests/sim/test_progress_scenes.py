@@ -96,6 +96,23 @@ def test_a_node_outside_a_group_finds_the_successor_of_a_leader_with_a_full_disk
     assert Fate.ACKED is attempt.fate, attempt
 
 
+def test_a_leader_with_a_full_disk_hands_over_while_its_group_waits_for_a_dead_learner() -> None:
+    scene = SpreadScene(4, devices=1).begin()
+    group = scene.owner(scene.database)
+    header, follower, leaving = replicas_of(scene, group)
+    (dead,) = set(scene.nodes) - {header, follower, leaving}
+    kill_for_good(scene, dead)
+    scene.remove(leaving)
+    scene.until(lambda: bool(scene.member(header, group).raft.committed_membership.learners))
+    full = scene.leader(group)
+
+    full.fill_disk()
+    scene.until(lambda: not scene.member(full, group).raft.is_leader)
+
+    attempt = scene.write_via(follower, scene.database)
+    assert Fate.ACKED is attempt.fate, attempt
+
+
 def test_a_node_that_dies_while_the_only_spare_node_leaves_is_replaced() -> None:
     """The removal waits for the dead node, and the three nodes that stay are too few to remove that one."""
     scene = MovingScene(4, databases=4).boot()
