@@ -36,9 +36,10 @@ OF_HOURS = set(PLAIN) - {Function.FIRST_VALUE, Function.LAST_VALUE}
 DAYS = Windows(BEGIN, END, DAY, DAY)
 
 
-def filled(**settings):
+def filled(column_cache_bytes=0, **settings):
     """Three days with a row a minute. Each device is a row group. `rare` has gaps, some of them for hours."""
-    bench = Bench(MemoryDisk(), StoreSettings(rows_per_row_group=len(TIMES), column_cache_bytes=0, **settings))
+    settings = StoreSettings(rows_per_row_group=len(TIMES), column_cache_bytes=column_cache_bytes, **settings)
+    bench = Bench(MemoryDisk(), settings)
     random = np.random.default_rng(5)
     for device in DEVICES:
         walk = (50 + random.normal(0, 0.5, len(TIMES)).cumsum()).round(2)
@@ -110,6 +111,13 @@ def test_windows_of_whole_hours_decode_nothing(with_and_without, decoded, window
     assert set() == decoded
     assert_same(answers(old, windows, bounds=bounds), found)
     assert_same(found, answers(new, windows, bounds=bounds, together=False))
+
+
+def test_a_repeated_query_finds_its_hours_in_the_cache(monkeypatch):
+    bench, windows = filled(column_cache_bytes=1 << 20), Windows(BEGIN, END, HOUR, HOUR)
+    first = answers(bench, windows)
+    monkeypatch.setattr(FileReader, "_hour_block", lambda *_: pytest.fail("the hours are read again"))
+    assert_same(first, answers(bench, windows))
 
 
 def test_a_single_series_decodes_nothing(with_and_without, decoded):

@@ -17,6 +17,15 @@ from iotdb_cluster.types.schema import DataType
 _KEPT_SHARE = 0.25
 """If a query needs less than this share of a segment, the next one probably needs more of it. So it is cached."""
 
+_HOUR_BYTES = 8 * (len(RunStatistics._fields) - 1 + len(HOUR_PARTIALS))
+"""The most memory that one hour of a series takes in the cache."""
+
+
+def hours_fit_cache(first: Times, last: Times, length: int, columns: int, limit_bytes: int) -> bool:
+    """True if a cache holds the hours of parts with these first and last times."""
+    hours = float(np.sum(last // length - first // length + 1, dtype=np.float64))
+    return _HOUR_BYTES * hours * columns <= limit_bytes
+
 
 def hours_have(data_type: DataType, partials: Sequence[str]) -> bool:
     """True if hourly statistics have these partial aggregates for a series of this type."""
@@ -53,6 +62,8 @@ class HourRuns:
         found = self.reader.hour_statistics(self.segment, key, names, keep=self.keep) if len(self.begins) else None
         if found is None:
             return None
+        if len(found.runs) == len(self.begins) and np.array_equal(found.runs, self.begins):
+            return found._replace(runs=np.arange(len(self.begins)))  # Each run has one hour with points.
         begins, ends = found.runs.searchsorted(self.begins), found.runs.searchsorted(self.ends)
         (filled,) = (ends > begins).nonzero()
         if not len(filled):
@@ -64,10 +75,13 @@ class HourRuns:
         return RunStatistics(filled, counts, found.first[begins], found.last[ends - 1], partials)
 
 
-def hour_runs(reader: FileReader, numbers: Positions, first: Times, last: Times, grid: Grid) -> Iterator[HourRuns]:
+def hour_runs(
+    reader: FileReader, numbers: Positions, first: Times, last: Times, grid: Grid, *, fits_cache: bool = False
+) -> Iterator[HourRuns]:
     """The runs of those parts for which hours answer. `hours_fit` must be true.
 
     `numbers` are ascending positions of parts in the file. All their points from `first` to `last` must count.
+    With `fits_cache`, all hours of the query stay cached, because a dashboard repeats it.
     """
     index = reader.index.hours
     assert index is not None
@@ -94,7 +108,7 @@ def hour_runs(reader: FileReader, numbers: Positions, first: Times, last: Times,
             windows=windows[starts],
             begins=at[starts],
             ends=at[borders[1:] - 1] + 1,
-            keep=len(at) < _KEPT_SHARE * len(hours.parts),
+            keep=fits_cache or len(at) < _KEPT_SHARE * len(hours.parts),
         )
 
 

@@ -12,7 +12,7 @@ from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics, joined_runs
 from iotdb_cluster.query.aggregate.aggregators import Aggregator, SequentialAggregator
-from iotdb_cluster.query.aggregate.hourly import hour_runs, hours_fit, hours_have
+from iotdb_cluster.query.aggregate.hourly import hour_runs, hours_fit, hours_fit_cache, hours_have
 from iotdb_cluster.query.aggregate.local_series import ColumnOfDevices, LocalSeries
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
@@ -106,6 +106,7 @@ class _Database:
         self.lacking: Sequence[int] = ()
         """The positions of series that have no value in the last part of their device."""
         self._columns = series.columns_of(reader.devices)
+        self._are_hours_kept: bool | None = None
 
     @cached_property
     def _fits_cache(self) -> bool:
@@ -148,7 +149,8 @@ class _Database:
         is_answered = np.zeros(len(parts), np.bool_)
         (places,) = self.reader.is_untouched(file, parts).nonzero()
         own = parts[places]
-        for runs in hour_runs(file.reader, own[:, NUMBER], own[:, FIRST], own[:, LAST], grid):
+        fits_cache = self._hours_fit_cache(file)
+        for runs in hour_runs(file.reader, own[:, NUMBER], own[:, FIRST], own[:, LAST], grid, fits_cache=fits_cache):
             guard.check()
             is_answered[places[runs.answered]] = True
             devices = own[runs.parts, DEVICE]
@@ -157,6 +159,15 @@ class _Database:
                 if found is not None:
                     table.add(devices[found.runs], runs.windows[found.runs], found)
         return is_answered
+
+    def _hours_fit_cache(self, file: FileSource) -> bool:
+        """True if the next query may find the hours of all files in the cache. They are as long as in this file."""
+        if self._are_hours_kept is None:
+            hours, parts, limit_bytes = file.reader.index.hours, self._parts, self.reader.cache.limit_bytes
+            assert hours is not None
+            columns = len(self._columns)
+            self._are_hours_kept = hours_fit_cache(parts[:, FIRST], parts[:, LAST], hours.length, columns, limit_bytes)
+        return self._are_hours_kept
 
     def _decode(self, parts: Positions, tables: Sequence["_Table"], grid: Grid, guard: Guard) -> None:
         if not tables or not len(parts):
