@@ -1,4 +1,7 @@
-"""Writes the figures in `bench/results/` into the marked tables of `docs/performance.md`."""
+"""Writes the figures in `bench/results/` into the marked tables of `docs/performance.md`.
+
+The page chooses what it shows: a table keeps its rows and columns, and gets new figures. An empty one gets all of them.
+"""
 
 import json
 import re
@@ -8,7 +11,7 @@ from bench.run import Result
 
 RESULTS = Path(__file__).parent / "results"
 PAGE = Path(__file__).parents[1] / "docs" / "performance.md"
-MARKED = re.compile(r"(?P<mark><!-- bench (?P<workload>\w+) -->\n).*?(?=<!-- end -->)", re.DOTALL)
+MARKED = re.compile(r"(?P<mark><!-- bench (?P<workload>\w+) -->\n)(?P<table>.*?)(?=<!-- end -->)", re.DOTALL)
 
 
 def record(workload: str, result: Result, *, is_partial: bool) -> None:
@@ -24,10 +27,24 @@ def as_page() -> str:
     """The page with the recorded figures."""
 
     def filled(match: re.Match[str]) -> str:
-        file = RESULTS / f"{match['workload']}.json"
-        return match["mark"] + (as_table(json.loads(file.read_text(encoding="utf-8"))) if file.exists() else "")
+        result = json.loads((RESULTS / f"{match['workload']}.json").read_text(encoding="utf-8"))
+        return match["mark"] + as_table(_shown_in(match["table"], result))
 
     return MARKED.sub(filled, PAGE.read_text(encoding="utf-8"))
+
+
+def _shown_in(table: str, result: Result) -> Result:
+    """The part of a result that has a row and a column in a table."""
+    if not table.strip():
+        return result
+    head, _, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table.strip().splitlines())
+    systems, cases, figures = head[1:], [row[0] for row in rows], result["figures"]
+    shown = {
+        case: {system: figures[case][system] for system in systems if system in figures[case]}
+        for case in cases
+        if case in figures
+    }
+    return result | {"figures": shown}
 
 
 def as_table(result: Result) -> str:

@@ -6,6 +6,7 @@ import sys
 import pyarrow as pa
 import pytest
 
+from bench import page
 from bench.answers import check
 from tests.project.pages import PROJECT
 
@@ -15,6 +16,17 @@ def test_a_wrong_answer_fails_the_run(values):
     check(pa.table({"Time": [5, 6], "s": [1.0, 2.0]}), [1, 2], "right")
     with pytest.raises(AssertionError, match="wrong"):
         check(pa.table({"s": values}), [1, 2], "wrong")
+
+
+def test_the_page_keeps_its_choice_of_rows_and_columns(tmp_path, monkeypatch):
+    monkeypatch.setattr(page, "RESULTS", tmp_path)
+    monkeypatch.setattr(page, "PAGE", tmp_path / "page.md")
+    page.PAGE.write_text("<!-- bench some -->\n| old | ours |\n|---|--:|\n| shown | 1 |\n\n<!-- end -->\n")
+    about = {"version": "9.0", "measured_at": "2030-01-02T03:04", "cores": 2}
+    figures = {"hidden": {"ours": 2}, "shown": {"ours": 3, "theirs": 4}}
+    page.record("some", {"about": about, "scale": 1, "figures": figures}, is_partial=False)
+    table = "| 9.0, 2030-01-02, 2 cores | ours |\n|---|--:|\n| shown | 3 |\n"
+    assert f"<!-- bench some -->\n{table}\n<!-- end -->\n" == page.PAGE.read_text()
 
 
 @pytest.mark.process
