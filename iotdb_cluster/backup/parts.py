@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.controllers.expiry import expiry_in
+from iotdb_cluster.controllers.retention.expiry import expiry_in
 from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive

@@ -14,8 +14,8 @@ from iotdb_cluster.backup.parts import Part, expired_times
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.saved_rows import block_calls, renamed_path, runs_in, saved_rows, series_calls
 from iotdb_cluster.backup.sources import Calls, state_of
-from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
-from iotdb_cluster.controllers.query_reports import error_of, is_stopped
+from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
+from iotdb_cluster.controllers.retention.query_reports import error_of, is_stopped
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
 from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded

@@ -10,7 +10,7 @@ from iotdb_cluster.backup.restores import check_precision
 from iotdb_cluster.backup.sources import ClusterCalls, state_of
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.controllers.expiry import expiry_of
+from iotdb_cluster.controllers.retention.expiry import expiry_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.paths import check_database, is_prefix
 from iotdb_cluster.types.patterns import BELOW

@@ -12,15 +12,15 @@ import structlog
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.controllers.agreed_time import AgreedClock
-from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
-from iotdb_cluster.controllers.expiry import ExpiryController, is_disk_low
-from iotdb_cluster.controllers.expiry_rounds import ExpiryRounds
 from iotdb_cluster.controllers.loop import ControlLoop
 from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.controllers.repair import RepairController
 from iotdb_cluster.controllers.replicas import ReplicaController
+from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.controllers.retention.expiry import ExpiryController, is_disk_low
+from iotdb_cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.controllers.startup.bootstrap import Bootstrapper
 from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
 from iotdb_cluster.controllers.startup.group_maker import GroupMaker, bootstrap_in_log, nodes_in_log, sweep_directories

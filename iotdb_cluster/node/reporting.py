@@ -14,8 +14,8 @@ from iotdb_cluster.controllers.drop_leftovers import kept_leftovers_in
 from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import CopyProgress
 from iotdb_cluster.controllers.purges import PurgeController
-from iotdb_cluster.controllers.query_reports import query_reports
 from iotdb_cluster.controllers.reachability import Reachability
+from iotdb_cluster.controllers.retention.query_reports import query_reports
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember

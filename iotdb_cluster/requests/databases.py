@@ -5,7 +5,7 @@ from functools import partial
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.controllers.expiry import expire_plan, expiry_in, expiry_of, needs_guard
+from iotdb_cluster.controllers.retention.expiry import expire_plan, expiry_in, expiry_of, needs_guard
 from iotdb_cluster.errors import MetadataRefused, NoLeader, OutcomeUnknown, StorageGroupUnknown
 from iotdb_cluster.metagroup.backups import RestoreBegun, encode_step
 from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded

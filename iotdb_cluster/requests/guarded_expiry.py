@@ -16,8 +16,8 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.controllers.expiry import expire_plan, expiry_in, expiry_of, has_ttl, is_disk_low
-from iotdb_cluster.controllers.expiry_holds import ExpiryHolds
+from iotdb_cluster.controllers.retention.expiry import expire_plan, expiry_in, expiry_of, has_ttl, is_disk_low
+from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.errors import ChangeRunning, RequestError, StorageGroupUnknown
 from iotdb_cluster.metagroup.continuous_query import PathTimes
 from iotdb_cluster.metagroup.continuous_query_steps import ExpiryAllowed

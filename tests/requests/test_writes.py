@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.clock import Deadline, MonotonicClock
-from iotdb_cluster.controllers.expiry import expired_until
+from iotdb_cluster.controllers.retention.expiry import expired_until
 from iotdb_cluster.errors import (
     NoLeader,
     OutcomeUnknown,

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
+from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.expiry import ExpiryController
+from iotdb_cluster.controllers.retention.expiry import ExpiryController
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.types.identity import GroupId

@@ -10,8 +10,8 @@ import pytest
 
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
 from iotdb_cluster.controllers.moves.controller import MoveController
+from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.partition import placement
 from iotdb_cluster.partition.moves import Decision, MoveStep
 from iotdb_cluster.partition.slots import slot_of

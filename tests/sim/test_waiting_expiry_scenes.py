@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from iotdb_cluster.controllers.continuous_queries import ContinuousQueryController
-from iotdb_cluster.controllers.pending_windows import PendingWindows
+from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
 from iotdb_cluster.errors import StatusCode, Unsupported
 from iotdb_cluster.metagroup import continuous_queries
 from iotdb_cluster.metagroup.continuous_query import LossCause

@@ -5,7 +5,7 @@ from typing import assert_never
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.controllers.expiry import has_ttl
+from iotdb_cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused, PathNotFound
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.metagroup.continuous_query_steps import (

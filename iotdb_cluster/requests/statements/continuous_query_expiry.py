@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from functools import cache
 
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.controllers.expiry import expiry_of, has_ttl
+from iotdb_cluster.controllers.retention.expiry import expiry_of, has_ttl
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.requests.guarded_expiry import GuardedExpiries

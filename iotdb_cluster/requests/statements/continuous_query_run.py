@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from iotdb_cluster.controllers.continuous_queries import RunResult
-from iotdb_cluster.controllers.pending_windows import statement_of
+from iotdb_cluster.controllers.retention.continuous_queries import RunResult
+from iotdb_cluster.controllers.retention.pending_windows import statement_of
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext

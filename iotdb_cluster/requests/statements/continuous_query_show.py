@@ -2,8 +2,8 @@
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.controllers.pending_windows import PendingWindows
-from iotdb_cluster.controllers.query_reports import error_of, is_stopped, reason_of, time_text
+from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.controllers.retention.query_reports import error_of, is_stopped, reason_of, time_text
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.answer import Answer, Cell, table_answer

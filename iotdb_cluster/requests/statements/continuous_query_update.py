@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.controllers.pending_windows import statement_of
+from iotdb_cluster.controllers.retention.pending_windows import statement_of
 from iotdb_cluster.errors import NoLeader, RequestError, StatusCode, ValueRefused
 from iotdb_cluster.metagroup.continuous_queries import REOPENED_MAX
 from iotdb_cluster.metagroup.continuous_query import EVERY_DEVICE, ContinuousQuery, Loss, LossCause, Reopened

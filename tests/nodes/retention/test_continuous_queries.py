@@ -6,7 +6,7 @@ import time
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.controllers import continuous_queries
+from iotdb_cluster.controllers.retention import continuous_queries
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.query.plan import scope_binder
 from iotdb_cluster.requests.statements import continuous_query_parts, continuous_query_reads

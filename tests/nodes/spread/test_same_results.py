@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.controllers import continuous_queries
+from iotdb_cluster.controllers.retention import continuous_queries
 from iotdb_cluster.errors import RequestError, SlotMoving
 from iotdb_cluster.partition.moves import MoveStep
 from iotdb_cluster.partition.slots import slot_of

@@ -13,8 +13,8 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import AgreedClock
-from iotdb_cluster.controllers.expiry_rounds import ExpiryRounds
-from iotdb_cluster.controllers.pending_windows import PendingWindows, statement_of
+from iotdb_cluster.controllers.retention.expiry_rounds import ExpiryRounds
+from iotdb_cluster.controllers.retention.pending_windows import PendingWindows, statement_of
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Fault, RequestError

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
-from iotdb_cluster.controllers.expiry import expiry_in, expiry_of
-from iotdb_cluster.controllers.pending_windows import PendingWindows
+from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
+from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Loss, LossCause
 from iotdb_cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllowed, SeenQuery
 from iotdb_cluster.metagroup.state import MetaState

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.expiry import has_ttl, needs_guard
-from iotdb_cluster.controllers.expiry_holds import ExpiryHolds
+from iotdb_cluster.controllers.retention.expiry import has_ttl, needs_guard
+from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
