@@ -8,10 +8,30 @@ import sys
 import numpy as np
 
 from iotdb_cluster import Session
+from iotdb_cluster.errors import RequestError, StatusCode
 
 YEAR_2100 = 4_102_444_800_000
 TEN_YEARS_MS = 315_360_000_000
 ODD_NAMES = ['"with.dot"', "'single'", '"two words"', "`tick`", "odd`name", "a-b", "Größe"]
+
+
+class SessionBeforeFormat4(Session):
+    """Those releases may refuse the first row of a database, if its leader learns of the database at that moment."""
+
+    def insert_row(self, *arguments):
+        _once_more_if_refused(super().insert_row, arguments)
+
+    def insert_tablet(self, *arguments):
+        _once_more_if_refused(super().insert_tablet, arguments)
+
+
+def _once_more_if_refused(insert, arguments):
+    try:
+        insert(*arguments)
+    except RequestError as error:
+        if error.code != StatusCode.PATH_NOT_EXIST_ERROR:
+            raise
+        insert(*arguments)
 
 
 def every_format(session, turn):
@@ -158,12 +178,13 @@ def files_of_format_5(session, turn):
 
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
-    with Session(address) as session:
+    connect = SessionBeforeFormat4 if number < 4 else Session
+    with connect(address) as session:
         every_format(session, turn)
         if number == 1 and kept != "log":
             twins_of_format_1(session, turn)
     if number >= 2:
-        with Session(address, todays_sql=True) as session:
+        with connect(address, todays_sql=True) as session:
             from_format_2(session, turn)
             if number >= 4:
                 from_format_4(session, turn)
