@@ -205,10 +205,13 @@ def test_growing_to_six_nodes_and_removing_one_keeps_the_groups_even_with_few_mo
     for nodes in (4, 5, 6):
         before = scene.bucket_owners()
         new, found = moved_by(scene.add)
-        assert {new} == {target for _, target in found}
         # All devices have the same size. Many buckets are empty, and cost nothing to move.
-        moved = sum(before[bucket] != scene.bucket_owners()[bucket] for bucket in map(bucket_of, devices))
-        assert moved <= 1.3 * len(devices) / nodes
+        after = scene.bucket_owners()
+        targets = [after[bucket] for bucket in map(bucket_of, devices) if before[bucket] != after[bucket]]
+        assert {new} == set(targets)
+        assert len(targets) <= 1.3 * len(devices) / nodes
+        # An old group that has given a little too much may get an empty bucket for it.
+        assert sum(target != new for _, target in found) <= 1
     gone, found = moved_by(lambda: scene.remove(scene.nodes[1]))
     assert {gone} == {source for source, _ in found}
     assert count == sum(len(scene.sql(f"SELECT bulk FROM {device}")) for device in devices)
