@@ -162,11 +162,13 @@ def _by_device(select: Select, database: Database) -> Answer:
                 of_device.setdefault(series.device, {})
     for item in select.items:
         of_item = {}
-        for prefix in select.prefixes:
-            for series in database.matching(f"{prefix}.{item.path}"):
-                column = _column(select, item, series, series.measurement)
-                of_item.setdefault(column.name, column)
-                of_device[series.device][column.name] = column
+        matches = [series for prefix in select.prefixes for series in database.matching(f"{prefix}.{item.path}")]
+        # A wildcard stands for the measurements of the first device, then for the further ones of the next.
+        in_order = list(dict.fromkeys(series.device for series in matches))
+        for series in sorted(matches, key=lambda series: in_order.index(series.device)):
+            column = _column(select, item, series, series.measurement)
+            of_item.setdefault(column.name, column)
+            of_device[series.device][column.name] = column
         columns += of_item.values()
     if not columns:
         raise Mistake("no device has any of the measurements")
