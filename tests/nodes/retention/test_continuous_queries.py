@@ -289,7 +289,7 @@ def test_a_session_of_2020_creates_a_query_in_the_current_dialect(db, node):
         ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d GROUP BY(1h) FILL(PREVIOUS) END", "other windows"),
         ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.a.d GROUP BY(1h) LIMIT 1 END", "other windows"),
         ("BEGIN SELECT sum(s) INTO root.x.d(s, t) FROM root.a.d GROUP BY(1h) END", "number of source columns"),
-        ("BEGIN SELECT sum(s) INTO root.x.d(s) FROM root.** GROUP BY(1h) END", "the cycle c -> c"),
+        ("BEGIN SELECT sum(s) INTO root.a.x(s) FROM root.a.** GROUP BY(1h) END", "the cycle c -> c"),
         ("BEGIN SELECT sum(s) INTO root.a.d(s) FROM root.c.d GROUP BY(1h) END", "the cycle c -> ab -> bc -> c"),
         ("BEGIN SELECT sum(s) INTO root.b.::(s) FROM root.y.* GROUP BY(1h) END", "same series as ab"),
     ],
