@@ -19,6 +19,9 @@ def record(workload: str, result: Result, *, is_partial: bool) -> None:
     file = RESULTS / f"{workload}.json"
     if is_partial and file.exists():
         result = result | {"figures": json.loads(file.read_text(encoding="utf-8"))["figures"] | result["figures"]}
+    for match in MARKED.finditer(PAGE.read_text(encoding="utf-8")):
+        if match["workload"] == workload:
+            _shown_in(match["table"], result)  # A result that does not fill its table must not replace one that does.
     file.write_text(json.dumps(result, indent=2) + "\n", encoding="utf-8")
     PAGE.write_text(as_page(), encoding="utf-8")
 
@@ -34,16 +37,19 @@ def as_page() -> str:
 
 
 def _shown_in(table: str, result: Result) -> Result:
-    """The part of a result that has a row and a column in a table."""
+    """The part of a result that has a row and a column in a table. Exits if it lacks one of them."""
     if not table.strip():
         return result
     head, _, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table.strip().splitlines())
     systems, cases, figures = head[1:], [row[0] for row in rows], result["figures"]
-    shown = {
-        case: {system: figures[case][system] for system in systems if system in figures[case]}
-        for case in cases
-        if case in figures
-    }
+    measured = {system for row in figures.values() for system in row}
+    missing = [case for case in cases if case not in figures] + [each for each in systems if each not in measured]
+    if missing:
+        raise SystemExit(
+            f"the run has no figure for {', '.join(map(repr, missing))}, which {PAGE.name} shows: "
+            "use the command that the page names, or edit its table"
+        )
+    shown = {case: {system: figures[case][system] for system in systems if system in figures[case]} for case in cases}
     return result | {"figures": shown}
 
 
