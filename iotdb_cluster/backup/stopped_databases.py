@@ -8,7 +8,7 @@ from iotdb_cluster.metagroup.generations import Dropped
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.raft.log import RaftLog
 from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent
-from iotdb_cluster.types.entries import EntryKind
+from iotdb_cluster.types.entries import PLAN_FORMATS
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan
@@ -43,7 +43,8 @@ def with_databases_of_groups(
 def _purges_in(log: RaftLog) -> Iterator[Dropped]:
     """A leader enters a purge only after the DROP is committed. So even an entry that was never applied proves it."""
     for entry in log.entries(log.snapshot.index + 1, log.last_index):
-        change = decode_entry(entry) if entry.kind == EntryKind.PLAN_5 else None
+        names_generations = supports(PLAN_FORMATS.get(entry.kind, 0), Feature.DATABASE_GENERATIONS)
+        change = decode_entry(entry) if names_generations else None
         _, generations, plan = change if isinstance(change, RoutedPlan) else ((), (), change)
         if isinstance(plan, DeleteStorageGroupPlan):
             yield Dropped(plan.path, max(generations, default=OLD_GENERATION))

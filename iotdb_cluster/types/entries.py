@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
 
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
 
@@ -46,6 +46,7 @@ class EntryKind(IntEnum):
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
     PLAN_5 = 69
+    PLAN_6 = 70
 
 
 PLAN_FORMATS: Mapping[int, int] = {
@@ -53,6 +54,7 @@ PLAN_FORMATS: Mapping[int, int] = {
     EntryKind.PLAN_3: FORMAT_3,
     EntryKind.PLAN_4: FORMAT_4,
     EntryKind.PLAN_5: FORMAT_5,
+    EntryKind.PLAN_6: FORMAT_6,
 }
 """The format whose rules apply to each kind of plan. Format 1 wrote PHYSICAL_PLAN, too."""
 

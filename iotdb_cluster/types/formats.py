@@ -17,10 +17,11 @@ FORMAT_2 = 2
 FORMAT_3 = 3
 FORMAT_4 = 4
 FORMAT_5 = 5
+FORMAT_6 = 6
 
-NEWEST_FORMAT = FORMAT_5
+NEWEST_FORMAT = FORMAT_6
 
-FIRST_RELEASES: Mapping[int, str] = {FORMAT_3: "0.2.0", FORMAT_4: "0.3.0", FORMAT_5: "0.4.0"}
+FIRST_RELEASES: Mapping[int, str] = {FORMAT_3: "0.2.0", FORMAT_4: "0.3.0", FORMAT_5: "0.4.0", FORMAT_6: "0.5.0"}
 """The first release that reads each format."""
 
 

@@ -18,8 +18,11 @@ from tests.process.conftest import wait_for
 
 PROJECT = Path(__file__).resolve().parents[2]
 
-COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5", 5: "77369cbc"}
-"""The last release of each format. A new format adds its commit, then runs `make_fixtures`."""
+COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5", 5: "036e7504"}
+"""The last release of each format. A new format adds its commit, then runs `make_fixtures`.
+
+The fixtures of format 5 were written by 77369cbc, shortly before that release.
+"""
 
 RELEASE_0_3_0 = "1738ebf3"
 """The first release of format 4. It wrote the fixtures of that format."""
