@@ -14,6 +14,7 @@ from iotdb_cluster.metagroup.continuous_query import (
     PathTimes,
     Reopened,
     Upkeep,
+    WaitPause,
     read_losses,
 )
 from iotdb_cluster.metagroup.continuous_query_steps import (
@@ -279,6 +280,18 @@ class ContinuousQueries:
         queries = tuple(query._replace(upkeep=upkeep) for query, upkeep in zip(self.queries, upkeeps, strict=True))
         guarded = reader.each(lambda: GuardedExpiry.read(reader), 20)
         return ContinuousQueries(queries, self.expired, guarded, read_losses(reader))
+
+    def encode_pauses(self) -> bytes:
+        """The section of format 6, which follows that of format 5. Empty if there is nothing to store."""
+        pauses = [guard.pause for guard in self.guarded]
+        return each(pauses, WaitPause.encode) if any(pause != WaitPause() for pause in pauses) else b""
+
+    def with_pauses(self, reader: PayloadReader) -> "ContinuousQueries":
+        pauses = reader.each(lambda: WaitPause.read(reader), 16)
+        if len(pauses) != len(self.guarded):
+            raise MalformedInput(f"the pauses of {len(pauses)} guarded databases, but there are {len(self.guarded)}")
+        guarded = [guard._replace(pause=pause) for guard, pause in zip(self.guarded, pauses, strict=True)]
+        return replace(self, guarded=tuple(guarded))
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:

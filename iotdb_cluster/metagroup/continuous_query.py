@@ -133,6 +133,21 @@ class Loss(NamedTuple):
         return cls(reader.text(), reader.ordinal(LossCause, reader.u8()), reader.text(), reader.i64(), reader.i64())
 
 
+class WaitPause(NamedTuple):
+    """The part of a wait in which the cluster did not run. It needs `Feature.EXPIRY_PAUSES`."""
+
+    last_round: int = 0
+    """The time of the last round of expiry. It is 0 if nothing waits, or if the time is unknown."""
+    length: int = 0
+
+    def encode(self) -> bytes:
+        return i64(self.last_round) + i64(self.length)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "WaitPause":
+        return cls(reader.i64(), reader.i64())
+
+
 class GuardedExpiry(NamedTuple):
     """A database whose data groups delete expired points only as far as the meta log allows."""
 
@@ -143,8 +158,10 @@ class GuardedExpiry(NamedTuple):
     """The queries for which expired points are kept."""
     since: int = 0
     """The time at which that wait began."""
+    pause: WaitPause = WaitPause()
 
     def encode(self) -> bytes:
+        """The layout of format 5, which lacks `pause`."""
         return text(self.database) + encode_path_times(self.allowed) + each(self.waits_for, text) + i64(self.since)
 
     @classmethod

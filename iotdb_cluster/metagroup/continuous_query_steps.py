@@ -10,6 +10,7 @@ from iotdb_cluster.metagroup.continuous_query import (
     Loss,
     PathTimes,
     Reopened,
+    WaitPause,
     encode_spans,
     read_losses,
     read_spans,
@@ -24,6 +25,8 @@ _ADDED, _ADVANCED_WITH_NOTES, _TAKEN_OVER, _LOSSES_CLEARED = b"\x14", b"\x15", b
 """These need `Feature.QUERY_UPKEEP`."""
 _EXPIRY_ALLOWED = b"\x18"
 """It needs `Feature.WAITING_EXPIRY`."""
+_EXPIRY_ALLOWED_WITH_PAUSE = b"\x19"
+"""It needs `Feature.EXPIRY_PAUSES`."""
 
 
 class RulesAdded(NamedTuple):
@@ -176,15 +179,27 @@ class ExpiryAllowed(NamedTuple):
     losses: tuple[Loss, ...] = ()
     ends_guard: bool = False
 
+    @property
+    def has_pause(self) -> bool:
+        return self.expiry.pause != WaitPause()
+
     def encode(self) -> bytes:
         lists = each(self.seen, SeenQuery.encode) + each(self.losses, Loss.encode)
-        return _EXPIRY_ALLOWED + self.expiry.encode() + blob(self.basis) + lists + bytes((self.ends_guard,))
+        body = self.expiry.encode() + blob(self.basis) + lists + bytes((self.ends_guard,))
+        if self.has_pause:
+            return _EXPIRY_ALLOWED_WITH_PAUSE + body + self.expiry.pause.encode()
+        return _EXPIRY_ALLOWED + body
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "ExpiryAllowed":
         expiry, basis = GuardedExpiry.read(reader), reader.blob()
         seen = reader.each(lambda: SeenQuery.read(reader), 28)
         return cls(expiry, basis, seen, read_losses(reader), reader.boolean())
+
+    @classmethod
+    def read_with_pause(cls, reader: PayloadReader) -> "ExpiryAllowed":
+        step = cls.read(reader)
+        return step._replace(expiry=step.expiry._replace(pause=WaitPause.read(reader)))
 
 
 ContinuousQueryStep = (
@@ -208,6 +223,7 @@ _READERS: dict[bytes, Callable[[PayloadReader], ContinuousQueryStep]] = {
     _TAKEN_OVER: ContinuousQueryTakenOver.read,
     _LOSSES_CLEARED: lambda reader: LossesCleared(reader.text()),
     _EXPIRY_ALLOWED: ExpiryAllowed.read,
+    _EXPIRY_ALLOWED_WITH_PAUSE: ExpiryAllowed.read_with_pause,
 }
 
 

@@ -40,6 +40,7 @@ FORMAT_SECTION = "format"
 BACKUPS_SECTION = "backups"
 CONTINUOUS_QUERIES_SECTION = "continuous queries"
 QUERY_UPKEEP_SECTION = "continuous query upkeep"
+EXPIRY_PAUSES_SECTION = "expiry pauses"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
 
@@ -82,6 +83,7 @@ def encode_state(state: MetaState) -> bytes:
         TTLS_SECTION: bool(state.ttls) and state.ttls.encode(),
         CONTINUOUS_QUERIES_SECTION: state.continuous_queries.encode_rules(),
         QUERY_UPKEEP_SECTION: state.continuous_queries.encode_upkeep(),
+        EXPIRY_PAUSES_SECTION: state.continuous_queries.encode_pauses(),
         PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
@@ -132,6 +134,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
             return replace(state, continuous_queries=ContinuousQueries(saved.queries, saved.expired))
     if name == QUERY_UPKEEP_SECTION:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_upkeep, name, data))
+    if name == EXPIRY_PAUSES_SECTION:
+        return replace(state, continuous_queries=read_all(state.continuous_queries.with_pauses, name, data))
     if name == PLACEMENT_SECTION and state.roster is not None:
         table, placement = read_all(partial(read_placement, table=state.roster.table), name, data)
         return replace(state, roster=replace(state.roster, table=table), placement=placement)

@@ -284,7 +284,7 @@ class MetaState:
                 self.require(Feature.QUERY_UPKEEP)
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ExpiryAllowed():
-                self.require(Feature.WAITING_EXPIRY)
+                self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)
                 if change.basis != self.expiry_basis(change.expiry.database):
                     raise PlanOutdated("a TTL, a database or a continuous query has changed: plan the expiry again")
                 return replace(self, continuous_queries=self.continuous_queries.after(change))

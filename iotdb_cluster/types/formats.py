@@ -71,6 +71,8 @@ class Feature(Enum):
 
     REFUSED_WRITES = FORMAT_5, "requests for the writes that another node has refused"
 
+    EXPIRY_PAUSES = FORMAT_6, "waits of an expiry that leave out the time without power"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -8,7 +8,14 @@ from hypothesis import strategies as st
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.metagroup import continuous_query
 from iotdb_cluster.metagroup.continuous_queries import LOSSES_MAX, ContinuousQueries
-from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Loss, LossCause, Reopened
+from iotdb_cluster.metagroup.continuous_query import (
+    ContinuousQuery,
+    GuardedExpiry,
+    Loss,
+    LossCause,
+    Reopened,
+    WaitPause,
+)
 from iotdb_cluster.metagroup.continuous_query_steps import (
     ANY_ROUND,
     ContinuousQueryAdded,
@@ -125,6 +132,13 @@ def test_a_snapshot_has_the_upkeep_and_an_expiry_shortens_the_reopened_times():
     state = MetaState(continuous_queries=with_notes(NOTES).after(EXPIRY))
     assert (Reopened("root.b.d", 6, 8),) == state.continuous_queries.queries[0].upkeep.reopened
     assert state == decode_state(encode_state(state))
+
+
+def test_the_pause_of_a_wait_is_kept_in_entries_and_snapshots():
+    step = EXPIRY._replace(expiry=EXPIRY.expiry._replace(pause=WaitPause(last_round=900, length=60)))
+    assert step == read_all(read_continuous_query_step, "step", step.encode())
+    state = MetaState(continuous_queries=with_notes(NOTES).after(step))
+    assert (step.expiry,) == decode_state(encode_state(state)).continuous_queries.guarded
 
 
 @pytest.mark.parametrize("seen", [SeenQuery("c", 5, ANY_ROUND, 4), SeenQuery("c", 4, 0, 3)])

@@ -169,6 +169,38 @@ def test_the_wait_ends_and_the_loss_stays_listed_until_it_is_cleared():
     assert [] == scene.problems()
 
 
+def power_off(scene, duration_ms):
+    scene.crash(scene.nodes[0])
+    scene.run_ms(duration_ms)
+    scene.nodes[0].start()
+    scene.settle()
+
+
+def test_time_without_power_does_not_count_as_waiting():
+    scene = begun(ttl_max_wait_s=60)
+    with failing_runs():
+        scene.write("e", history(scene))
+        scene.expire_before("root.raw", scene.start + 15 * COARSE_MS)
+        power_off(scene, 10 * COARSE_MS)
+        scene.run_ms(20_000)
+        assert scene.written["e"] == scene.points("root.raw.e")
+        assert scene.leader().node.report().continuous_queries[0].expiry_wait_s < 60
+        scene.run_ms(50_000)
+        assert {} == scene.points("root.raw.e")
+
+
+def test_an_open_window_gets_its_result_after_a_long_shutdown():
+    scene = QueryScene(ttl_max_wait_s=100)
+    scene.sql("CREATE CQ sums BEGIN SELECT sum(s) INTO root.sums.::(s) FROM root.raw.** GROUP BY(1m) END")
+    scene.sql("CREATE DATABASE root.raw WITH TTL=10000")
+    scene.run_ms(COARSE_MS - scene.now % COARSE_MS)
+    for _ in range(5):
+        scene.write("d", [scene.now])
+        scene.run_ms(5_000)
+    power_off(scene, 200_000)
+    assert_complete(scene, "root.sums", COARSE_MS)
+
+
 def test_a_wait_of_zero_deletes_at_once():
     scene = begun(ttl_max_wait_s=0)
     with failing_runs():

@@ -4,13 +4,19 @@ from collections.abc import Iterator, Mapping
 
 from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Loss, LossCause
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Loss, LossCause, WaitPause
 from iotdb_cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllowed, SeenQuery
 from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix, nodes_of
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for
+
+_ROUNDS_COUNTED = 3
+"""If two rounds are more than so many intervals apart, the cluster was down for the rest of that time."""
+_LEAST_INTERVAL_MS = 1_000
+"""The thread that runs the rounds does not look more often, whatever `ttl_check_interval_ms` is."""
 
 
 class ExpiryHolds:
@@ -48,12 +54,21 @@ class ExpiryHolds:
                 ends.append(schedule.end_of(schedule.window_at(cut)) - 1)
         return max(ends)
 
-    def step(self, *, knows_changes: bool, max_wait_s: int) -> ExpiryAllowed:
-        """The entry that allows as much as possible. No point stays longer than `max_wait_s` after it has expired."""
+    def shortest_ttl_of(self, query: ContinuousQuery) -> int | None:
+        """The shortest time to live of the devices that a query reads, in the unit of times. None if they have none."""
+        expired = self._latest_of(query, self._by_ttl)
+        return None if expired == LEAST_TIME else self._now - expired - 1
+
+    def step(self, *, knows_changes: bool, max_wait_s: int, interval_ms: int) -> ExpiryAllowed:
+        """The entry that allows as much as possible. Rounds are due once in `interval_ms`.
+
+        No point stays longer than `max_wait_s` after it has expired, not counting the time in which no rounds ran.
+        """
         # Changes that are not reported yet may be at any time.
         needed = self._needed if knows_changes else dict.fromkeys(self._needed, LEAST_TIME + 1)
         since = self._guard.since if self._guard.waits_for else self._now
-        max_wait = max_wait_s * 1_000 * self._state.precision.per_ms
+        pause = self._pause(needed, interval_ms) if max_wait_s else WaitPause()
+        max_wait = max_wait_s * self._state.precision.per_second + pause.length
         allowed = self._allowed(needed, max_wait if self._now - since >= max_wait else None)
         cuts = {query.name: self._latest_of(query, allowed) for query in self._readers}
         losses = [
@@ -62,7 +77,9 @@ class ExpiryHolds:
             if needed[name] <= cut
         ]
         waits_for = tuple(self._holders(needed)) if max_wait else ()
-        guard = GuardedExpiry(self._database, tuple(sorted(allowed.items())), waits_for, since if waits_for else 0)
+        guard = GuardedExpiry(self._database, tuple(sorted(allowed.items())))
+        if waits_for:
+            guard = guard._replace(waits_for=waits_for, since=since, pause=pause)
         basis = self._state.expiry_basis(self._database)
         return ExpiryAllowed(guard, basis, self._seen(cuts), tuple(losses), ends_guard=not self._readers)
 
@@ -70,6 +87,18 @@ class ExpiryHolds:
         """The entry that guards the database. Until then it has followed its time to live, which is recorded."""
         guard = GuardedExpiry(self._database, tuple(sorted(self._by_ttl.items())))
         return ExpiryAllowed(guard, self._state.expiry_basis(self._database))
+
+    def _pause(self, needed: Mapping[str, int], interval_ms: int) -> WaitPause:
+        """The pause of the wait, after this round. No query could read the points while the cluster was down."""
+        if not supports(self._state.format, Feature.EXPIRY_PAUSES):
+            return WaitPause()
+        last_round, length = self._guard.pause
+        if last_round:
+            counted = _ROUNDS_COUNTED * max(interval_ms, _LEAST_INTERVAL_MS) * self._state.precision.per_ms
+            length += max(0, self._now - last_round - counted)
+        # A wait may last for ever, with changing points. A pause matters only until its points have been read.
+        overdue = [self._latest_of(query, self._by_ttl) - needed[query.name] + 1 for query in self._readers]
+        return WaitPause(self._now, min(length, max([0, *overdue])))
 
     def _holders(self, needed: Mapping[str, int]) -> list[str]:
         return [query.name for query in self._readers if needed[query.name] <= self._latest_of(query, self._by_ttl)]

@@ -50,7 +50,7 @@ def query_reports(state: MetaState, time_ns: int) -> tuple[QueryReport, ...]:
     pending, reports = PendingWindows(queries, state.precision, now), []
     for query in queries.queries:
         waiting = [guard for guard in queries.guarded if query.name in guard.waits_for]
-        since = min((guard.since for guard in waiting), default=now)
+        since = min((guard.since + guard.pause.length for guard in waiting), default=now)
         reports.append(
             QueryReport(
                 name=query.name,

@@ -131,7 +131,8 @@ class GuardedExpiries:
         max_wait_s = self._context.settings.ttl_max_wait_s
         if (holds.is_held or not knows_changes) and await self._has_low_disk(state, database):
             max_wait_s = 0
-        return holds.step(knows_changes=knows_changes, max_wait_s=max_wait_s)
+        interval_ms = self._context.settings.ttl_check_interval_ms
+        return holds.step(knows_changes=knows_changes, max_wait_s=max_wait_s, interval_ms=interval_ms)
 
     async def _enter(self, step: ExpiryAllowed, deadline: Deadline, attempts_left: int) -> bool:
         """False if the entry was outdated, and may be planned again."""

@@ -33,6 +33,7 @@ from iotdb_cluster.requests.continuous.targets import SharedTarget
 from iotdb_cluster.requests.into.targets import target_patterns
 from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, MAINTAIN, READ_TIMESERIES, Permissions
 from iotdb_cluster.requests.sessions import Session
+from iotdb_cluster.requests.statements.short_ttls import short_ttl_warnings
 from iotdb_cluster.requests.ttl_changes import databases_of_rule
 from iotdb_cluster.sql.continuous import (
     ClearContinuousQueryLosses,
@@ -74,8 +75,8 @@ class ContinuousQueryChanges:
         self._session = session
         self._permissions = Permissions(node, session)
 
-    async def carry_out(self, statement: ContinuousQueryChange) -> str:
-        """Returns a warning, or an empty string."""
+    async def carry_out(self, statement: ContinuousQueryChange) -> list[str]:
+        """Returns warnings, of which some may be empty."""
         await self._node.cluster.catch_up(self._node.context.write_deadline())
         self._permissions.require(USE_CQ, [ROOT])
         state = self._node.cluster.ready_state()
@@ -87,7 +88,7 @@ class ContinuousQueryChanges:
                 # Raised here, a refusal has the code that clients of IoTDB know.
                 state.continuous_queries.named(name)
                 await self._enter(ContinuousQueryDropped(name))
-                return _warning_of_drop(state, name, self._node.context.settings.ttl_check_interval_ms)
+                return [_warning_of_drop(state, name, self._node.context.settings.ttl_check_interval_ms)]
             case TakeOverContinuousQuery(name):
                 state.require(Feature.QUERY_UPKEEP)
                 query, login = state.continuous_queries.named(name), self._session.login
@@ -102,9 +103,9 @@ class ContinuousQueryChanges:
                 await self._enter(LossesCleared(name))
             case _:
                 assert_never(statement)
-        return ""
+        return []
 
-    async def _create(self, statement: CreateContinuousQuery) -> str:
+    async def _create(self, statement: CreateContinuousQuery) -> list[str]:
         node = self._node
         _check_body(statement)
         created = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
@@ -121,8 +122,10 @@ class ContinuousQueryChanges:
             raise PathNotFound(
                 "the query finds no series. It is in the current dialect, where ** matches all below a path"
             )
-        await add_query(node, query, node.context.write_deadline())
-        return targets.describe_left_out()
+        deadline = node.context.write_deadline()
+        await add_query(node, query, deadline)
+        await node.cluster.catch_up(deadline)
+        return [targets.describe_left_out(), *short_ttl_warnings(node, node.cluster.state.databases, query.name)]
 
     def _new(self, statement: CreateContinuousQuery, created: int) -> ContinuousQuery:
         """`created` is the time of `now()` in each run of the query, and FILL begins there at the latest."""

@@ -15,9 +15,10 @@ from iotdb_cluster.payloads.entries import encode_close_file
 from iotdb_cluster.query.context import CONSISTENCY_STRONG
 from iotdb_cluster.requests.statements.continuous_queries import warning_of_waiting_expiry
 from iotdb_cluster.requests.statements.schema_probe import SchemaProbe
+from iotdb_cluster.requests.statements.short_ttls import short_ttl_warnings
 from iotdb_cluster.requests.statements.ttl_warnings import coverage_warning, unit_warning
 from iotdb_cluster.requests.statements.update_context import UpdateContext
-from iotdb_cluster.requests.ttl_changes import TtlChanges
+from iotdb_cluster.requests.ttl_changes import TtlChanges, databases_of_rule
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import CloseFile
@@ -153,6 +154,8 @@ class DatabaseStatements:
         node = self._node
         await TtlChanges(node.context, node.cluster, node.group_client).set(path, ttl_ms, self._deadline)
         self._update.warn(warning_of_waiting_expiry(self._node.cluster.ready_state(), path))
+        for warning in short_ttl_warnings(node, databases_of_rule(node.cluster.ready_state(), path)):
+            self._update.warn(warning)
 
     async def _warn_of_ttl(self, statement: sql.SetTtl) -> None:
         if warning := unit_warning(statement, self._rules):

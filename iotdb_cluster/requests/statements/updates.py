@@ -123,7 +123,8 @@ class UpdateExecutor:
                 for each in statements:
                     await self.carry_out(each)
             case _ if isinstance(statement, ContinuousQueryChange):
-                update.warn(await ContinuousQueryChanges(self._node, self._session).carry_out(statement))
+                for warning in await ContinuousQueryChanges(self._node, self._session).carry_out(statement):
+                    update.warn(warning)
             case account_sql.DropUser(user):
                 warning = warning_of_dropped_user(self._node.cluster.ready_state(), user)
                 await AccountStatements(self._node).carry_out(statement, update.deadline)

@@ -363,6 +363,21 @@ def test_a_query_without_series_says_so_until_they_come(db):
     wait_for(lambda: rows(db, "SHOW CQS")[0][LAST_ERROR] is None, "no warning")
 
 
+def test_a_window_that_never_fits_into_its_ttl_gives_a_warning(db):
+    run(db, "CREATE DATABASE root.raw", "SET TTL TO root.raw 14d")
+    run(db, "CREATE CQ days BEGIN SELECT sum(s) INTO root.days.d(s) FROM root.raw.d GROUP BY(1d) END")
+    assert not db.warning
+    run(db, "CREATE CQ months BEGIN SELECT sum(s) INTO root.months.d(s) FROM root.raw.d GROUP BY(1mo) END")
+    assert "months will lose results. It needs points of root.raw for up to 31 days, but their TTL is 14" in db.warning
+    run(db, "SET TTL TO root.raw 23d")
+    assert "months will lose results" in db.warning
+    assert "days will lose results" not in db.warning
+    run(db, "SET TTL TO root.raw 24d")
+    assert "will lose results" not in (db.warning or "")
+    run(db, "SET TTL TO root.raw.other 1h")
+    assert "will lose results" not in (db.warning or "")
+
+
 # -- odd series, FILL, tags and owners
 
 
